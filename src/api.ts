@@ -2,11 +2,13 @@
  * The registry of all REST endpoints, and the request and response types that clients derive from
  * it.
  */
+
 import { audit } from './accounts/api/audit.ts';
 import { keys } from './accounts/api/keys.ts';
 import { sessions } from './accounts/api/sessions.ts';
 import { users } from './accounts/api/users.ts';
 import { cluster } from './cluster/api.ts';
+import { controllers, promotion } from './cluster/controllers/api.ts';
 import { network } from './cluster/discovery/api.ts';
 import { joining } from './cluster/enrolment/api.ts';
 import { members } from './cluster/gossip/api.ts';
@@ -35,6 +37,7 @@ export const apiResources = {
   ca,
   certificates,
   cluster,
+  controllers,
   events,
   files,
   groups,
@@ -47,6 +50,7 @@ export const apiResources = {
   network,
   nodes,
   programs,
+  promotion,
   schedules,
   secrets,
   services,

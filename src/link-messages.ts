@@ -1,6 +1,7 @@
 /** The registry of all control link messages. Each feature declares its own in `model/link-messages.ts`. */
 
 import { accountMessages } from './accounts/model/link-messages.ts';
+import { controllerMessages } from './cluster/controllers/model/link-messages.ts';
 import { identityMessages } from './cluster/identity/model/link-messages.ts';
 import { inventoryMessages } from './cluster/inventory/model/link-messages.ts';
 import { lendingMessages } from './cluster/lending/model/link-messages.ts';
@@ -19,6 +20,7 @@ import { terminalMessages } from './tasks/terminals/model/link-messages.ts';
 export const messageGroups = [
   coreMessages,
   accountMessages,
+  controllerMessages,
   gatewayMessages,
   identityMessages,
   imageMessages,

@@ -79,8 +79,14 @@ test('every command group uses the verbs create, list, show and remove', async (
     assert.ok(command.aliases().includes(verb), `${pathOf(command)} should be named ${verb}`);
     exceptions.push(pathOf(command));
   }
-  // These mirror the memory client libraries, and accept the standard verbs as aliases.
-  assert.deepEqual(exceptions, ['muster mem alloc', 'muster mem stat', 'muster mem free']);
+  // These accept the standard verbs as aliases. `mem` mirrors the memory client libraries, and
+  // `controllers add` creates nothing: it changes the role of existing nodes.
+  assert.deepEqual(exceptions, [
+    'muster mem alloc',
+    'muster mem stat',
+    'muster mem free',
+    'muster controllers add',
+  ]);
 });
 
 test('alternative spellings work but do not appear in help', async () => {

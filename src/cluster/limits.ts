@@ -6,6 +6,8 @@ export const clusterLimits = {
   nodeLabelsMax: 32,
   /** Nodes in the cluster. */
   nodesMax: 1000,
+  /** Controllers in the cluster. At most five of them vote. */
+  controllersMax: 7,
   /**
    * Directories that a node's owner can share with tasks. A longer list is rejected with HTTP 400.
    */

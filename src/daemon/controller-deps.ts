@@ -1,13 +1,15 @@
 /** Creates the real adapters for the controller modules. */
+
 import { join } from 'node:path';
 import { hostRoles } from '../accounts/controller/host-signins.ts';
 import { ScryptPasswords } from '../accounts/scrypt-passwords.ts';
 import { secretsDirectory } from '../cluster/backup.ts';
+import type { ControllerRole } from '../cluster/controllers/role.ts';
+import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
 import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
 import { lookUpHost } from '../gateway/mdns-lookup.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
-import { addressText } from '../lib/ip-address.ts';
 import { limits } from '../lib/limits.ts';
 import type { CommandLine } from '../lib/ports/process.ts';
 import { NodeProcess } from '../lib/system/current-process.ts';
@@ -42,6 +44,7 @@ export async function openControllerDeps(
   home: string,
   context: NodeContext,
   host: Host,
+  role: ControllerRole,
   callbacks: NodeCallbacks,
 ): Promise<OpenControllerDeps> {
   const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
@@ -78,23 +81,26 @@ export async function openControllerDeps(
         isPermittedAddress(to.host) && (await isNodeAt(nodeId, to, context.credentials().caPem)),
       resolveName: (name) => lookUpHost(name, clock),
     },
-    openAuthority: (cluster) => authorities.of(cluster),
+    async openAuthority(cluster) {
+      const opened = await authorities.of(cluster);
+      if (opened === null) return null;
+      // A new CA may be committed only when the next leader is sure to have its key.
+      const create = async () => {
+        const created = await opened.keys.create();
+        await role.distributeKeys();
+        return created;
+      };
+      return { ...opened, keys: { ...opened.keys, create } };
+    },
     listener(members) {
       const bind = textOf(config, 'bind');
-      const port = Number(textOf(config, 'ports.link'));
       const { credentials } = context;
-      listener = new TlsListener({ ...members, host: bind, port, clock, credentials });
+      listener = new TlsListener({ ...members, host: bind, port: ports.link, clock, credentials });
       return listener;
     },
-    address() {
-      const [own = ''] = localAddresses.advertised();
-      return {
-        node_id: context.identity.nodeId,
-        link: addressText({ host: own, port: ports.link }),
-        https: addressText({ host: own, port: ports.https }),
-        gossip: addressText({ host: own, port: ports.gossip }),
-      };
-    },
+    address: () => controllerAddressOf(context),
+    leadership: role,
+    holdsLease: () => role.holdsLease,
     gossipKeys: () => gossipKeys(config, membership()),
     isGossipKeyPinned: isKeyPinned(config),
   };

@@ -16,23 +16,28 @@ import { createMembershipState } from '../cluster/identity/node/membership.ts';
 import type { NodeIdentity } from '../cluster/identity/ports.ts';
 import { checkPorts } from '../drivers/network/free-port.ts';
 import { toHex } from '../lib/bytes.ts';
+import { MusterError } from '../lib/errors.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { createRateLimitedLog, createTappedLog, LocalLog } from '../observability/logs/node-log.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { NodeContext, NodeDeps } from '../platform/node/context.ts';
 import {
+  type ControllerStore,
   freeSpaceForStartup,
   keepStartupBallast,
   openStore,
   storePath,
 } from '../platform/store/data-directory.ts';
-import type { Store } from '../platform/store/ports.ts';
+import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
 import type { DaemonArguments } from './config.ts';
 import type { Host } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { createNodeDeps } from './node-deps.ts';
 import { RunningNode } from './running-node.ts';
+
+/** Long enough to create a cluster on a slow machine, without renewals. */
+const creationLeaseMs = 60_000;
 
 interface StartOptions extends DaemonArguments {
   /** Absolute path of MUSTER_HOME. */
@@ -73,25 +78,36 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
       : await readStored();
     const isController = stored?.node.roles.includes('controller') ?? join === null;
     if (stored && isController) await assertNoRunningClone(stored);
-    const store = isController
-      ? await openStore({
-          path,
-          setting: textOf(config, 'store'),
-          readPassword: () => host.readSecretSetting('store_password_file'),
-          clock: machine.clock,
-          clusterId: stored?.cluster.id,
-          acceptsLoss: options.acceptsLoss,
-        })
-      : null;
+    const setting = textOf(config, 'store');
+    const open = () =>
+      openStore({
+        path,
+        setting,
+        readPassword: () => host.readSecretSetting('store_password_file'),
+        clock: machine.clock,
+        clusterId: stored?.cluster.id,
+        acceptsLoss: options.acceptsLoss,
+      });
+    // One of several controllers opens its store later, and keeps working as a node if that fails.
+    const store = isController && (stored?.controllers.length ?? 1) === 1 ? await open() : null;
     const membership = stored ?? (await becomeMember(options, machine, identity, store));
     const context = contextOf(options, machine, identity, membership);
     const { https, gossip, link } = context.ports;
     // Port 0 means any free port.
-    const ports = [https, gossip, ...(store ? [link] : [])].filter((port) => port > 0);
+    const ports = [https, gossip, ...(isController ? [link] : [])].filter((port) => port > 0);
     for (const attempt of await host.reclaimPorts(ports)) {
       log.warn('killed a task that was listening on a port of this node', { attempt });
     }
-    const node = new RunningNode({ home, context, host, store, report, unlock });
+    const node = new RunningNode({
+      home,
+      context,
+      host,
+      store,
+      storePath: isPostgresUrl(setting) ? null : path,
+      openStore: open,
+      report,
+      unlock,
+    });
     await node.start();
     void node.stopped.then(keepStartupBallast(home, machine.clock));
     report({
@@ -112,7 +128,7 @@ async function becomeMember(
   { home, config, join, log, report }: StartOptions,
   machine: NodeDeps,
   identity: NodeIdentity,
-  store: Store | null,
+  store: ControllerStore | null,
 ): Promise<JoinAnswer> {
   if (join !== null) await assertNoClusterCa(home);
   // Check before joining, so that a wrong address leaves no membership behind.
@@ -125,10 +141,17 @@ async function becomeMember(
     );
     const { AuthorityStore } = await import('../cluster/pki/x509/authority-store.ts');
     const authorities = new AuthorityStore(home, machine.clock, machine.localAddresses.domain);
-    membership = await createCluster(
-      { ...machine, store, identity, makeAuthority: (...args) => authorities.first(...args) },
-      wantedCluster(config, machine.localAddresses),
-    );
+    // A shared store accepts commits only from the holder of its lease.
+    const lease = 'lease' in store ? store.lease : null;
+    if ((await lease?.acquire(identity.nodeId, creationLeaseMs)) === null) throw databaseInUse();
+    try {
+      membership = await createCluster(
+        { ...machine, store, identity, makeAuthority: (...args) => authorities.first(...args) },
+        wantedCluster(config, machine.localAddresses),
+      );
+    } finally {
+      await lease?.release();
+    }
   } else {
     const { joinCluster } = await import('../cluster/enrolment/node.ts');
     membership = await joinCluster(machine, identity, join ?? '', (digits, cluster) => {
@@ -143,6 +166,13 @@ async function becomeMember(
   }
   await saveMembership(home, identity, membership);
   return membership;
+}
+
+function databaseInUse(): MusterError {
+  return new MusterError('CONFLICT', 'another controller is using this database', {
+    suggestion:
+      'to add this machine to that cluster, run `muster join`; otherwise use another database',
+  });
 }
 
 function portsOf(config: Config): NodeContext['ports'] {

@@ -52,10 +52,13 @@ export function enrolmentModule(
     onChanged: onMemberChanged,
   });
 
+  /** Lists the controllers, this one first. */
   function controllers(): readonly ControllerView[] {
-    const { id, name } = context.node();
-    const { link, https } = context.address();
-    return [{ id, name, link, https }];
+    const own = context.node().id;
+    return later()
+      .clusterInfo()
+      .controllers.map(({ node_id: id, name = id, link, https }) => ({ id, name, link, https }))
+      .toSorted((a, b) => Number(b.id === own) - Number(a.id === own));
   }
 
   /** Issues a new certificate for the controller's own node, in PEM. */

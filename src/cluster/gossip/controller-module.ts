@@ -1,13 +1,18 @@
 /** Controller module for gossip: key rotation, and membership changes that affect scheduling. */
+
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import { newGossipKey } from '../enrolment/controller/create-cluster.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
+import type { SecretBox } from '../identity/ports.ts';
 import { decodeNodeTags } from '../nodes/model/node-tags.ts';
 import { GossipKeyRotation } from './controller/key-rotation.ts';
 import type { Member } from './model/serf/serf-types.ts';
 
+const keysDocument = { collection: 'settings', id: 'gossip_keys' } as const;
+
 export interface GossipAdapters {
+  readonly secretBox: SecretBox;
   /** The gossip encryption keys, primary first. Empty if gossip is not encrypted. */
   gossipKeys(): readonly string[];
   /** True if this node's configuration sets the key, so that the cluster cannot rotate it. */
@@ -35,7 +40,11 @@ export function gossipModule(
     log,
     keys: () => (isGossipKeyPinned || gossipKeys().length === 0 ? null : gossipKeys()),
     newKey: () => newGossipKey(random),
-    use: context.useGossipKeys,
+    async use(keys) {
+      const body = context.secretBox.seal(keysDocument.id, keys.join(' '));
+      await store.commit([{ kind: 'document.put', ...keysDocument, body }]);
+      await context.useGossipKeys(keys);
+    },
     notifyNodes: broadcastClusterInfo,
   });
 
@@ -53,8 +62,20 @@ export function gossipModule(
     }
   }
 
+  /** A controller that was down during a rotation must not distribute the old key. */
+  async function useStoredKeys(): Promise<void> {
+    const sealed = await store.document(keysDocument.collection, keysDocument.id);
+    const keys = typeof sealed === 'string' && context.secretBox.open(keysDocument.id, sealed);
+    if (!keys || isGossipKeyPinned || keys === gossipKeys().join(' ')) return;
+    await context.useGossipKeys(keys.split(' '));
+    broadcastClusterInfo();
+  }
+
   const module: ControllerModule = {
-    start: () => keyRotation.start(),
+    async start() {
+      await useStoredKeys();
+      await keyRotation.start();
+    },
     stop: () => keyRotation.stop(),
     onMemberChanged({ state }) {
       if (state === 'removed') keyRotation.begin();

@@ -6,6 +6,7 @@ import { gossipKeys } from '../../platform/config/model/config.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
+import { controllerSetOf, withControllerSet } from '../controllers/model/controller-set.ts';
 import type { Gossip } from '../gossip/node/gossip.ts';
 import type { NodeCertificate } from '../pki/node.ts';
 import { ClonedControllerGuard } from './node/cloned-controller.ts';
@@ -18,6 +19,8 @@ interface IdentityDeps {
   controller(): LocalControllerHandle | null;
   /** Called when the list of removed or untrusted nodes has changed. */
   onPeersChanged(): void;
+  /** Called when the controller set may have changed. */
+  onControllersChanged(): void;
   stopDaemon(): void;
 }
 
@@ -36,8 +39,13 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
    */
   async function applyClusterInfo({
     node_name: name,
+    controllers,
+    controllers_version: version,
     ...info
   }: DataOf<'cluster_info'>): Promise<void> {
+    const set = controllerSetOf({ controllers, ...(version && { controllers_version: version }) });
+    await changeMembership((current) => withControllerSet(current, set));
+    deps.onControllersChanged();
     if (name !== undefined) await applyName(name);
     await applyRestrictedNodes('removed_nodes', info.removed_nodes);
     await applyRestrictedNodes('untrusted_nodes', info.untrusted_nodes);

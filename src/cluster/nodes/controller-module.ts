@@ -6,6 +6,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import type { Caller } from '../../platform/http/api/caller.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
+import { type ControllerSet, fieldsOf } from '../controllers/model/controller-set.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { ClusterFacts } from '../enrolment/model/join-messages.ts';
 import type { ClusterCa } from '../pki/controller.ts';
@@ -24,6 +25,7 @@ interface NodesDeps {
   readonly identities: Identities;
   readonly audit: Audit;
   readonly queue: Queue;
+  controllerSet(): ControllerSet;
 }
 
 export function nodesModule(context: ControllerContext & NodesAdapters, deps: NodesDeps) {
@@ -40,7 +42,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   function clusterInfo(): ClusterFacts {
     const [key = '', ...others] = context.gossipKeys();
     return {
-      controllers: [context.address()],
+      ...fieldsOf(deps.controllerSet()),
       gossip_key: key,
       other_gossip_keys: others,
       removed_nodes: enrolment.revocations.removedNodeIds(),

@@ -3,6 +3,10 @@
 import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
 import { clusterModule } from '../../cluster/controller-module.ts';
 import {
+  type ControllersAdapters,
+  controllersModule,
+} from '../../cluster/controllers/controller-module.ts';
+import {
   type EnrolmentAdapters,
   enrolmentModule,
 } from '../../cluster/enrolment/controller-module.ts';
@@ -42,6 +46,7 @@ import { type WebAdapters, webModule } from '../../web/controller-module.ts';
 /** The adapters that the modules need from the machine. */
 export type ControllerAdapters = AccountsAdapters &
   AlertsAdapters &
+  ControllersAdapters &
   EnrolmentAdapters &
   GatewayAdapters &
   GossipAdapters &
@@ -92,6 +97,10 @@ export function createControllerModules(
     later: () => ({ identities, services: services.services, clusterInfo: nodes.clusterInfo }),
   });
   const { enrolment, controllers } = joining;
+  const controllerSet = controllersModule(context, {
+    events,
+    later: () => ({ enrolment, queue, broadcastClusterInfo }),
+  });
   const accounts = accountsModule(context, { ca, enrolment, later: () => ({ queue }) });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
 
@@ -138,7 +147,14 @@ export function createControllerModules(
   const gateway = gatewayModule(context, { ca, enrolment, queue, services: services.services });
   const memory = memoryModule(context, { ca, enrolment, identities, queue });
 
-  const nodes = nodesModule(context, { ca, enrolment, identities, audit, queue });
+  const nodes = nodesModule(context, {
+    ca,
+    enrolment,
+    identities,
+    audit,
+    queue,
+    controllerSet: () => controllerSet.controllers.set,
+  });
   const { broadcastClusterInfo } = nodes;
   const inventory = inventoryModule(context, { queue, metrics: nodes.metrics });
   const gossip = gossipModule(context, { enrolment, queue, broadcastClusterInfo });
@@ -208,6 +224,8 @@ export function createControllerModules(
     nodeLogs,
     metrics,
     web: webModule(context),
+    // `controllerSet` starts before `link`, because nodes receive the set when they register.
+    controllerSet,
     // `link` stops before `scheduler`, so that no messages arrive during the last commit.
     link,
     // `gossip` starts after `link`, because it distributes encryption keys over the control links.

@@ -2,6 +2,7 @@
  * Handlers for the endpoints that every node serves itself: shutdown, leave, lending, members and
  * network.
  */
+import { type PromotionView, promotion } from '../../cluster/controllers/api.ts';
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import { type MemberView, members } from '../../cluster/gossip/api.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
@@ -39,6 +40,8 @@ export interface Host {
    * if tasks are running or no controller is reachable. Rejects with CONFLICT or UNAVAILABLE.
    */
   leave(options: { readonly force: boolean }): Promise<LeaveView>;
+  /** Makes this node the only controller. Rejects with CONFLICT if that is not possible. */
+  promote(options: { readonly isDryRun: boolean }): Promise<PromotionView>;
 }
 
 /** Handlers for the endpoints that are available only on the local socket. */
@@ -49,6 +52,10 @@ export function hostOperations(host: Host): Operations<typeof hostEndpoints, unk
     lending: () => lendingView(host.lending()),
     lend: async (change) => lendingView(await host.changeLending(change)),
   };
+}
+
+export function promotionOperations(host: Host): Operations<typeof promotion, unknown> {
+  return { promote: ({ dry_run: isDryRun = false }) => host.promote({ isDryRun }) };
 }
 
 /** Handlers for the local-socket endpoints that exist only on a controller. */
@@ -68,6 +75,7 @@ export function addNodeEndpoints<Call>(
       localReplicas,
       localReplicaOperations(() => host.localWork()),
     )
+    .add(promotion, promotionOperations(host))
     .add(state, stateOperations(host))
     .add(members, memberOperations(peers))
     .add(network, networkOperations(peers));

@@ -1,7 +1,10 @@
 /** The ordered list of modules that every node runs. See ../README.md. */
 
 import { authFailureReporter } from '../../accounts/node.ts';
+import type { ControllerRequirements } from '../../cluster/controllers/model/link-messages.ts';
+import { leaderModule } from '../../cluster/controllers/node-module.ts';
 import { discoveryModule } from '../../cluster/discovery/node-module.ts';
+import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
 import type { AgentOperations } from '../../cluster/gossip/node/agent.ts';
 import { gossipModule } from '../../cluster/gossip/node-module.ts';
@@ -15,7 +18,7 @@ import type { NodeModule } from '../../platform/node/module.ts';
 import { createWorkerModules, type WorkerModules } from './worker-modules.ts';
 
 /** The controller, as seen by the node that it runs on. */
-export interface LocalController extends Certifier {
+export interface ControllerHandle extends Certifier {
   readonly instance: LocalControllerHandle;
   onGossipMembers(members: readonly Member[]): void;
   onBeacons(nodeIds: ReadonlySet<string>): void;
@@ -24,7 +27,7 @@ export interface LocalController extends Certifier {
 /** What the node modules need from the daemon. */
 export interface NodeModulesDeps {
   /** Null if the controller runs on another machine. */
-  controller(): LocalController | null;
+  controller(): ControllerHandle | null;
   /** Loads the adapters that only a worker needs. */
   workerDeps(): Promise<NodeWorkerDeps>;
   /** Starts the agent RPC server. Returns null if it is disabled. */
@@ -34,6 +37,10 @@ export interface NodeModulesDeps {
   ): Promise<{ stop(): Promise<void> } | null>;
   /** Called when the node's certificate or its trusted CAs have changed. */
   onCredentialsChanged(): void;
+  /** Called when the controller set may have changed. */
+  onControllersChanged(): void;
+  /** Checks that this node can become a controller, and returns the addresses that it would use. */
+  checkController(requirements: ControllerRequirements): Promise<ControllerAddress>;
   stopDaemon(): void;
 }
 
@@ -56,6 +63,7 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
   const gossip = gossipModule(context, {
     onMembers(members) {
       controller()?.onGossipMembers(members());
+      leader.onMembersChanged();
       if (worker && discovery.isControllerVisible()) worker.controlLink.link.retryNow();
     },
     stopDaemon,
@@ -68,6 +76,12 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
     later: () => identity,
   });
   const { controllers } = discovery;
+  const leader = leaderModule(context, {
+    gossip: gossip.gossip,
+    controllers,
+    link: () => worker?.controlLink ?? null,
+    checkController: deps.checkController,
+  });
   const pki = pkiModule(context, {
     controller,
     controllers,
@@ -82,6 +96,7 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
     certificate: pki.certificate,
     controller: () => controller()?.instance ?? null,
     onPeersChanged: () => notifyWorker(false),
+    onControllersChanged: deps.onControllersChanged,
     stopDaemon,
   });
   const workerRole: NodeModule = {
@@ -114,6 +129,7 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
   const modules = {
     gossip,
     discovery,
+    leader,
     // `identity` starts before `worker`, so that a controller that finds itself to be a clone of
     // another machine stops before it runs any task.
     identity,

@@ -1,5 +1,6 @@
 /** Implements the local-socket endpoints of a node on top of its modules. */
 
+import type { PromotionView } from '../../cluster/controllers/api.ts';
 import type { NetworkView } from '../../cluster/discovery/api.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
 import { MusterError, reworded } from '../../lib/errors.ts';
@@ -12,6 +13,7 @@ import type { WorkerModules } from './worker-modules.ts';
 
 interface Deps extends NodeModulesDeps {
   backup(directory: string): Promise<BackupView>;
+  promote(isDryRun: boolean): Promise<PromotionView>;
 }
 
 /** The local node: its modules, and the operations that the machine's owner can perform on it. */
@@ -54,6 +56,10 @@ export class Node implements Host {
     return { worker: tasks?.worker ?? null, isConnected };
   }
 
+  promote({ isDryRun }: { readonly isDryRun: boolean }): Promise<PromotionView> {
+    return this.#deps.promote(isDryRun);
+  }
+
   lending(): LendingState {
     return this.#lending().state;
   }
@@ -79,11 +85,18 @@ export class Node implements Host {
   }
 
   async leave({ force }: { readonly force: boolean }): Promise<LeaveView> {
-    const { name: cluster } = this.#context.membership().cluster;
-    if (this.#deps.controller()) {
+    const {
+      node,
+      controllers,
+      cluster: { name: cluster },
+    } = this.#context.membership();
+    if (node.roles.includes('controller')) {
       throw new MusterError('CONFLICT', 'a controller cannot leave its cluster', {
         details: 'the controller stores the cluster state, which would be lost',
-        suggestion: 'to delete the cluster, stop the node (muster down) and delete its MUSTER_HOME',
+        suggestion:
+          controllers.length > 1
+            ? `first run: muster controllers remove ${node.name}`
+            : 'to delete the cluster, stop the node (muster down) and delete its MUSTER_HOME',
       });
     }
     const running = this.worker?.tasks.worker.activeCount ?? 0;

@@ -29,7 +29,7 @@ import {
   healthRoutes,
 } from '../../platform/http/public-routes.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
-import { ApiServer, type ApiServerOptions } from '../../platform/http/server.ts';
+import type { ApiServerOptions, ServedApp } from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
 import { addArrayRoutes } from '../../tasks/arrays/routes.ts';
@@ -125,8 +125,8 @@ export interface ControllerServerOptions extends ApiServerOptions {
   readonly version: string;
 }
 
-/** Creates the server for a controller's REST API, web pages and local socket. */
-export function createControllerServer(options: ControllerServerOptions): ApiServer {
+/** Prepares a controller's REST API and web pages for an `ApiServer`. */
+export function serveController(options: ControllerServerOptions): ServedApp {
   const { clock, timing = serverTiming } = options;
   const { accounts, joining } = options.controller.modules;
   const stopping = new AbortController();
@@ -145,16 +145,12 @@ export function createControllerServer(options: ControllerServerOptions): ApiSer
     failedSignins,
     stopping: stopping.signal,
   });
-  return new ApiServer({
-    ...options,
+  return {
     makeApp: async () => {
       await app.ready();
       return { routing: app.routing };
     },
-    isLazy: false,
-    credentials: options.credentials(),
-    timing,
     stopping,
     close: async () => bodies.stop(),
-  });
+  };
 }

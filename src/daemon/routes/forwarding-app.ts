@@ -2,9 +2,11 @@
  * The HTTP application of a node that is not a controller. It serves local endpoints and forwards
  * the rest.
  */
+
 import { createHash } from 'node:crypto';
 import type { IncomingHttpHeaders } from 'node:http';
 import { pipeline } from 'node:stream/promises';
+import { TLSSocket } from 'node:tls';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -104,6 +106,7 @@ async function forward(
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<number | undefined> {
+  rejectOtherNodes(request);
   const { source } = request.caller;
   const signal = requestAbortSignal(reply, stopping);
   const response = await forwarder.send(request.raw, source, localRoleHeaders(source), signal);
@@ -112,6 +115,17 @@ async function forward(
   bodies.discard(request.raw);
   await relayResponse(response, reply.raw).catch(() => reply.raw.destroy());
   return response.statusCode;
+}
+
+/**
+ * Rejects a request from a node that takes this node for the leader. Forwarding it would replace
+ * that node's identity with this one's.
+ */
+function rejectOtherNodes({ raw: { socket } }: FastifyRequest): void {
+  if (!(socket instanceof TLSSocket && socket.authorized)) return;
+  throw new MusterError('UNAVAILABLE', 'this node is not the leader', {
+    suggestion: 'try again in a few seconds',
+  });
 }
 
 /**
@@ -131,6 +145,7 @@ async function forwardUpgrade(
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<void> {
+  rejectOtherNodes(request);
   const { source } = request.caller;
   const response = await forwarder.sendUpgrade(request.raw, source, localRoleHeaders(source));
   if (response.kind === 'accepted') {

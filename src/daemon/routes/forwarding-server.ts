@@ -1,4 +1,5 @@
-/** The API server of a node that is not a controller. */
+/** The API server of every node. It forwards requests, unless a controller's app replaces it. */
+import { promotion } from '../../cluster/controllers/api.ts';
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import type { MeasuredMachine } from '../../cluster/discovery/model/descriptor.ts';
 import { type MemberView, members } from '../../cluster/gossip/api.ts';
@@ -9,14 +10,24 @@ import { LocalLogOperations } from '../../observability/logs/controller.ts';
 import { EndpointHandlers, roleCheckMiddleware } from '../../platform/http/api/handlers.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
 import { BodyDeadline } from '../../platform/http/body-deadline.ts';
-import { Forwarder, type ForwardTarget } from '../../platform/http/forwarder.ts';
-import { ApiServer, type ApiServerOptions } from '../../platform/http/server.ts';
+import { type Failover, Forwarder, type ForwardTarget } from '../../platform/http/forwarder.ts';
+import {
+  ApiServer,
+  type ApiServerOptions,
+  type OtherProtocols,
+} from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins } from '../../platform/http/signin-throttle.ts';
 import { localReplicas } from '../../tasks/api/local-replicas.ts';
 import { localReplicaOperations } from '../../tasks/node/local-replicas.ts';
 import { host } from '../api.ts';
-import { type Host, hostOperations, memberOperations, networkOperations } from '../node/host.ts';
+import {
+  type Host,
+  hostOperations,
+  memberOperations,
+  networkOperations,
+  promotionOperations,
+} from '../node/host.ts';
 
 export interface ForwardingServerOptions extends ApiServerOptions {
   /** The local daemon, which is controlled through its local socket. */
@@ -31,6 +42,8 @@ export interface ForwardingServerOptions extends ApiServerOptions {
   measured(): MeasuredMachine | null;
   /** The controllers, in the order in which to try them. */
   controllers(): readonly ForwardTarget[];
+  readonly failover?: Failover;
+  readonly otherProtocols?: OtherProtocols;
 }
 
 /** Creates a server that offers the same API as a controller by forwarding requests to one. */
@@ -61,7 +74,8 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
         .add(
           localReplicas,
           localReplicaOperations(() => options.daemon.localWork()),
-        ),
+        )
+        .add(promotion, promotionOperations(options.daemon)),
       localFallback: new EndpointHandlers(roleCheckMiddleware)
         .add(members, memberOperations(options))
         .add(network, networkOperations(options)),

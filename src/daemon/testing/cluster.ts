@@ -1,4 +1,5 @@
 /** A real controller with its API server, for integration tests. */
+
 import { randomBytes } from 'node:crypto';
 import { join } from 'node:path';
 import type { Sessions } from '../../accounts/controller/sessions.ts';
@@ -15,6 +16,7 @@ import type { LocalRole } from '../../cluster/identity/model/node-roles.ts';
 import type { Authority, TlsCredentials } from '../../cluster/identity/ports.ts';
 import { type LendingChange, unrestrictedLending } from '../../cluster/lending/model/rules.ts';
 import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LineConnection, LineHandlers } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
@@ -23,7 +25,7 @@ import type { Alerts } from '../../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../../observability/alerts/ports.ts';
 import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import type { ForwardTarget } from '../../platform/http/forwarder.ts';
-import type { ApiServer } from '../../platform/http/server.ts';
+import { ApiServer } from '../../platform/http/server.ts';
 import { type ServerTiming, serverTiming } from '../../platform/http/server-timing.ts';
 import { WebSocketAcceptor } from '../../platform/link/websocket-channel.ts';
 import type { Store } from '../../platform/store/ports.ts';
@@ -34,7 +36,7 @@ import { consoleDirectory } from '../../web/console-files.ts';
 import { type ControllerDeps, openController } from '../controller/controller.ts';
 import type { ControllerModules } from '../controller/modules.ts';
 import { addNodeEndpoints } from '../node/host.ts';
-import { createControllerServer } from '../routes/controller-app.ts';
+import { type ControllerServerOptions, serveController } from '../routes/controller-app.ts';
 import { createForwardingServer } from '../routes/forwarding-server.ts';
 import { type TestLog, testControllerDeps, testNodeLog } from './controller-deps.ts';
 
@@ -293,5 +295,18 @@ function hostOf(calls: string[]) {
       calls.push(`leave ${force}`);
       return { cluster: 'home', is_removed: true, tasks_ended: 0 };
     },
+    promote: () => Promise.reject(new MusterError('CONFLICT', 'this node is not a controller')),
   };
+}
+
+function createControllerServer(options: ControllerServerOptions): ApiServer {
+  const { timing = serverTiming } = options;
+  const served = serveController(options);
+  return new ApiServer({
+    ...options,
+    ...served,
+    isLazy: false,
+    credentials: options.credentials(),
+    timing,
+  });
 }

@@ -1,11 +1,15 @@
 /** Minimal controller adapters for tests. */
+
 import { createHash } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { ScryptPasswords } from '../../accounts/scrypt-passwords.ts';
+import { leaderStatus } from '../../cluster/controllers/model/overview.ts';
+import type { Leadership } from '../../cluster/controllers/ports.ts';
 import { createCluster } from '../../cluster/enrolment/controller/create-cluster.ts';
+import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import { testIdentity } from '../../cluster/enrolment/testing/cluster.ts';
 import type { SigningAuthority } from '../../cluster/identity/ports.ts';
 import { MemoryAuthorityKeys } from '../../cluster/pki/testing/ca.ts';
@@ -82,6 +86,8 @@ export async function testControllerDeps(
     }),
     listener: () => ({ port: 0, start: async () => {}, stop: async () => {} }),
     address: () => address,
+    leadership: singleController(address),
+    holdsLease: () => true,
     gossipCounts: () => testGossipCounts,
     gossipKeys: () => [membership.gossip_key],
     isGossipKeyPinned: true,
@@ -96,6 +102,21 @@ export async function testControllerDeps(
     await rm(home, { recursive: true });
   };
   return { controllerDeps, home, log, membership, authority, keyPem, address, release };
+}
+
+/** The leadership of a controller that cannot add others. The end-to-end tests cover the real one. */
+function singleController(address: ControllerAddress): Leadership {
+  const unsupported = () => Promise.reject(new Error('this controller has no replication'));
+  return {
+    engine: () => 'sqlite',
+    knownSet: () => ({ generation: 0, revision: 0, controllers: [address] }),
+    adoptSet: async () => {},
+    statusOf: () => leaderStatus,
+    requirements: unsupported,
+    grow: unsupported,
+    shrink: unsupported,
+    transferTo: unsupported,
+  };
 }
 
 async function newCluster(store: Store, clock: Clock) {

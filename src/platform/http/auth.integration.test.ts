@@ -175,6 +175,11 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/internal/streams/none', 'node'],
   ['GET', `/internal/tasks/${missing}/stdin?attempt=1`, 'node'],
   ['GET', `/internal/tasks/${missing}/image?attempt=1`, 'node'],
+  ['POST', '/api/v1/node/promote', 'local', {}],
+  ['GET', '/api/v1/controllers', 'viewer'],
+  ['POST', '/api/v1/controllers', 'admin', { nodes: ['nothing'] }],
+  ['DELETE', '/api/v1/controllers/nothing', 'admin'],
+  ['POST', '/api/v1/controllers/nothing/transfer', 'admin', {}],
   ['GET', '/api/v1/ca', 'viewer'],
   // The overlap is invalid, so the CA is not rotated and later requests still work.
   ['POST', '/api/v1/ca', 'admin', { overlap_ms: 1e12 }],

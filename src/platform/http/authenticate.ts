@@ -181,11 +181,13 @@ function forwardedPrincipal(forwarder: NodeRecord, headers: IncomingHttpHeaders)
     );
   }
   const isGroup = headers[forwardedForHeader] === 'group';
+  // The local users of all controllers are one owner, so that a change of leader changes no owners.
+  const isController = !isGroup && forwarder.roles.includes('controller');
   return {
     kind: 'forwarded',
     // Users of the node's group socket get a separate actor, so that they do not own the tasks that
     // root submitted on that node.
-    actor: `node:${forwarder.name}${isGroup ? '/group' : ''}`,
+    actor: isController ? 'local' : `node:${forwarder.name}${isGroup ? '/group' : ''}`,
     role: lesserRole(role, forwarder.localRole),
     nodeId: forwarder.id,
   };

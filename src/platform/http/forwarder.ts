@@ -1,6 +1,7 @@
 /**
  * Forwards API requests and WebSockets from a non-controller node to a controller over mutual TLS.
  */
+
 import { randomUUID } from 'node:crypto';
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
 import {
@@ -16,6 +17,8 @@ import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { checkNodeIdentity } from '../../cluster/pki/model/certificates.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { pause } from '../../lib/system/clock.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import { platformLimits } from '../limits.ts';
 import type { Upgrade } from './upgrade.ts';
@@ -27,7 +30,22 @@ interface ForwarderDeps {
   controllers(): readonly ForwardTarget[];
   /** Default: `platformLimits.forwardedCallsMax`. */
   readonly callsMax?: number;
+  readonly failover?: Failover | undefined;
 }
+
+/** What the forwarder needs in order to wait for a new leader. */
+export interface Failover {
+  readonly clock: Clock;
+  /** Whether the cluster has several controllers. `controllers` then lists only the leader. */
+  isPossible(): boolean;
+  /** Returns the error for a request that no leader accepted. */
+  noLeader(): MusterError;
+}
+
+/** How long a request waits for a leader. A failover takes less than 10 s. */
+const holdMsMax = 15_000;
+/** Interval for checking whether the leader has changed. */
+const leaderCheckMs = 250;
 
 /** Connection timeout, after which the next controller is tried. */
 const connectTimeoutMs = 3000;
@@ -89,6 +107,50 @@ export class Forwarder {
     const signal = this.#admit(source, requestSignal);
     const body = new LazyBody(request);
     const headers = [...this.#headers(request, source, extra), ...body.framing];
+    const call = { request, body, headers, signal };
+    const { failover } = this.#deps;
+    if (failover?.isPossible()) return await this.#sendToLeader(call, failover);
+    const result = await this.#sendToAny(call, () => signal);
+    if ('response' in result) return result.response;
+    throw unreachable(result.failures);
+  }
+
+  /** Holds the request while there is no leader, and abandons a leader that has been replaced. */
+  async #sendToLeader(call: ForwardedCall, failover: Failover): Promise<IncomingMessage> {
+    const { clock } = failover;
+    const endMs = clock.now() + holdMsMax;
+    for (;;) {
+      const result = await this.#sendToAny(call, ({ id }) =>
+        this.#whileLeader(id, call.signal, clock),
+      );
+      if ('response' in result) return result.response;
+      const isOver = clock.now() > endMs;
+      if (isOver && result.failures[0]?.error.code !== 'UNAUTHENTICATED') throw failover.noLeader();
+      if (isOver) throw unreachable(result.failures);
+      if (!result.isRepeatable) throw outcomeUnknown();
+      await pause(clock, leaderCheckMs);
+      if (call.signal.aborted) throw toMusterError(call.signal.reason);
+    }
+  }
+
+  /** Returns a signal that aborts with `signal`, or when the controller is no longer the leader. */
+  #whileLeader(id: string, signal: AbortSignal, clock: Clock): AbortSignal {
+    const replaced = new AbortController();
+    const check = () => {
+      if (signal.aborted) return;
+      if (this.#deps.controllers().some((each) => each.id === id))
+        clock.after(leaderCheckMs, check);
+      else replaced.abort(outcomeUnknown());
+    };
+    clock.after(leaderCheckMs, check);
+    return AbortSignal.any([signal, replaced.signal]);
+  }
+
+  /** Tries the controllers in order. `isRepeatable` is false if one may have acted on the request. */
+  async #sendToAny(
+    { request, body, headers, signal }: ForwardedCall,
+    signalFor: (target: ForwardTarget) => AbortSignal,
+  ): Promise<{ response: IncomingMessage } | { failures: Failure[]; isRepeatable: boolean }> {
     const failures: Failure[] = [];
     const targets = this.#deps.controllers();
     for (const target of targets) {
@@ -98,18 +160,19 @@ export class Forwarder {
         method: request.method,
         path: request.url ?? '/',
         headers,
-        signal,
+        signal: signalFor(target),
       });
       try {
-        return await exchange.response(body);
+        return { response: await exchange.response(body) };
       } catch (error) {
         if (signal.aborted) throw toMusterError(signal.reason);
         failures.push({ at: target.https, error: tlsError(error) ?? toMusterError(error) });
         const isRead = request.method === 'GET' || request.method === 'HEAD';
-        if (body.isTaken || (exchange.isConnected && !isRead)) break;
+        if (body.isTaken || (exchange.isConnected && !isRead))
+          return { failures, isRepeatable: false };
       }
     }
-    throw unreachable(failures);
+    return { failures, isRepeatable: true };
   }
 
   /** Like `send`, for a WebSocket upgrade request. */
@@ -331,6 +394,24 @@ function tooManyCalls(): MusterError {
 interface Failure {
   readonly at: string;
   readonly error: MusterError;
+}
+
+interface ForwardedCall {
+  readonly request: IncomingMessage;
+  readonly body: LazyBody;
+  readonly headers: string[];
+  readonly signal: AbortSignal;
+}
+
+function outcomeUnknown(): MusterError {
+  return new MusterError(
+    'UNAVAILABLE',
+    'the connection to the leader was lost during the request',
+    {
+      details: 'the request may or may not have taken effect',
+      suggestion: 'check the result, then try again',
+    },
+  );
 }
 
 function unreachable(failures: readonly Failure[]): MusterError {

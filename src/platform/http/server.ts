@@ -47,9 +47,25 @@ const closeIdleMs = 20;
 /** The part of the app that handles requests. */
 export type RequestRouter = Pick<App, 'routing'>;
 
-interface ServerDeps {
+/** An app and its lifetime. */
+export interface ServedApp {
   /** Creates the app. Called once, unless it fails. */
   makeApp(): Promise<RequestRouter>;
+  /** Aborted to end long polls and streams, when the server stops or no longer serves the app. */
+  readonly stopping: AbortController;
+  /** Releases the app's resources. */
+  close(): Promise<void>;
+}
+
+/** Protocols other than HTTP on the HTTPS port. */
+export interface OtherProtocols {
+  /** Their ALPN names. */
+  readonly names: readonly string[];
+  /** Authenticates and serves a connection. Returns false if the server must close it. */
+  accept(socket: TLSSocket): boolean;
+}
+
+interface ServerDeps extends ServedApp {
   /** Defers `makeApp` until the first request, which saves memory on nodes that receive none. */
   readonly isLazy: boolean;
   readonly clock: Clock;
@@ -60,10 +76,7 @@ interface ServerDeps {
   readonly group?: GroupSocket | undefined;
   readonly credentials: TlsCredentials;
   readonly timing: ServerTiming;
-  /** Aborted at shutdown to end long polls and streams. */
-  readonly stopping: AbortController;
-  /** Releases the app's resources. */
-  close(): Promise<void>;
+  readonly otherProtocols?: OtherProtocols;
 }
 
 /** Serves one app to the network over TLS and to local users on Unix sockets. */
@@ -74,6 +87,8 @@ export class ApiServer {
   /** The sockets that can carry requests. For TLS, this is after the handshake. */
   readonly #established = new Set<Socket>();
   #app: Promise<RequestRouter> | null = null;
+  /** The app that `serveInstead` has put in place of `#app`. */
+  #replacement: { readonly served: ServedApp; readonly router: RequestRouter } | null = null;
   /** Passes each connection to `#http1` or `#http2`, depending on ALPN. */
   #tls: TlsServer | null = null;
   /** The SNI names for which a separate certificate has been installed. */
@@ -117,7 +132,7 @@ export class ApiServer {
       // Browsers have no client certificate. If a client presents one, `Peers` verifies it.
       requiresCertificate: false,
       handshakeMs: timing.headMs,
-      ALPNProtocols: ['h2', 'http/1.1'],
+      ALPNProtocols: ['h2', 'http/1.1', ...(this.#deps.otherProtocols?.names ?? [])],
       accept: (socket) => this.#accept(socket),
     });
     this.#installSniCertificates(credentials);
@@ -142,6 +157,11 @@ export class ApiServer {
 
   #accept(socket: TLSSocket): boolean {
     if (this.#stopped !== null) return false;
+    const { otherProtocols } = this.#deps;
+    if (otherProtocols?.names.includes(socket.alpnProtocol || '')) {
+      track(this.#established, socket);
+      return otherProtocols.accept(socket);
+    }
     if (socket.alpnProtocol === 'h2') {
       track(this.#established, socket);
       this.#serveHttp2(socket).catch(() => void socket.destroy());
@@ -160,7 +180,20 @@ export class ApiServer {
     this.#http2.accept(socket);
   }
 
+  /**
+   * Serves new requests with another app, or with the original one again if `served` is null. Open
+   * connections stay open, but the streams of a replaced replacement end.
+   */
+  async serveInstead(served: ServedApp | null): Promise<void> {
+    const next = served && { served, router: await served.makeApp() };
+    const previous = this.#replacement?.served;
+    this.#replacement = next;
+    previous?.stopping.abort(replacedError());
+    await previous?.close();
+  }
+
   #ready(): Promise<RequestRouter> {
+    if (this.#replacement) return Promise.resolve(this.#replacement.router);
     this.#app ??= this.#deps.makeApp().catch((error: unknown) => {
       // Loading modules fails when file descriptors run out, so retry on the next request.
       this.#app = null;
@@ -209,7 +242,7 @@ export class ApiServer {
   }
 
   async #stop(): Promise<void> {
-    this.#deps.stopping.abort(shutdownError());
+    for (const app of [this.#deps, this.#replacement?.served]) app?.stopping.abort(shutdownError());
     const servers = [this.#tls, this.#http1, this.#group].filter((server) => server !== null);
     // Close connections that have never sent a byte, because `closeIdleConnections` skips them.
     for (const socket of this.#established) if (socket.bytesRead === 0) socket.destroy();
@@ -221,6 +254,7 @@ export class ApiServer {
     stopClosing();
     stopTimer();
     await this.#app?.catch(() => null);
+    await this.serveInstead(null);
     await this.#deps.close();
   }
 
@@ -296,6 +330,12 @@ function http1OptionsOf({ headMs, checkMs }: ServerTiming) {
 /** The abort reason for requests that are interrupted by shutdown. */
 function shutdownError(): MusterError {
   return new MusterError('UNAVAILABLE', 'this node is stopping', {
+    suggestion: 'try again in a few seconds',
+  });
+}
+
+function replacedError(): MusterError {
+  return new MusterError('UNAVAILABLE', 'this controller is no longer the leader', {
     suggestion: 'try again in a few seconds',
   });
 }

@@ -22,6 +22,8 @@ export interface LinkMembers {
 export interface LinkAdapters {
   /** Creates the listener for control links. */
   listener(members: LinkMembers): LineListener;
+  /** Whether no other controller can be the leader at this moment. */
+  readonly holdsLease: () => boolean;
 }
 
 interface LinkModuleDeps {
@@ -58,6 +60,7 @@ export function linkModule(
     clock,
     log,
     handlers,
+    holdsLease: context.holdsLease,
     onMetrics: (nodeId, measurement) => metrics.record(nodeId, measurement),
     registered: (nodeId, registration) =>
       modules().flatMap((module) => module.onRegister?.(nodeId, registration) ?? []),

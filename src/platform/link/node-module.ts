@@ -59,6 +59,7 @@ export function linkModule(
   const link: LinkClient = new LinkClient({
     dial,
     targets: () => controllers().flatMap((controller) => targetOf(controller, 'link') ?? []),
+    hasSeveralControllers: () => context.membership().controllers.length > 1,
     envelope: new LinkEnvelope({ senderId: identity.nodeId, boot }),
     clock,
     random,
@@ -98,7 +99,13 @@ export function linkModule(
     // on this node again.
     endWorkloads: () => link.announceShutdown(),
   };
-  return { ...module, link, apiTarget, isConnected: () => connectedTo !== null };
+  return {
+    ...module,
+    link,
+    apiTarget,
+    isConnected: () => connectedTo !== null,
+    connectedTo: () => connectedTo,
+  };
 }
 
 /** Owns the HTTP client for file transfers and streams to the connected controller. */

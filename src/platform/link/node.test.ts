@@ -32,6 +32,7 @@ class AsyncManualClock implements Clock {
 
   async advance(ms: number): Promise<void> {
     const untilMs = this.#nowMs + ms;
+    await new Promise((resolve) => setImmediate(resolve));
     for (;;) {
       const next = this.#timers.toSorted((a, b) => a.atMs - b.atMs)[0];
       if (next === undefined || next.atMs > untilMs) break;

@@ -2,7 +2,8 @@
  * The node's end of the control link.
  *
  * States: stopped, waiting to reconnect, dialling, connected but not registered, and registered.
- * After a certificate renewal, the client dials again while the current connection stays in use.
+ * After a certificate renewal, or when another controller may have become the leader, the client
+ * dials again while the current connection stays in use. Only the leader accepts connections.
  *
  * Invariants: messages are sent only on the newest connection, and a started client that has no
  * connection is always dialling or has a retry scheduled.
@@ -29,6 +30,10 @@ import {
 /** Bounds of the reconnect delay, which doubles after each failure and has jitter. */
 const backOffMinMs = 500;
 const backOffMaxMs = 30_000;
+/** With several controllers, a new leader is expected within seconds. */
+const failoverBackOffMaxMs = 2000;
+/** With several controllers, the others are dialled when a heartbeat is unacknowledged for this long. */
+const suspectLeaderMs = 2000;
 
 /**
  * The link is dropped when `unackedMax` heartbeats are unacknowledged and the oldest of them was
@@ -63,6 +68,8 @@ export interface LinkClientHandlers {
 interface LinkClientDeps {
   readonly dial: DialLine;
   readonly targets: () => readonly LineTarget[];
+  /** Default: false. */
+  readonly hasSeveralControllers?: () => boolean;
   readonly envelope: LinkEnvelope;
   readonly clock: Clock;
   readonly random: RandomSource;
@@ -98,6 +105,9 @@ export class LinkClient {
   readonly #requests: PendingLinkRequests;
   /** Counts dials, so that events from an abandoned connection can be recognised. */
   #dials = 0;
+  /** Counts rounds of dials. Only the latest round may open a connection. */
+  #rounds = 0;
+  #cancelSuspicion: () => void = () => {};
   /** The number of the dial that opened the current connection, or 0 if there is no connection. */
   #generation = 0;
 
@@ -141,6 +151,7 @@ export class LinkClient {
     if (this.#isStopped) return;
     this.#isStopped = true;
     this.#cancelTimer();
+    this.#cancelSuspicion();
     if (!this.#connection) return;
     this.announceShutdown();
     this.#connection.close();
@@ -155,6 +166,16 @@ export class LinkClient {
     if (this.#isStopped || this.#connection || this.#isDialing) return;
     this.#failures = 0;
     void this.#dial();
+  }
+
+  /** Dials the controllers now, except for the connected one. Abandons any dial in progress. */
+  findLeader(): void {
+    if (!this.#isStopped) void this.#dial(this.#connection?.peerNodeId);
+  }
+
+  /** Closes the link because its controller is no longer the leader. The client then reconnects. */
+  disconnect(): void {
+    this.#drop(new MusterError('UNAVAILABLE', 'the controller is no longer the leader'));
   }
 
   /**
@@ -196,48 +217,72 @@ export class LinkClient {
   }
 
   /**
-   * Connects to the next controller. Never rejects: every failure schedules a retry, because the
-   * node would otherwise stay offline.
+   * Connects to the leader. Never rejects: every failure schedules a retry, because the node would
+   * otherwise stay offline.
+   * @param exceptId A controller not to dial.
    */
-  async #dial(): Promise<void> {
-    const { dial, targets, log } = this.#deps;
+  async #dial(exceptId?: string): Promise<void> {
     if (!this.#connection) this.#cancelTimer();
-    this.#dials += 1;
-    const generation = this.#dials;
-    let target: LineTarget | undefined;
+    const round = ++this.#rounds;
+    let generation = -1;
     this.#isDialing = true;
     try {
-      const candidates = targets();
-      target = candidates[this.#failures % Math.max(1, candidates.length)];
-      if (!target) return this.#retry();
-      const connection = await dial(target, {
+      const opened = await this.#connectToAny(exceptId);
+      if (this.#isStopped || round !== this.#rounds) return opened?.connection.close();
+      if (!opened) return this.#retry();
+      if (this.#connection?.peerNodeId === opened.connection.peerNodeId)
+        this.#replaced.push(this.#connection);
+      else this.disconnect();
+      generation = opened.generation;
+      this.#generation = generation;
+      this.#opened(opened.connection);
+    } catch (error) {
+      const problem = toMusterError(error);
+      this.#logFailure(undefined, problem);
+      // If the connection opened but registration threw, close it. Otherwise it would stay unused.
+      if (this.#generation === generation) this.#drop(problem);
+      this.#retry();
+    } finally {
+      if (round === this.#rounds) this.#finishRound();
+    }
+  }
+
+  #finishRound(): void {
+    this.#isDialing = false;
+    const isOutdated = this.#isOutdated;
+    this.#isOutdated = false;
+    if (isOutdated) this.renew();
+  }
+
+  /** Dials one address of each controller at once. Resolves with null if none accepts. */
+  async #connectToAny(exceptId: string | undefined) {
+    const byController = Map.groupBy(this.#deps.targets(), ({ nodeId }) => nodeId);
+    const targets = [...byController.values()]
+      .flatMap((addresses) => addresses[this.#failures % addresses.length] ?? [])
+      .filter(({ nodeId }) => nodeId !== exceptId);
+    const attempts = targets.map(async (target) => {
+      const generation = ++this.#dials;
+      const connection = await this.#deps.dial(target, {
         lines: (lines) => this.#lines(generation, lines),
         overflow: () => this.#connection?.close(),
         closed: (problem) => this.#closed(generation, problem),
       });
-      if (this.#isStopped) return connection.close();
-      if (this.#connection) this.#replaced.push(this.#connection);
-      this.#generation = generation;
-      this.#opened(connection);
-    } catch (error) {
-      const problem = toMusterError(error);
-      const where = target && `${target.host}:${target.port}`;
-      log.warn('failed to connect to the controller', {
-        where,
-        problem: problem.message,
-        details: problem.details,
-      });
-      // If the connection opened but registration threw, close it. Otherwise it would stay unused.
-      const unused = this.#generation === generation ? this.#connection : null;
-      this.#closed(generation, problem);
-      unused?.close();
-      this.#retry();
-    } finally {
-      this.#isDialing = false;
-      const isOutdated = this.#isOutdated;
-      this.#isOutdated = false;
-      if (isOutdated) this.renew();
+      return { connection, generation };
+    });
+    const opened = await Promise.any(attempts).catch(() => null);
+    for (const [at, attempt] of attempts.entries()) {
+      attempt.then(
+        (other) => other === opened || other.connection.close(),
+        (error: unknown) => opened ?? this.#connection ?? this.#logFailure(targets[at], error),
+      );
     }
+    return opened;
+  }
+
+  #logFailure(target: LineTarget | undefined, error: unknown): void {
+    const { message: problem, details } = toMusterError(error);
+    const where = target && `${target.host}:${target.port}`;
+    this.#deps.log.warn('failed to connect to the controller', { where, problem, details });
   }
 
   #opened(connection: LineConnection): void {
@@ -261,12 +306,24 @@ export class LinkClient {
     const { clock, heartbeatMs, handlers } = this.#deps;
     this.#cancelTimer();
     this.#cancelTimer = clock.after(heartbeatMs, () => {
-      if (this.#hasTimedOut()) return this.#abandon();
+      if (this.#hasTimedOut())
+        return this.#drop(
+          new MusterError('TIMEOUT', 'the controller stopped acknowledging heartbeats'),
+        );
       // Schedule the next heartbeat first, so that an exception below does not stop the timer.
       this.#scheduleHeartbeat();
       if (this.#isRegistered) this.#closeReplaced();
       this.#isResentWithoutMetrics = false;
       this.send({ message_type: 'heartbeat', data: handlers.heartbeat() });
+      if (this.#deps.hasSeveralControllers?.()) this.#watchForAcknowledgement();
+    });
+  }
+
+  /** Finds a new leader even where gossip, which normally announces it, does not arrive. */
+  #watchForAcknowledgement(): void {
+    this.#cancelSuspicion();
+    this.#cancelSuspicion = this.#deps.clock.after(suspectLeaderMs, () => {
+      if (this.#connection && this.#unacked.size > 0) this.findLeader();
     });
   }
 
@@ -280,13 +337,11 @@ export class LinkClient {
     return this.#unacked.size >= unackedMax && silentMs >= unackedTimeoutMs;
   }
 
-  #abandon(): void {
+  #drop(problem: MusterError): void {
     const connection = this.#connection;
-    this.#closed(
-      this.#generation,
-      new MusterError('TIMEOUT', 'the controller stopped acknowledging heartbeats'),
-    );
-    connection?.close();
+    if (!connection) return;
+    this.#closed(this.#generation, problem);
+    connection.close();
   }
 
   /**
@@ -294,10 +349,8 @@ export class LinkClient {
    * a version 1 controller accepts every node.
    */
   #rejectVersion(controllerVersion: number): void {
-    const connection = this.#connection;
     this.#rejection = versionMismatch(linkVersion, controllerVersion);
-    this.#closed(this.#generation, new MusterError('UNAVAILABLE', this.#rejection.message));
-    connection?.close();
+    this.#drop(new MusterError('UNAVAILABLE', this.#rejection.message));
   }
 
   #closeReplaced(): void {
@@ -326,7 +379,8 @@ export class LinkClient {
     // certificate renewal and the old link is still open.
     if (this.#isStopped || this.#connection) return;
     const { clock, random } = this.#deps;
-    const ceilingMs = Math.min(backOffMaxMs, backOffMinMs * 2 ** Math.min(this.#failures, 10));
+    const maxMs = this.#deps.hasSeveralControllers?.() ? failoverBackOffMaxMs : backOffMaxMs;
+    const ceilingMs = Math.min(maxMs, backOffMinMs * 2 ** Math.min(this.#failures, 10));
     this.#failures += 1;
     // Randomise half of the delay, so that nodes do not all reconnect at the same time.
     const delayMs = ceilingMs / 2 + (random.uint32() / 2 ** 32) * (ceilingMs / 2);

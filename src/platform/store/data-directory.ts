@@ -6,9 +6,12 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { removeTree } from '../../lib/system/remove-tree.ts';
 import { externalAttemptsDirectory } from '../../lib/system/task-paths.ts';
 import { isPostgresUrl, parsePostgresUrl } from './model/postgres-url.ts';
-import type { SharedStore, Store } from './ports.ts';
+import type { SharedStore } from './ports.ts';
 import { Ballast, ballastPath } from './sqlite/ballast.ts';
-import type { SqliteStoreOptions } from './sqlite/store.ts';
+import type { Replica, SqliteStoreOptions } from './sqlite/store.ts';
+
+/** A local SQLite store, or a store that all controllers share. */
+export type ControllerStore = Replica | SharedStore;
 
 /** The store's file name, in the data directory and in a backup. */
 export const storeFileName = 'store.sqlite';
@@ -43,7 +46,7 @@ export async function openStore({
   readPassword,
   clusterId,
   ...options
-}: OpenStoreOptions): Promise<Store | SharedStore> {
+}: OpenStoreOptions): Promise<ControllerStore> {
   if (!isPostgresUrl(setting)) {
     const { createSqliteStore } = await import('./sqlite/store.ts');
     const store = createSqliteStore(options);

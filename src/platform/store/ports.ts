@@ -189,3 +189,11 @@ export interface LeaderLease {
 export interface SharedStore extends Store {
   readonly lease: LeaderLease;
 }
+
+/** A place in the journal that replicates a SQLite store. */
+export interface JournalPosition {
+  /** Random. Sequence numbers of different journals are not comparable. */
+  readonly journalId: string;
+  /** The sequence number of an entry. The first entry has the number 1. */
+  readonly seq: number;
+}

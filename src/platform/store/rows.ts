@@ -19,8 +19,11 @@ import type { Write } from './ports.ts';
 export type Cell = string | number | null;
 export type Row = readonly Cell[];
 
-/** An encoded write: its kind, followed by the cells in the order documented at `encodeWrite`. */
-export type EncodedWrite = readonly [Write['kind'], ...Cell[]];
+/**
+ * An encoded write: its kind, followed by the cells in the order documented at `encodeWrite`. Only
+ * SQLite's pruning creates `audit.delete`, whose cell is the entry's row number.
+ */
+export type EncodedWrite = readonly [Write['kind'] | 'audit.delete', ...Cell[]];
 
 /** The task columns, in the order that queries select them and `decodeTask` reads them. */
 export const taskColumns = [

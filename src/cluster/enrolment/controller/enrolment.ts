@@ -360,15 +360,14 @@ export class Enrolment {
     });
   }
 
-  /** Rejects with NOT_FOUND, or CONFLICT for the only controller. */
+  /** Rejects with NOT_FOUND, or CONFLICT for a controller. */
   removeNode(nodeId: string, audit: AuditedCommit): Promise<void> {
     return this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
       if (this.#isController(nodeId)) {
-        throw new MusterError('CONFLICT', 'the controller cannot be removed', {
-          details: 'this node is the only controller and holds the cluster state',
-          suggestion:
-            'to move the controller, run muster backup on the old machine and muster restore on the new one',
+        throw new MusterError('CONFLICT', 'a controller cannot be removed from the cluster', {
+          details: 'this node holds the cluster state',
+          suggestion: giveUpRoleHint(node),
         });
       }
       await this.#registry.revoke(node, this.#deps.clock.wallNow(), audit);
@@ -380,12 +379,12 @@ export class Enrolment {
    * NOT_FOUND, or CONFLICT for a controller.
    */
   setTrust(nodeId: string, isTrusted: boolean, audit: AuditedCommit): Promise<NodeRecord> {
-    const change = (): Partial<NodeRecord> => {
+    const change = (node: NodeRecord): Partial<NodeRecord> => {
       if (isTrusted) return { isUntrusted: false };
       if (!this.#isController(nodeId)) return { isUntrusted: true, localRole: 'none' };
-      throw new MusterError('CONFLICT', 'the controller cannot be untrusted', {
+      throw new MusterError('CONFLICT', 'a controller cannot be untrusted', {
         details: 'this node holds the cluster state, the secrets and the CA key',
-        suggestion: 'move the controller to another machine with muster backup and muster restore',
+        suggestion: giveUpRoleHint(node),
       });
     };
     return this.updateNode(nodeId, change, audit);
@@ -418,6 +417,10 @@ export class Enrolment {
       suggestion: 'list the nodes: muster nodes list',
     });
   }
+}
+
+function giveUpRoleHint({ name }: NodeRecord): string {
+  return `first make another node the leader (muster controllers add, then transfer), then run: muster controllers remove ${name}`;
 }
 
 function enrolmentQueueFull(): MusterError {

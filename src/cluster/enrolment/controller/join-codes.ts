@@ -232,9 +232,8 @@ function checkOptions(addresses: readonly string[], ttlMs: number): void {
 }
 
 function secondController(): MusterError {
-  return new MusterError('INVALID_ARGUMENT', 'a cluster can have only one controller', {
-    details: 'joining as an additional controller is not supported yet',
-    suggestion: 'invite the machine as a worker: --role worker',
+  return new MusterError('INVALID_ARGUMENT', 'a machine cannot join as a controller', {
+    suggestion: 'invite it with --role worker, then run: muster controllers add NODE',
   });
 }
 

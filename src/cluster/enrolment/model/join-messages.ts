@@ -114,6 +114,8 @@ export const ControllerAddress = Type.Object({
   link: ServerAddress,
   https: ServerAddress,
   gossip: Type.Optional(ServerAddress),
+  /** The node's name, for error messages. */
+  name: Type.Optional(text(64)),
 });
 export type ControllerAddress = Static<typeof ControllerAddress>;
 
@@ -149,6 +151,13 @@ export const ClusterFacts = Type.Object({
   ca_pem: Type.Optional(pem('certificate of the current CA')),
   former_cas: Type.Optional(Type.Array(EarlierCa, { maxItems: clusterLimits.formerCasMax })),
   controllers: Type.Array(ControllerAddress, { maxItems: 64 }),
+  /** Orders the versions of `controllers`. See `ControllerSet`. Absent means 0 and 0. */
+  controllers_version: Type.Optional(
+    Type.Object({
+      generation: Type.Integer({ minimum: 0 }),
+      revision: Type.Integer({ minimum: 0 }),
+    }),
+  ),
   gossip_key: GossipKey,
   /** Keys that are accepted but not used for sending, during a key rotation. */
   other_gossip_keys: Type.Optional(Type.Array(GossipKey, { maxItems: gossipKeysMax - 1 })),

@@ -26,9 +26,9 @@ import {
   parseDoctorQuery,
 } from '../../doctor/model/facts.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
-import { decodeNodeTags, encodeNodeTags } from '../../nodes/model/node-tags.ts';
+import { decodeNodeTags, encodeNodeTags, nodeTagNames } from '../../nodes/model/node-tags.ts';
 import type { MemberView } from '../api.ts';
-import type { IncomingQuery, Member, MemberChange } from '../model/serf/serf-types.ts';
+import type { IncomingQuery, Member, MemberChange, Tags } from '../model/serf/serf-types.ts';
 import { type KeyRing, keyTexts, replaceKeys } from '../model/wire/key-ring.ts';
 import { type SerfHandlers, SerfNode } from './serf-node.ts';
 
@@ -63,6 +63,7 @@ export class Gossip {
   readonly #context: NodeContext;
   readonly #keyRing: KeyRing | null;
   readonly #supervisor: GossipSupervisor;
+  #leaderTag: string | null = null;
 
   constructor(context: NodeContext, callbacks: GossipDeps) {
     const { clock, log, config, membership } = context;
@@ -203,24 +204,46 @@ export class Gossip {
     }
   }
 
+  /**
+   * Publishes the node's current roles.
+   * @param leaderTag See `leaderTag`. Null unless this node is the leader.
+   */
+  announceRole(leaderTag: string | null): void {
+    this.#leaderTag = leaderTag;
+    const { name } = this.#context.membership().node;
+    const current = this.members().find((member) => member.name === name)?.tags;
+    if (current === undefined) return;
+    const own = this.#tags();
+    if (nodeTagNames.every((tag) => own.get(tag) === current.get(tag))) return;
+    const custom = [...current].filter(([tag]) => !nodeTagNames.includes(tag));
+    // The tags take effect locally at once. A rejection only means that the broadcast timed out.
+    this.serf?.setTags(new Map([...custom, ...own])).catch(() => {});
+  }
+
+  #tags(): Tags {
+    const { ports, membership, identity } = this.#context;
+    const { roles } = membership().node;
+    const tags = encodeNodeTags({
+      id: identity.nodeId,
+      roles,
+      version,
+      linkPort: roles.includes('controller') ? ports.link : null,
+      httpsPort: ports.https,
+      memoryPort: null,
+    });
+    return this.#leaderTag === null ? tags : new Map([...tags, ['leader', this.#leaderTag]]);
+  }
+
   #create(host: string, handlers: SerfHandlers): SerfNode {
-    const { config, clock, log, random, ports, membership, identity } = this.#context;
-    const { name, roles } = membership().node;
+    const { config, clock, log, random, ports, membership } = this.#context;
+    const { name } = membership().node;
     const bind = { host: textOf(config, 'bind'), port: ports.gossip };
     const { gossip: profile } = timingOf(config);
-    const isController = roles.includes('controller');
     return new SerfNode({
       serf: {
         name,
         address: { host, port: ports.gossip },
-        tags: encodeNodeTags({
-          id: identity.nodeId,
-          roles,
-          version,
-          linkPort: isController ? ports.link : null,
-          httpsPort: ports.https,
-          memoryPort: null,
-        }),
+        tags: this.#tags(),
         profile,
         timing: leaveTiming,
         // During a rotation, the removed node could otherwise list the new key by using the old one.

@@ -2,9 +2,11 @@
  * The node's in-memory membership, and the TLS credentials and controller addresses derived from
  * it.
  */
+
 import { X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { toMusterError } from '../../../lib/errors.ts';
+import { addressText } from '../../../lib/ip-address.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
 import type { ControllerAddress, JoinAnswer } from '../../enrolment/model/join-messages.ts';
@@ -54,8 +56,25 @@ export async function saveControllerAddress(
 ): Promise<void> {
   await changeMembership(({ controllers, ...others }) => ({
     ...others,
-    controllers: controllers.map((each) => (each.node_id === own.node_id ? own : each)),
+    controllers: controllers.map((each) =>
+      each.node_id === own.node_id ? { ...each, ...own } : each,
+    ),
   }));
+}
+
+/** Returns the addresses at which this node is, or would be, a controller. */
+export function controllerAddressOf({
+  identity,
+  localAddresses,
+  ports,
+}: Pick<NodeContext, 'identity' | 'localAddresses' | 'ports'>): ControllerAddress {
+  const [host = ''] = localAddresses.advertised();
+  return {
+    node_id: identity.nodeId,
+    link: addressText({ host, port: ports.link }),
+    https: addressText({ host, port: ports.https }),
+    gossip: addressText({ host, port: ports.gossip }),
+  };
 }
 
 /** Derives the certificates that a member presents and the CAs that it trusts. */

@@ -17,7 +17,15 @@ export interface NodeTags {
 }
 
 /** Tag names that Muster reserves. Custom tags must use other names. */
-export const nodeTagNames: readonly string[] = ['id', 'roles', 'ver', 'link', 'http', 'mem'];
+export const nodeTagNames: readonly string[] = [
+  'id',
+  'roles',
+  'ver',
+  'link',
+  'http',
+  'mem',
+  'leader',
+];
 
 const rolesMax = 8;
 const textLengthMax = 64;

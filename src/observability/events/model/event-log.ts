@@ -27,6 +27,7 @@ export interface ClusterEvent {
     | 'ca_replaced'
     | 'ca_settled'
     | 'copy_found'
+    | 'leader_changed'
     | 'notice';
   /** The node's name; for a task, the node that it is assigned to. Null if there is none. */
   readonly node: string | null;

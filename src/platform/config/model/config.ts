@@ -331,6 +331,15 @@ export function timingOf(config: Config): NodeTiming {
   };
 }
 
+/** Throws INVALID_CONFIG if the setting is outside the range that etcd's timeouts allow. */
+export function leaderLeaseMs(config: Config): number {
+  const leaseMs = parseDuration(textOf(config, 'controllers.lease'));
+  if (leaseMs >= 2000 && leaseMs <= 60_000) return leaseMs;
+  throw new MusterError('INVALID_CONFIG', 'controllers.lease is not valid: it must be 2s to 1m', {
+    suggestion: 'change or remove the setting',
+  });
+}
+
 /**
  * Whether LAN beacons are enabled. Port 0 disables them, because every node would pick a different
  * port and receive nothing.

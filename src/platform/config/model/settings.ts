@@ -210,6 +210,13 @@ const table = [
       'file (mode 0600) whose first line is the password of the PostgreSQL user in `store`',
   },
   {
+    key: 'controllers.lease',
+    kind: 'duration',
+    default: '3s',
+    description:
+      'how long the leader lease lasts, from 2s to 1m; a longer lease tolerates slower machines but delays failover',
+  },
+  {
     key: 'files.keep_max',
     kind: 'size',
     description:

@@ -48,6 +48,8 @@ export interface LinkServerDeps {
   readonly envelope: LinkEnvelope;
   readonly clock: Clock;
   readonly log: Log;
+  /** See `LinkAdapters`. Default: always true. */
+  readonly holdsLease?: () => boolean;
   /**
    * Handlers for messages that the queue does not handle. They receive the node's id as context.
    */
@@ -221,6 +223,9 @@ export class LinkServer {
   #send(connection: LineConnection, outgoing: OutgoingMessage): void {
     // Every outgoing message passes through here, including broadcasts.
     if (!this.#deps.queue.links.maySend(connection.peerNodeId, outgoing.message_type)) return;
+    // An acknowledgement renews the leases of the node's attempts. Another controller may be the
+    // leader by now, and would start those attempts elsewhere.
+    if (this.#deps.holdsLease?.() === false) return connection.close();
     if (connection.backlogBytes > platformLimits.linkBacklogBytesMax) {
       this.counters.slow_peer += 1;
       return connection.close();

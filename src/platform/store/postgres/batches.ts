@@ -13,6 +13,8 @@ const steps: Readonly<Record<EncodedWrite[0], number>> = {
   'document.put': 4,
   'document.delete': 5,
   'audit.append': 6,
+  // Only the SQLite store creates this write.
+  'audit.delete': 7,
 };
 
 /**

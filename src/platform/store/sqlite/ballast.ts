@@ -142,7 +142,7 @@ export function diskFullAwareCommitter(
  * Whether clients can cause such calls without limit, so that a full disk must reject them. This
  * applies to new tasks and to standalone audit entries, such as denials.
  */
-function isUnbounded(call: Call): boolean {
+export function isUnbounded(call: Call): boolean {
   if (call.some(([kind]) => kind === 'task.insert')) return true;
   return call.length > 0 && call.every(([kind]) => kind === 'audit.append');
 }
@@ -151,7 +151,7 @@ function isFull(error: unknown): boolean {
   return fromSqliteError(error, '').message === diskFullError().message;
 }
 
-function diskFullError(): MusterError {
+export function diskFullError(): MusterError {
   return new MusterError('STORAGE_FULL', 'the disk is full', {
     details: 'the remaining space is reserved for task results and cleanup',
     suggestion:

@@ -18,7 +18,11 @@ import { transact } from './database.ts';
  */
 export type Committer = (calls: readonly Call[]) => readonly FailedCall[];
 
-export function createCommitter(database: DatabaseSync): Committer {
+/** @param failsOneCall Whether an error fails only its own call. Otherwise it aborts the group. */
+export function createCommitter(
+  database: DatabaseSync,
+  failsOneCall: (error: unknown) => boolean = () => true,
+): Committer {
   const apply = createWriter(database);
   const applyCall = (call: Call) => call.forEach(apply);
 
@@ -28,7 +32,7 @@ export function createCommitter(database: DatabaseSync): Committer {
       return [];
     } catch {
       // Savepoints cost a third of the throughput, so use them only to retry a failed group.
-      return commitWithSavepoints(database, calls, applyCall);
+      return commitWithSavepoints(database, calls, applyCall, failsOneCall);
     }
   };
 }
@@ -37,6 +41,7 @@ function commitWithSavepoints(
   database: DatabaseSync,
   calls: readonly Call[],
   applyCall: (call: Call) => void,
+  failsOneCall: (error: unknown) => boolean,
 ): readonly FailedCall[] {
   const failed: FailedCall[] = [];
   transact(database, () => {
@@ -46,7 +51,7 @@ function commitWithSavepoints(
         applyCall(call);
       } catch (error) {
         // On a full or failing disk, SQLite may have rolled back the whole transaction.
-        if (!database.isTransaction) throw error;
+        if (!database.isTransaction || !failsOneCall(error)) throw error;
         database.exec('rollback to one_call');
         failed.push({ index, error });
       }
@@ -57,7 +62,7 @@ function commitWithSavepoints(
 }
 
 /** Uses one prepared statement per kind of write. The cells are in the order of `encodeWrite`. */
-function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
+export function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
   const statements = prepareStatements(database);
   return (write) => {
     const [kind, ...cells] = write;
@@ -88,6 +93,9 @@ function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
         return;
       case 'document.delete':
         statements.deleteDocument.run(...cells);
+        return;
+      case 'audit.delete':
+        statements.deleteAudit.run(id);
         return;
       case 'audit.append':
         statements.appendAudit.run(...cells);
@@ -120,6 +128,7 @@ function prepareStatements(database: DatabaseSync) {
     ),
     putDocument: database.prepare('insert or replace into documents values (?, ?, ?)'),
     deleteDocument: database.prepare('delete from documents where collection = ? and id = ?'),
+    deleteAudit: database.prepare('delete from audit where seq = ?'),
     appendAudit: database.prepare(
       `insert into audit (${auditColumns}) values (${placeholders(auditColumns)})`,
     ),

@@ -78,10 +78,18 @@ const primaryCodes = {
   corrupt: 11,
   full: 13,
   cannotOpen: 14,
+  constraint: 19,
   notADatabase: 26,
 } as const;
 /** SQLITE_IOERR_CORRUPTFS: the file system returned corrupt data. */
 const corruptFileSystem = 10 | (33 << 8);
+
+/** Whether a write would fail with this error on every copy of the database. */
+export function isDeterministic(error: unknown): boolean {
+  if (error instanceof MusterError) return true;
+  const code = error instanceof Error && 'errcode' in error ? Number(error.errcode) : 0;
+  return (code & 0xff) === primaryCodes.constraint;
+}
 
 /**
  * Converts an SQLite error to a MusterError. All such errors go through here. `path` is the

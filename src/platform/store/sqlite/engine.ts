@@ -4,13 +4,13 @@
  */
 import type { DatabaseSync } from 'node:sqlite';
 import { type ErrorData, toErrorData } from '../../../lib/errors.ts';
-import type { Call } from '../group-commit.ts';
+import type { Call, FailedCall } from '../group-commit.ts';
 import type { Retention } from '../ports.ts';
 import { evictableRows, takeEvictable } from '../rows.ts';
 import { backupDatabase } from './backup.ts';
 import { Ballast, diskFullAwareCommitter, retryOnDiskFull } from './ballast.ts';
-import { createCommitter } from './commit.ts';
-import { fromSqliteError, openDatabase, transact } from './database.ts';
+import { createCommitter, createWriter } from './commit.ts';
+import { fromSqliteError, isDeterministic, openDatabase, transact } from './database.ts';
 import { migrate } from './migrate.ts';
 import { createQueries, type Queries } from './queries.ts';
 import type { ThreadOptions } from './thread-client.ts';
@@ -29,6 +29,11 @@ export interface Engine extends Queries {
   /** Copies the write-ahead log into the database file, so that the log can restart. */
   checkpoint(): void;
   prune(retention: Retention): number;
+  /** Returns the deletions that `prune` would make. */
+  prunable(retention: Retention): Call;
+  /** See `Replica.apply`. */
+  apply(calls: readonly Call[]): GroupResult['failed'];
+  hasFreeSpace(): boolean;
   /** Other methods can run during a backup, but backups are serialised. */
   backup(path: string): Promise<void>;
   /** Waits for pending backups, then closes the database. */
@@ -49,7 +54,7 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Ballast): Engine
   try {
     migrate(database, migrations);
     let lastBackup: Promise<void> = Promise.resolve();
-    const prune = createPruner(database);
+    const pruner = createPruner(database);
     const logState = database.prepare('pragma wal_checkpoint(noop)');
     const logPages = () => Number(logState.get()?.['log']);
     let backups = 0;
@@ -65,21 +70,25 @@ function openWith({ path, migrations }: ThreadOptions, reserve: Ballast): Engine
       }
     };
     const commit = diskFullAwareCommitter(createCommitter(database), reserve, tryCheckpoint);
+    const replay = createCommitter(database, isDeterministic);
+    const freeSpace = [tryCheckpoint, () => reserve.release()];
+    const serialised = ({ index, error }: FailedCall) => ({
+      index,
+      error: toErrorData(fromSqliteError(error, path)),
+    });
     return {
       ...createQueries(database),
-      commit: (calls) => {
-        const failed = commit(calls).map(({ index, error }) => ({
-          index,
-          error: toErrorData(fromSqliteError(error, path)),
-        }));
-        return { failed, logPages: logPages() };
+      commit: (calls) => ({ failed: commit(calls).map(serialised), logPages: logPages() }),
+      apply: (calls) => {
+        const failed = retryOnDiskFull(() => replay(calls), freeSpace);
+        if (logPages() >= checkpointPages.busy) tryCheckpoint();
+        return failed.map(serialised);
       },
+      hasFreeSpace: () => reserve.ensure(),
       checkpoint,
+      prunable: pruner.select,
       prune: (retention) => {
-        const pruned = retryOnDiskFull(
-          () => prune(retention),
-          [tryCheckpoint, () => reserve.release()],
-        );
+        const pruned = retryOnDiskFull(() => pruner.prune(retention), freeSpace);
         if (logPages() >= checkpointPages.busy) checkpoint();
         return pruned;
       },
@@ -120,11 +129,13 @@ const freePagesMin = 1024;
 /** Pages vacuumed per call: 2 MiB, which also takes a few milliseconds. */
 const pagesPerPrune = 512;
 
-/**
- * Deletes a bounded number of rows above the retention limits, oldest first. Returns the number
- * deleted.
- */
-type Pruner = (retention: Retention) => number;
+/** Handles a bounded number of the rows above the retention limits, oldest first. */
+interface Pruner {
+  /** Returns the writes that delete the rows. */
+  select(retention: Retention): Call;
+  /** Deletes the rows and returns their number. */
+  prune(retention: Retention): number;
+}
 
 function createPruner(database: DatabaseSync): Pruner {
   const number = (sql: string) => {
@@ -150,30 +161,32 @@ function createPruner(database: DatabaseSync): Pruner {
     `select seq, actor as owner from audit where actor in (select value from json_each(?))
        order by seq limit ?`,
   );
-  const deletes = [
-    'delete from attempts where task_seq = ?',
-    'delete from task_specs where seq = ?',
-    'delete from tasks where seq = ?',
-  ].map((sql) => database.prepare(sql));
-  const deleteLine = database.prepare('delete from audit where seq = ?');
+  const taskId = database.prepare('select id from tasks where seq = ?');
+  const write = createWriter(database);
 
-  return ({ finishedTasksMax, auditMax, perOwnerMin = 0, bytesMax = Number.POSITIVE_INFINITY }) => {
+  function select(retention: Retention): Call {
+    const { finishedTasksMax, auditMax, perOwnerMin = 0 } = retention;
     const bounds = { max: finishedTasksMax, perOwnerMin };
-    const large = oldestLarge(bytesMax);
+    const large = oldestLarge(retention.bytesMax ?? Number.POSITIVE_INFINITY);
     const tasks = large.length > 0 ? large : oldestFinished(finishedTasks(), bounds, rowsPerPrune);
     const linesMax = rowsPerPrune - tasks.length;
     const lines = oldestLines(auditLines(), { max: auditMax, perOwnerMin }, linesMax);
-    if (tasks.length + lines.length > 0) {
-      transact(database, () => {
-        for (const seq of tasks) for (const statement of deletes) statement.run(seq);
-        for (const seq of lines) deleteLine.run(seq);
-      });
-    }
+    return [
+      ...tasks.map((seq) => ['task.delete', String(taskId.get(seq)?.['id'])] as const),
+      ...lines.map((seq) => ['audit.delete', Number(seq)] as const),
+    ];
+  }
+
+  function prune(retention: Retention): number {
+    const deletions = select(retention);
+    if (deletions.length > 0) transact(database, () => deletions.forEach(write));
     if (freePages() > Math.max(pages() * freeShareMax, freePagesMin)) {
       database.exec(`pragma incremental_vacuum(${pagesPerPrune})`);
     }
-    return tasks.length + lines.length;
-  };
+    return deletions.length;
+  }
+
+  return { select, prune };
 }
 
 /**

@@ -2,7 +2,7 @@
 import { fromErrorData, MusterError } from '../../../lib/errors.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
 import type { TaskState } from '../../../tasks/model/states.ts';
-import { type CommitGroup, GroupCommit } from '../group-commit.ts';
+import { type Call, type CommitGroup, type FailedCall, GroupCommit } from '../group-commit.ts';
 import type { ElementsQuery, Page, Paged, Retention, Store, TaskFilter, Write } from '../ports.ts';
 import {
   decodeAttempt,
@@ -26,11 +26,25 @@ export interface SqliteStoreOptions {
   readonly acceptsLoss?: boolean;
 }
 
+/** A SQLite store that can also serve as a replica of a journal. See `../journal/`. */
+export interface Replica extends Store {
+  readonly path: string;
+  /** From now on, passes all commits and pruning to `replicate` instead of writing them. */
+  writeThrough(replicate: CommitGroup): void;
+  /**
+   * Applies calls in one transaction, with the same result on every replica. Rejects, and applies
+   * nothing, on an error that is specific to this machine, such as a full disk.
+   */
+  apply(calls: readonly Call[]): Promise<readonly FailedCall[]>;
+  /** Whether the disk has enough free space for new tasks. */
+  hasFreeSpace(): Promise<boolean>;
+}
+
 /**
- * Creates a store in one SQLite file, for a single controller. SQLite runs in its own thread, and
- * concurrent commits share one fsync.
+ * Creates a store in one SQLite file. SQLite runs in its own thread, and concurrent commits share
+ * one fsync.
  */
-export function createSqliteStore(options: SqliteStoreOptions): Store {
+export function createSqliteStore(options: SqliteStoreOptions): Replica {
   return new SqliteStore({ ...options, migrations: bundledMigrations() });
 }
 
@@ -39,14 +53,19 @@ interface Running {
   readonly commits: GroupCommit;
 }
 
-class SqliteStore implements Store {
+class SqliteStore implements Replica {
   readonly #options: ThreadOptions;
+  #replicate: CommitGroup | null = null;
   #running: Running | undefined;
   #opening: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
 
   constructor(options: ThreadOptions) {
     this.#options = options;
+  }
+
+  get path(): string {
+    return this.#options.path;
   }
 
   async open(): Promise<void> {
@@ -130,7 +149,25 @@ class SqliteStore implements Store {
   }
 
   async prune(retention: Retention): Promise<number> {
-    return this.#open().thread.call('prune', retention);
+    const { thread, commits } = this.#open();
+    if (this.#replicate === null) return await thread.call('prune', retention);
+    // Replicas stay identical only if they all delete the rows that the leader selected.
+    const deletions = await thread.call('prunable', retention);
+    if (deletions.length > 0) await commits.add(deletions);
+    return deletions.length;
+  }
+
+  writeThrough(replicate: CommitGroup): void {
+    this.#replicate = replicate;
+  }
+
+  async apply(calls: readonly Call[]): Promise<readonly FailedCall[]> {
+    const failed = await this.#open().thread.call('apply', calls);
+    return failed.map(({ index, error }) => ({ index, error: fromErrorData(error) }));
+  }
+
+  async hasFreeSpace(): Promise<boolean> {
+    return await this.#open().thread.call('hasFreeSpace');
   }
 
   async backup(path: string): Promise<void> {
@@ -153,7 +190,7 @@ class SqliteStore implements Store {
       await thread.end();
       throw error;
     }
-    this.#running = { thread, commits: groupCommitIn(thread) };
+    this.#running = { thread, commits: groupCommitIn(thread, () => this.#replicate) };
   }
 
   /** Rejects new calls immediately, waits for earlier ones, then closes. */
@@ -173,9 +210,14 @@ class SqliteStore implements Store {
 }
 
 /** Commits groups in the thread, and checkpoints the write-ahead log between them. */
-function groupCommitIn(thread: ThreadClient<Engine>): GroupCommit {
+function groupCommitIn(
+  thread: ThreadClient<Engine>,
+  replication: () => CommitGroup | null,
+): GroupCommit {
   let logPages = 0;
   const commitGroup: CommitGroup = async (calls) => {
+    const replicate = replication();
+    if (replicate) return await replicate(calls);
     const result = await thread.call('commit', calls);
     logPages = result.logPages;
     return result.failed.map(({ index, error }) => ({ index, error: fromErrorData(error) }));

@@ -391,6 +391,8 @@ function applyWrite(tables: Tables, [kind, ...cells]: EncodedWrite): () => void 
     case 'audit.append':
       tables.audit.push(cells);
       return () => tables.audit.pop();
+    case 'audit.delete':
+      throw new Error('only the SQLite store creates this write');
   }
 }
 

@@ -1,0 +1,100 @@
+/** API schemas and endpoints for the cluster's controllers. */
+import { Count, nullable, Texts, Type, type Wire } from '../../lib/schema.ts';
+import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
+import { clusterLimits } from '../limits.ts';
+
+const NodeName = Type.String({ minLength: 1, maxLength: 64, description: 'node name or id' });
+
+const ControllerState = Type.Object({
+  id: Type.String(),
+  name: Type.String(),
+  leader: Type.Boolean({ description: 'whether this is the active controller' }),
+  voter: Type.Boolean({
+    description: 'whether it can take over automatically; a standby needs `muster promote`',
+  }),
+  online: Type.Boolean(),
+  lag: nullable({ ...Count, description: 'number of journal entries that it has not applied yet' }),
+  https: Type.String({ description: 'host:port' }),
+  problem: nullable(Type.String()),
+});
+export type ControllerStateView = Wire<typeof ControllerState>;
+
+export const Controllers = namedObject('Controllers', {
+  engine: Type.Enum(['sqlite', 'etcd', 'postgres'], {
+    description: 'where the controllers share their state; sqlite for a single controller',
+  }),
+  controllers: Type.Array(ControllerState),
+  survives_failure: Type.Boolean({
+    description:
+      'whether the cluster would recover automatically from the loss of any one controller',
+  }),
+  warnings: Texts,
+});
+export type ControllersView = Wire<typeof Controllers>;
+
+export const controllers = defineEndpoints('cluster', {
+  list: endpoint({
+    route: 'GET /controllers',
+    summary: 'List the controllers, with the leader and the replication lag',
+    role: 'viewer',
+    output: refTo(Controllers),
+  }),
+  add: endpoint({
+    route: 'POST /controllers',
+    summary: 'Make nodes controllers',
+    description:
+      'The nodes receive the CA key, the secrets key and the cluster state. The response waits up to a minute for them to catch up.',
+    role: 'admin',
+    input: { nodes: Type.Array(NodeName, { minItems: 1, maxItems: clusterLimits.controllersMax }) },
+    output: refTo(Controllers),
+    audit: ({ nodes }) => ({ action: 'controller.add', subject: nodes.join(', ') }),
+  }),
+  remove: endpoint({
+    route: 'DELETE /controllers/:id',
+    summary: 'Take the controller role from a node',
+    description: 'The node stays in the cluster, and deletes its keys and its copy of the state.',
+    role: 'admin',
+    input: { id: NodeName },
+    output: refTo(Controllers),
+    audit: ({ id }) => ({ action: 'controller.remove', subject: id }),
+  }),
+  transfer: endpoint({
+    route: 'POST /controllers/:id/transfer',
+    summary: 'Make another controller the leader',
+    description: 'The current leader responds, and then resigns.',
+    role: 'admin',
+    input: { id: NodeName },
+    output: Type.Object({ id: Type.String(), name: Type.String() }),
+    audit: ({ id }) => ({ action: 'controller.transfer', subject: id }),
+  }),
+});
+
+export const Promotion = namedObject('Promotion', {
+  dropped_controllers: { ...Texts, description: 'names of the controllers that lose their role' },
+  last_contact: nullable(
+    Type.String({
+      description:
+        'when this controller last matched the leader; null if it has not since its daemon started',
+    }),
+  ),
+  newer_controllers: {
+    ...Texts,
+    description: 'names of reachable controllers whose copy of the state is newer',
+  },
+  is_promoted: Type.Boolean({ description: 'false for a dry run' }),
+});
+export type PromotionView = Wire<typeof Promotion>;
+
+/** An endpoint of the local socket, which works without a leader. */
+export const promotion = defineEndpoints('node', {
+  promote: endpoint({
+    route: 'POST /node/promote',
+    summary: 'Make this node the only controller, after the others have been lost',
+    description: 'Changes that this node has not received are lost.',
+    role: 'local',
+    input: {
+      dry_run: Type.Optional(Type.Boolean({ description: 'only report what would be lost' })),
+    },
+    output: refTo(Promotion),
+  }),
+});

@@ -1,0 +1,96 @@
+/** Handlers for `muster controllers` and `muster promote`. */
+import { setTimeout as delay } from 'node:timers/promises';
+import type { Cli } from '../../../cli/cli.ts';
+import { requireConfirmation } from '../../../cli/prompt.ts';
+import { timeAndAge, viewOf, yesNo } from '../../../cli/render/column.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { printable } from '../../../lib/printable.ts';
+import type { ControllerStateView, ControllersView, PromotionView } from '../api.ts';
+
+type Arguments = readonly string[];
+
+const transferMsMax = 30_000;
+const transferCheckMs = 200;
+
+const controllerView = viewOf<ControllerStateView>('name', {
+  name: {},
+  leader: { as: yesNo },
+  voter: { as: yesNo },
+  online: { as: yesNo, tone: (it) => (it.online ? 'plain' : 'danger') },
+  lag: {},
+  https: { title: 'address' },
+  id: [],
+  problem: [],
+});
+
+async function show(cli: Cli, view: ControllersView): Promise<void> {
+  await cli.showList(controllerView, view.controllers, 'no controllers');
+  await cli.note(`Survives the loss of any one controller: ${yesNo(view.survives_failure)}`);
+  for (const warning of view.warnings) await cli.note(printable(warning));
+  if (view.controllers.length === 1)
+    await cli.note('For automatic failover, add two nodes: muster controllers add NODE NODE');
+}
+
+export async function listControllers(cli: Cli): Promise<void> {
+  await show(cli, await cli.request('GET /controllers'));
+}
+
+export async function addControllers(cli: Cli, nodes: Arguments): Promise<void> {
+  await cli.note('Checking the nodes and copying the cluster state. This can take a minute.');
+  await show(cli, await cli.request('POST /controllers', { nodes: [...nodes] }));
+}
+
+export async function removeController(cli: Cli, [id = '']: Arguments): Promise<void> {
+  await show(cli, await cli.request('DELETE /controllers/:id', { id }));
+  await cli.note(
+    'The node deletes its keys when it is next online. If the machine was stolen, run: muster ca regen --compromised',
+  );
+}
+
+/** Waits until the controller has taken over. Rejects with TIMEOUT. */
+export async function transferLeadership(cli: Cli, [node = '']: Arguments): Promise<void> {
+  const { id, name } = await cli.request('POST /controllers/:id/transfer', { id: node });
+  for (const endMs = performance.now() + transferMsMax; performance.now() < endMs; ) {
+    const view = await cli.request('GET /controllers').catch(() => null);
+    if (view?.controllers.some((each) => each.id === id && each.leader))
+      return await cli.note(`${printable(name)} is the leader.`);
+    await delay(transferCheckMs);
+  }
+  throw new MusterError('TIMEOUT', `${name} did not take over`, {
+    suggestion: `see: muster controllers list, and muster logs on ${name}`,
+  });
+}
+
+/** Returns 1 if the user declines. */
+export async function promote(
+  cli: Cli,
+  _: Arguments,
+  { yes = false }: { readonly yes?: boolean },
+): Promise<number> {
+  const client = await cli.localClient();
+  const plan = await client.request('POST /node/promote', { dry_run: true });
+  await cli.note(promotionPlan(plan).join('\n'));
+  if (!yes && !(await requireConfirmation(cli, 'promoting this node requires confirmation')))
+    return 1;
+  await client.request('POST /node/promote', {});
+  await cli.note(
+    'This node is now the only controller. Add others with: muster controllers add NODE',
+  );
+  return 0;
+}
+
+function promotionPlan(plan: PromotionView): readonly string[] {
+  const names = (all: readonly string[]) => all.map((name) => printable(name)).join(', ');
+  return [
+    `This node will become the only controller. These nodes lose the role: ${names(plan.dropped_controllers)}`,
+    plan.last_contact === null
+      ? 'It has had no contact with a leader since it started. Changes that it did not receive before then are lost.'
+      : `It last matched the leader at ${timeAndAge(plan.last_contact)}. Later changes are lost.`,
+    ...(plan.newer_controllers.length === 0
+      ? []
+      : [
+          `These controllers have a newer copy, so promote one of them instead: ${names(plan.newer_controllers)}`,
+        ]),
+    'Continue only if the leader’s machine is off. If it is still running, tasks may run twice.',
+  ];
+}

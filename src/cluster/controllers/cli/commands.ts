@@ -1,0 +1,44 @@
+/** Command definitions for the cluster's controllers. */
+import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
+
+/** Defines `controllers` and `promote`. */
+export function define(program: MusterCommand, run: Run): void {
+  const actions = () => import('./actions.ts');
+  const controllers = group(
+    program,
+    'controllers',
+    'run several controllers for high availability',
+  );
+
+  leaf(
+    controllers,
+    'list',
+    'list the controllers, the leader and the replication lag',
+    [
+      ['muster controllers', 'also shows whether the cluster survives a failure'],
+      ['muster controllers list --format json', 'machine-readable output'],
+    ],
+    { isDefault: true },
+  ).remoteAction(run(async () => (await actions()).listControllers));
+
+  leaf(controllers, 'add <nodes...>', 'make nodes controllers', [
+    ['muster controllers add nas pi', 'three controllers, with automatic failover'],
+    ['muster controllers add nas', 'a standby for a cluster of two machines'],
+  ])
+    .alias('create')
+    .remoteAction(run(async () => (await actions()).addControllers));
+
+  leaf(controllers, 'remove <node>', 'take the controller role from a node', [
+    ['muster controllers remove pi', 'the node stays in the cluster as a worker'],
+  ]).remoteAction(run(async () => (await actions()).removeController));
+
+  leaf(controllers, 'transfer <node>', 'make another controller the leader', [
+    ['muster controllers transfer nas', 'before maintenance on the current leader'],
+  ]).action(run(async () => (await actions()).transferLeadership));
+
+  leaf(program, 'promote', 'make this node the only controller, after the others have been lost', [
+    ['muster promote', 'shows what may be lost, and prompts for confirmation'],
+  ])
+    .option('--yes', 'skip the confirmation prompt')
+    .action(run(async () => (await actions()).promote));
+}

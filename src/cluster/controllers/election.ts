@@ -1,0 +1,186 @@
+/**
+ * Competes for the leader lease, renews it, and opens and closes the controller accordingly.
+ *
+ * States: following (no lease) and leading. A leader whose renewals fail first stops acknowledging
+ * heartbeats (`holdsLease`), and resigns if the lease is not confirmed soon afterwards.
+ *
+ * Invariant: `holdsLease` counts from when a request was sent, so the lease expires here before
+ * the storage engine gives it to another controller.
+ */
+import { type MusterError, toMusterError } from '../../lib/errors.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log } from '../../lib/ports/log.ts';
+import { type Repeater, repeat } from '../../lib/repeat.ts';
+import type { LeaderLease } from '../../platform/store/ports.ts';
+
+const campaignIntervalMs = 200;
+/** Delay after a failed renewal. */
+const retryMs = 100;
+const renewalsPerLease = 4;
+
+export interface ElectionDeps {
+  readonly nodeId: string;
+  readonly lease: LeaderLease;
+  readonly leaseMs: number;
+  readonly clock: Clock;
+  readonly log: Log;
+  /** False while this controller cannot lead, or knows that another one does. */
+  mayCampaign(): boolean;
+  /** Opens the controller. If this rejects, the node resigns. */
+  lead(epoch: number): Promise<void>;
+  /** Closes the controller. Never overlaps with `lead`. */
+  stepDown(): Promise<void>;
+}
+
+interface Term {
+  /** On the monotonic clock. */
+  validUntilMs: number;
+  opening: Promise<void>;
+  ending: Promise<void> | null;
+}
+
+export class Election {
+  readonly #deps: ElectionDeps;
+  #loop: Repeater | null = null;
+  #term: Term | null = null;
+  #waitUntilMs = 0;
+  #isStopping = false;
+  #failure: MusterError | null = null;
+
+  constructor(deps: ElectionDeps) {
+    this.#deps = deps;
+  }
+
+  /** Whether no other controller can be the leader at this moment. */
+  get holdsLease(): boolean {
+    return this.#term !== null && this.#deps.clock.now() < this.#term.validUntilMs;
+  }
+
+  /** Why this controller last failed to become the leader, or null. */
+  get failure(): MusterError | null {
+    return this.#failure;
+  }
+
+  start(): void {
+    const { clock, log } = this.#deps;
+    this.#loop ??= repeat(
+      clock,
+      () => (this.#term ? this.#renew(this.#term) : this.#campaign()),
+      (error) => {
+        const failure = toMusterError(error);
+        const { code, message: problem, details, suggestion } = failure;
+        // UNAVAILABLE is normal while the storage engine elects its own leader.
+        const isNew = code !== 'UNAVAILABLE' && problem !== this.#failure?.message;
+        log[isNew ? 'error' : 'debug']('could not acquire the leader lease', {
+          problem,
+          details,
+          suggestion,
+        });
+        if (isNew) this.#failure = failure;
+        return campaignIntervalMs;
+      },
+    );
+  }
+
+  /**
+   * Takes over a lease that the caller acquired for a controller that is already open.
+   * @param sentMs When the caller requested the lease.
+   */
+  startLeading(sentMs: number): void {
+    const validUntilMs = sentMs + this.#deps.leaseMs;
+    this.#term = { validUntilMs, opening: Promise.resolve(), ending: null };
+    this.start();
+  }
+
+  /** Sets how long this controller waits before it next competes for the lease. */
+  campaignAfter(delayMs: number): void {
+    this.#waitUntilMs = this.#deps.clock.now() + delayMs;
+    if (this.#term === null) this.#loop?.wake();
+  }
+
+  /** Closes the controller and frees the lease. Never rejects. */
+  async resign(): Promise<void> {
+    if (this.#term) await this.#end(this.#term, false);
+  }
+
+  /** Resigns, and stops competing. */
+  async stop(): Promise<void> {
+    this.#isStopping = true;
+    await this.resign();
+    await this.#loop?.stop();
+  }
+
+  /** Stops renewing the lease but leaves the controller open, for a return to a single controller. */
+  async abandon(): Promise<void> {
+    this.#isStopping = true;
+    this.#term = null;
+    await this.#loop?.stop();
+  }
+
+  #isRunning(): boolean {
+    return !this.#isStopping;
+  }
+
+  async #campaign(): Promise<number> {
+    const { clock, log, lease, leaseMs, nodeId, mayCampaign, lead } = this.#deps;
+    const sentMs = clock.now();
+    if (!this.#isRunning() || sentMs < this.#waitUntilMs || !mayCampaign())
+      return campaignIntervalMs;
+    const epoch = await lease.acquire(nodeId, leaseMs);
+    if (epoch === null) return campaignIntervalMs;
+    if (!this.#isRunning()) return await lease.release().then(() => campaignIntervalMs);
+    log.info('this controller is now the leader', { epoch });
+    const term: Term = { validUntilMs: sentMs + leaseMs, opening: Promise.resolve(), ending: null };
+    this.#term = term;
+    this.#failure = null;
+    // Renewals continue while the controller opens, which takes seconds with a long queue.
+    term.opening = lead(epoch).catch((error: unknown) => {
+      this.#failure = toMusterError(error);
+      const { message: problem, details } = this.#failure;
+      log.error('the controller failed to open', { problem, details });
+      this.campaignAfter(2 * leaseMs);
+      void this.#end(term, false);
+    });
+    return 0;
+  }
+
+  async #renew(term: Term): Promise<number> {
+    const { clock, log, lease, leaseMs } = this.#deps;
+    const sentMs = clock.now();
+    const isHeld = await lease.renew().catch(() => null);
+    if (term !== this.#term) return 0;
+    if (isHeld) {
+      const lateMs = Math.round(clock.now() - term.validUntilMs);
+      if (lateMs > 0 && term.ending === null)
+        log.warn('the leader lease was renewed late', { lateMs });
+      term.validUntilMs = sentMs + leaseMs;
+      return leaseMs / renewalsPerLease;
+    }
+    // A renewal that succeeds late proves that the lease never lapsed, so wait for one more lease.
+    if (isHeld === null && clock.now() < term.validUntilMs + leaseMs) return retryMs;
+    if (term.ending === null) log.warn('this controller lost the leader lease', {});
+    await this.#end(term, true);
+    return campaignIntervalMs;
+  }
+
+  /** Closes the controller and releases the lease. Never rejects. */
+  async #end(term: Term, isLost: boolean): Promise<void> {
+    const { lease, log, stepDown } = this.#deps;
+    // If the request fails, the lease expires instead.
+    const release = () => {
+      term.validUntilMs = 0;
+      return lease.release().catch(() => {});
+    };
+    // Releasing a lost lease fails the pending commits, which closing would otherwise wait for.
+    const released = isLost ? release() : undefined;
+    term.ending ??= (async () => {
+      await term.opening;
+      await stepDown().catch((error: unknown) => {
+        log.error('the controller failed to close', { problem: toMusterError(error).message });
+      });
+      await (released ?? release());
+      this.#term = null;
+    })();
+    await term.ending;
+  }
+}

@@ -1,0 +1,85 @@
+/** The leader's decisions about etcd: which controllers vote, and how much of the journal to keep. */
+import { majorityOf } from './controller-set.ts';
+
+/** More voters would slow every commit. Five survive the loss of two. */
+const votersMax = 5;
+/** Entries kept for a controller that is not responding. Beyond that, it needs a snapshot. */
+const retainedForAbsent = 1000;
+/** Entries kept for a controller that is catching up. The limit bounds etcd's disk usage. */
+const retainedForPresent = 20_000;
+
+/** A member of etcd, or a controller that could become one. */
+export interface Participant {
+  readonly id: string;
+  /** A learner receives the journal but does not vote yet. A standby has no etcd member. */
+  readonly role: 'voter' | 'learner' | 'standby';
+  /** False for a member of etcd whose node is no longer a controller. */
+  readonly isController: boolean;
+  /** Whether the controller follows the leader and reports no problem. */
+  readonly isHealthy: boolean;
+  /** True if etcd lists the member as started, but the controller no longer has its data. */
+  readonly hasLostData: boolean;
+  /** True while the controller has the data of an etcd member, whether or not etcd lists it. */
+  readonly hasMemberData: boolean;
+}
+
+export interface VoterChange {
+  readonly action: 'add' | 'promote' | 'remove';
+  readonly id: string;
+}
+
+/**
+ * Returns the next step towards an odd number of voters, or null if none is needed. An even number
+ * survives no more failures than one voter fewer.
+ * @param successorId A controller that is about to take over, and so must vote.
+ */
+export function nextVoterChange(
+  participants: readonly Participant[],
+  leaderId: string,
+  successorId: string | null = null,
+): VoterChange | null {
+  const members = participants.filter(({ role }) => role !== 'standby');
+  const obsolete = members.find(({ isController, hasLostData }) => !isController || hasLostData);
+  if (obsolete) return { action: 'remove', id: obsolete.id };
+  const learner = members.find(({ role }) => role === 'learner');
+  if (learner) return { action: learner.isHealthy ? 'promote' : 'remove', id: learner.id };
+
+  const candidates = participants.filter(
+    ({ role, isHealthy, hasMemberData }) => role === 'standby' && isHealthy && !hasMemberData,
+  );
+  if (successorId !== null)
+    return candidates.some(({ id }) => id === successorId)
+      ? { action: 'add', id: successorId }
+      : null;
+  const wanted = voterCountFor(members.length + candidates.length);
+  const [candidate] = candidates;
+  if (members.length < wanted && candidate) return { action: 'add', id: candidate.id };
+  const others = members.filter(({ id }) => id !== leaderId);
+  const surplus = others.find(({ isHealthy }) => !isHealthy) ?? others.at(-1);
+  return members.length > wanted && surplus ? { action: 'remove', id: surplus.id } : null;
+}
+
+/** Returns how many of this many controllers should vote. */
+export function voterCountFor(controllerCount: number): number {
+  return Math.min(votersMax, controllerCount % 2 === 1 ? controllerCount : controllerCount - 1);
+}
+
+export interface ReplicaProgress {
+  /** The last entry that the replica has stored, or 0 if that is unknown. */
+  readonly seq: number;
+  readonly isVoter: boolean;
+  readonly isPresent: boolean;
+}
+
+/**
+ * Returns the last entry that may be deleted. A majority of the voters has always applied it, so
+ * every majority that can elect a leader includes a replica that is able to lead.
+ */
+export function trimPoint(head: number, replicas: readonly ReplicaProgress[]): number {
+  const voters = replicas.filter(({ isVoter }) => isVoter).map(({ seq }) => seq);
+  const appliedByMajority = voters.toSorted((a, b) => b - a)[majorityOf(voters.length) - 1] ?? 0;
+  const needed = replicas.map(({ seq, isPresent }) =>
+    Math.max(seq, head - (isPresent ? retainedForPresent : retainedForAbsent)),
+  );
+  return Math.min(appliedByMajority, ...needed);
+}

@@ -1,0 +1,56 @@
+/**
+ * The RPC operations between controllers. Outputs are not validated, because controllers trust each
+ * other: each of them holds the CA key.
+ */
+import { operation, type WithBody } from '../../lib/rpc/operations.ts';
+import { Count, nullable, Type, type Wire } from '../../lib/schema.ts';
+import type { JournalPosition } from '../../platform/store/ports.ts';
+import { ControllerAddress } from '../enrolment/model/join-messages.ts';
+import type { ControllerKeys } from './key-files.ts';
+
+const Report = Type.Object({
+  address: ControllerAddress,
+  position: nullable(Type.Object({ journalId: Type.String(), seq: Count })),
+  hasEtcdMember: Type.Boolean(),
+  keysDigest: Type.String(),
+  /** Digests of the values of the settings that should be equal on all controllers. */
+  settings: Type.Record(Type.String(), Type.String()),
+  problem: nullable(Type.String({ maxLength: 1024 })),
+});
+/** The state of the controller that polls. */
+export type Report = Wire<typeof Report>;
+
+/** What a follower needs in order to match the leader's SQLite store. */
+export interface JournalUpdate {
+  readonly head: JournalPosition;
+  /** The next entries, in base64. Null if the follower needs a snapshot. */
+  readonly entries: readonly string[] | null;
+  /** The names of all etcd members if the follower is to be one of them, and otherwise null. */
+  readonly etcdMembers: readonly string[] | null;
+}
+
+export interface LeaderUpdate {
+  readonly generation: number;
+  /** Null if the follower already has the same keys. */
+  readonly keys: ControllerKeys | null;
+  /** Null if the store is in PostgreSQL. */
+  readonly journal: JournalUpdate | null;
+}
+
+export interface PollResponse {
+  /** Null unless the responding controller is the leader. */
+  readonly update: LeaderUpdate | null;
+  /** The controller for which the responding one has just resigned, or null. */
+  readonly successorId: string | null;
+}
+
+/** The longest time for which a poll waits for news. */
+export const pollWaitMs = 1000;
+
+export const peerOperations = {
+  /** Every controller polls every other one continuously. */
+  poll: operation(Report).returns<PollResponse>(),
+  /** Returns a copy of the leader's SQLite file. */
+  snapshot: operation(Type.Object({})).returns<WithBody>(),
+};
+export type PeerOperations = typeof peerOperations;

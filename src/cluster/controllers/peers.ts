@@ -1,0 +1,109 @@
+/**
+ * Connections between controllers. They use mutual TLS on the API port and are selected by ALPN, so
+ * several controllers need no additional port and no second CA.
+ */
+import { once } from 'node:events';
+import { connect, type TLSSocket } from 'node:tls';
+import { MusterError } from '../../lib/errors.ts';
+import { splitHostPort } from '../../lib/ip-address.ts';
+import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
+import type { TlsCredentials } from '../identity/ports.ts';
+import { checkNodeIdentity, readPeerCertificate } from '../pki/model/certificates.ts';
+import { type PeerProtocol, peerProtocols } from './model/peer-protocols.ts';
+
+const connectTimeoutMs = 2000;
+/** Far more than the streams and requests that etcd and one controller keep open. */
+const socketsPerPeerMax = 128;
+
+export interface PeersDeps {
+  credentials(): TlsCredentials;
+  /** The candidate addresses of all current controllers. */
+  controllers(): readonly ControllerAddress[];
+}
+
+/** Opens and authorises the connections to other controllers. */
+export class Peers {
+  readonly #deps: PeersDeps;
+  /** The open connections, with the node id of their peer. */
+  readonly #sockets = new Map<TLSSocket, string>();
+  #isClosed = false;
+
+  constructor(deps: PeersDeps) {
+    this.#deps = deps;
+  }
+
+  /** Tries all known addresses of the controller at once. Rejects with UNAVAILABLE. */
+  async dial(nodeId: string, protocol: PeerProtocol): Promise<TLSSocket> {
+    const addresses = this.#isClosed ? [] : this.#addressesOf(nodeId);
+    const sockets = addresses.flatMap((address) => this.#connect(nodeId, address, protocol) ?? []);
+    const handshakes = sockets.map(async (socket) => {
+      await once(socket, 'secureConnect');
+      if (socket.alpnProtocol !== protocol) throw new Error('the node runs an older version');
+      return socket.setTimeout(0);
+    });
+    const connected = await Promise.any(handshakes).catch(() => null);
+    for (const socket of sockets) if (socket !== connected) socket.destroy();
+    if (connected) return connected;
+    throw new MusterError('UNAVAILABLE', 'the other controller is unreachable', {
+      details: addresses.join(', '),
+    });
+  }
+
+  /**
+   * Returns the node id of an incoming connection, or null if the connection must be closed. Any
+   * member may read the controller set. The other protocols are for controllers only.
+   */
+  admit(socket: TLSSocket): string | null {
+    const peer = readPeerCertificate(socket.getPeerCertificate());
+    if (this.#isClosed || !socket.authorized || !peer.ok) return null;
+    const { nodeId } = peer.value;
+    if (this.#deps.credentials().removedNodes?.includes(nodeId)) return null;
+    if (socket.alpnProtocol === peerProtocols.controllerSet) return nodeId;
+    const openCount = [...this.#sockets.values()].filter((id) => id === nodeId).length;
+    if (this.#addressesOf(nodeId).length === 0 || openCount >= socketsPerPeerMax) return null;
+    this.#track(socket, nodeId);
+    return nodeId;
+  }
+
+  /** Closes the connections of nodes that are no longer controllers. */
+  closeFormerControllers(): void {
+    for (const [socket, nodeId] of this.#sockets)
+      if (this.#addressesOf(nodeId).length === 0) socket.destroy();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const socket of this.#sockets.keys()) socket.destroy(new Error('this node is stopping'));
+  }
+
+  #addressesOf(nodeId: string): readonly string[] {
+    const candidates = this.#deps.controllers().filter(({ node_id: id }) => id === nodeId);
+    return [...new Set(candidates.map(({ https }) => https))];
+  }
+
+  #connect(nodeId: string, address: string, protocol: PeerProtocol): TLSSocket | undefined {
+    const endpoint = splitHostPort(address);
+    if (!endpoint) return undefined;
+    const { keyPem: key, certificatePem: cert, caPem: ca } = this.#deps.credentials();
+    const socket = connect({
+      ...endpoint,
+      key,
+      cert,
+      ca,
+      minVersion: 'TLSv1.3',
+      ALPNProtocols: [protocol],
+      rejectUnauthorized: true,
+      checkServerIdentity: checkNodeIdentity(nodeId),
+    });
+    socket.setNoDelay(true).setTimeout(connectTimeoutMs);
+    this.#track(socket, nodeId);
+    return socket;
+  }
+
+  #track(socket: TLSSocket, nodeId: string): void {
+    this.#sockets.set(socket, nodeId);
+    socket.on('error', () => {});
+    socket.on('timeout', () => socket.destroy(new Error('the connection timed out')));
+    socket.once('close', () => this.#sockets.delete(socket));
+  }
+}

@@ -1,0 +1,21 @@
+/** The interface between the leader's controller module and the replication on its machine. */
+import type { ControllerSet } from './model/controller-set.ts';
+import type { ControllerRequirements } from './model/link-messages.ts';
+import type { ControllerStatus, StoreEngine } from './model/overview.ts';
+
+export interface Leadership {
+  engine(): StoreEngine;
+  /** The set in this node's membership. */
+  knownSet(): ControllerSet;
+  /** Stores the set in this node's membership. */
+  adoptSet(set: ControllerSet): Promise<void>;
+  statusOf(nodeId: string): ControllerStatus;
+  /** Rejects with UNSATISFIABLE if this machine lacks etcd, or its disk is too slow. */
+  requirements(): Promise<ControllerRequirements>;
+  /** Starts replication if necessary, and then runs `commit`, which adds controllers. */
+  grow(commit: () => Promise<void>): Promise<void>;
+  /** Takes away the controller's vote, and then runs `commit`, which removes the controller. */
+  shrink(nodeId: string, commit: () => Promise<void>): Promise<void>;
+  /** Resolves when the controller is ready to lead. This node resigns shortly afterwards. */
+  transferTo(nodeId: string): Promise<void>;
+}

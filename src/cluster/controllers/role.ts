@@ -1,0 +1,445 @@
+/**
+ * A node's controller role. It decides when the controller is open on this node, and otherwise
+ * keeps the node ready to take over. See README.md.
+ *
+ * States:
+ * - single: the store is a plain SQLite file. There is no election, and the controller is open.
+ * - following: another controller leads, or none does. The controller is closed.
+ * - leading: this node holds the leader lease. The controller is open, and `#leader` is set.
+ */
+import type { Readable } from 'node:stream';
+import type { TLSSocket } from 'node:tls';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { Mutex } from '../../lib/mutex.ts';
+import { Notifier } from '../../lib/notifier.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log } from '../../lib/ports/log.ts';
+import { RpcChannel } from '../../lib/rpc/channel.ts';
+import { dispatchTo } from '../../lib/rpc/operations.ts';
+import { pause } from '../../lib/system/clock.ts';
+import { isoTimeOrNull } from '../../lib/wall-time.ts';
+import { notLeaderError } from '../../platform/store/journal/etcd-journal.ts';
+import type { LeaderLease, SharedStore } from '../../platform/store/ports.ts';
+import type { Replica } from '../../platform/store/sqlite/store.ts';
+import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
+import type { ClusterRecord } from '../identity/model/node-record.ts';
+import { Election } from './election.ts';
+import { EtcdReplication } from './etcd-replication.ts';
+import { Followers } from './followers.ts';
+import { addKeys, digestOf, readKeys, removeOldAuthorities } from './key-files.ts';
+import { Leader } from './leader.ts';
+import { type ControllerSet, isNewer } from './model/controller-set.ts';
+import type { ControllerRequirements } from './model/link-messages.ts';
+import { type ControllerStatus, leaderStatus, type StoreEngine } from './model/overview.ts';
+import { peerProtocols } from './model/peer-protocols.ts';
+import {
+  type LeaderUpdate,
+  type PollResponse,
+  peerOperations,
+  pollWaitMs,
+  type Report,
+} from './peer-operations.ts';
+import { Peers, type PeersDeps } from './peers.ts';
+import { Poller } from './poller.ts';
+import type { Leadership } from './ports.ts';
+import { checkMachine } from './requirements.ts';
+
+/** While the leader has responded this recently, a follower does not query the lease. */
+const leaderContactMs = pollWaitMs + 500;
+/** How long the other controllers leave the lease to a successor. */
+const successorHeadStartMs = 3000;
+/** Time for the response to a transfer request to reach the client. */
+const resignDelayMs = 200;
+/** A promotion must wait for this long after the leader's last response. */
+const failoverMs = 10_000;
+const applyRetryMs = 2000;
+/** An incoming connection is idle while its follower installs a snapshot. */
+const incomingIdleMs = 300_000;
+
+export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adoptSet'> {
+  readonly home: string;
+  readonly nodeId: string;
+  /** Must be open. The caller closes it. */
+  readonly store: Replica | SharedStore;
+  readonly leaseMs: number;
+  /** The daemon's PATH, on which etcd is looked up. */
+  readonly searchPath: string;
+  /** The values of the settings that should be equal on all controllers. */
+  readonly settings: Readonly<Record<string, unknown>>;
+  readonly clock: Clock;
+  readonly log: Log;
+  address(): ControllerAddress;
+  /** @param epoch The epoch of the leader lease, or 0 without an election. */
+  openController(epoch: number): Promise<void>;
+  closeController(): Promise<void>;
+}
+
+export class ControllerRole implements Leadership {
+  readonly peers: Peers;
+  readonly #deps: RoleDeps;
+  /** Null if the store is in PostgreSQL. */
+  readonly #etcd: EtcdReplication | null;
+  readonly #lease: LeaderLease;
+  readonly #followers: Followers;
+  readonly #settings: Report['settings'];
+  readonly #pollers = new Map<string, Poller>();
+  /** Serialises the updates from leaders. Two may respond during a change of leader. */
+  readonly #updates = new Mutex(Number.POSITIVE_INFINITY, notLeaderError);
+  readonly #leadershipChanged = new Notifier();
+  #election: Election | null = null;
+  #leader: Leader | null = null;
+  #isOpen = false;
+  #isStopped = false;
+  #successor: { readonly id: string; readonly untilMs: number } | null = null;
+  #leaderContact: { readonly peerId: string; readonly atMs: number } | null = null;
+  /** When this replica last matched the leader's, in wall-clock ms. */
+  #inSyncAt: number | null = null;
+  #followProblem: string | null = null;
+
+  constructor(deps: RoleDeps) {
+    const { store, clock, settings } = deps;
+    this.#deps = deps;
+    this.peers = new Peers(deps);
+    if ('lease' in store) {
+      this.#etcd = null;
+      this.#lease = store.lease;
+    } else {
+      const dial = (nodeId: string) => this.peers.dial(nodeId, peerProtocols.etcd);
+      this.#etcd = new EtcdReplication(store, { ...deps, dial });
+      this.#lease = this.#etcd.replica;
+    }
+    this.#followers = new Followers(clock, this.#etcd);
+    this.#settings = Object.fromEntries(
+      Object.entries(settings).map(([key, value]) => [key, digestOf(value)]),
+    );
+  }
+
+  /** Whether no other controller can be the leader at this moment. */
+  get holdsLease(): boolean {
+    return this.#election?.holdsLease ?? true;
+  }
+
+  /** Whether the controller needs connections to other machines in order to commit. */
+  get isElected(): boolean {
+    return this.#election !== null;
+  }
+
+  /** A single controller is open when this resolves. With several, the election runs afterwards. */
+  async start(): Promise<void> {
+    const set = this.#deps.knownSet();
+    if (this.#etcd && !(await this.#etcd.start(set))) return await this.#deps.openController(0);
+    const election = this.#newElection();
+    await this.onSetChanged();
+    if (set.controllers.length === 1 && !this.#etcd) return await this.#leadAlone(election);
+    // This node may have been replaced while it was down, so first fetch the others' sets.
+    const contacted = [...this.#pollers.values()].map((poller) => poller.contacted);
+    void Promise.all(contacted).then(() => this.#isStopped || election.start());
+  }
+
+  /** Closes the controller, and leaves the lease to another one. Idempotent. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    await this.#election?.stop();
+    await this.#deps.closeController();
+    await this.#etcd?.member.stop();
+    this.peers.close();
+    await this.onSetChanged();
+    // An update that was in progress may have started a new member.
+    await this.#etcd?.member.stop();
+  }
+
+  /** Connects to exactly the other controllers in the set. Calls must not overlap. */
+  async onSetChanged(): Promise<void> {
+    const ids = this.#isStopped ? [] : this.#others().map(({ node_id: id }) => id);
+    this.peers.closeFormerControllers();
+    this.#followers.forgetAllExcept(ids);
+    await this.#etcd?.member.relayTo(ids);
+    for (const [id, poller] of this.#pollers) {
+      if (ids.includes(id)) continue;
+      this.#pollers.delete(id);
+      await poller.stop();
+    }
+    for (const id of ids) if (!this.#pollers.has(id)) this.#pollers.set(id, this.#newPoller(id));
+  }
+
+  /** Serves a connection from another node. Returns false if it must be closed. */
+  accept(socket: TLSSocket): boolean {
+    const peerId = this.peers.admit(socket);
+    if (peerId === null) return false;
+    if (socket.alpnProtocol === peerProtocols.controllerSet) {
+      socket.end(JSON.stringify(this.#deps.knownSet())).resume();
+      this.#deps.clock.after(pollWaitMs, () => socket.destroy());
+    } else if (socket.alpnProtocol === peerProtocols.etcd) {
+      if (!this.#etcd?.member.record) return false;
+      this.#etcd.member.accept(socket.setTimeout(incomingIdleMs));
+    } else this.#serve(peerId, socket.setTimeout(incomingIdleMs));
+    return true;
+  }
+
+  engine(): StoreEngine {
+    if (this.#etcd === null) return 'postgres';
+    return this.#election === null ? 'sqlite' : 'etcd';
+  }
+
+  knownSet(): ControllerSet {
+    return this.#deps.knownSet();
+  }
+
+  adoptSet(set: ControllerSet): Promise<void> {
+    return this.#deps.adoptSet(set);
+  }
+
+  statusOf(nodeId: string): ControllerStatus {
+    if (nodeId !== this.#deps.nodeId) return this.#requireLeader().statusOf(nodeId);
+    return { ...leaderStatus, lagEntries: this.engine() === 'etcd' ? 0 : null };
+  }
+
+  requirements(): Promise<ControllerRequirements> {
+    return checkMachine(this.#deps, this.#etcd === null);
+  }
+
+  async grow(commit: () => Promise<void>): Promise<void> {
+    const isDone = await this.#leader?.exclusively(async () => {
+      // The journal may have ended while this waited.
+      if (this.#election === null) return false;
+      await commit();
+      return true;
+    });
+    if (isDone) return;
+    if (this.#etcd === null || this.#election !== null) throw notLeaderError();
+    const sentMs = await this.#etcd.begin(this.knownSet().generation);
+    const leader = this.#newLeader();
+    this.#isOpen = true;
+    this.#newElection().startLeading(sentMs);
+    await commit().finally(() => leader.start());
+  }
+
+  shrink(nodeId: string, commit: () => Promise<void>): Promise<void> {
+    return this.#requireLeader().shrink(nodeId, commit);
+  }
+
+  async transferTo(nodeId: string): Promise<void> {
+    const { clock } = this.#deps;
+    await this.#requireLeader().prepareSuccessor(nodeId);
+    await this.#etcd?.moveEtcdLeader(nodeId);
+    clock.after(resignDelayMs, () => {
+      this.#successor = { id: nodeId, untilMs: clock.now() + successorHeadStartMs };
+      this.#election?.campaignAfter(successorHeadStartMs);
+      void this.#election?.resign();
+    });
+  }
+
+  /** Resolves when enough controllers have this node's keys for a change of leader. */
+  async distributeKeys(): Promise<void> {
+    await this.#leader?.distributeKeys();
+  }
+
+  /** Returns what a promotion would lose. Rejects with CONFLICT if it is unnecessary or impossible. */
+  async checkPromotion() {
+    const { store, home, clock } = this.#deps;
+    const isLed = clock.now() - (this.#leaderContact?.atMs ?? -Infinity) < failoverMs;
+    if (this.#etcd === null) throw promotionUnnecessary('any controller can lead with PostgreSQL');
+    if (this.holdsLease) throw promotionUnnecessary('this node is the leader');
+    if (isLed)
+      throw promotionUnnecessary(`a leader has responded in the last ${failoverMs / 1000} s`);
+    // Without a majority, a restarted etcd member serves no reads.
+    await this.#etcd.replica.applyLocalEntries().catch(() => {});
+    const hasCluster = (await store.document('settings', 'cluster')) !== undefined;
+    if (!hasCluster || (await readKeys(home)).authorities.length === 0) throw noCopy();
+    const own = this.#etcd.replica.position;
+    const isAhead = ({ node_id: id }: ControllerAddress) => {
+      const { position } = this.#followers.follower(id).report ?? {};
+      return position?.journalId === own?.journalId && (position?.seq ?? 0) > (own?.seq ?? 0);
+    };
+    const nameOf = ({ name, node_id: id }: ControllerAddress) => name ?? id;
+    return {
+      dropped_controllers: this.#others().map(nameOf),
+      newer_controllers: this.#others().filter(isAhead).map(nameOf),
+      last_contact: isoTimeOrNull(this.#inSyncAt),
+    };
+  }
+
+  #others(): readonly ControllerAddress[] {
+    return this.knownSet().controllers.filter(({ node_id: id }) => id !== this.#deps.nodeId);
+  }
+
+  #requireLeader(): Leader {
+    if (this.#leader === null) throw notLeaderError();
+    return this.#leader;
+  }
+
+  #newElection(): Election {
+    const { clock, closeController } = this.#deps;
+    this.#election = new Election({
+      ...this.#deps,
+      lease: this.#lease,
+      mayCampaign: () =>
+        this.#etcd?.member.record !== null &&
+        clock.now() - (this.#leaderContact?.atMs ?? -Infinity) > leaderContactMs,
+      lead: (epoch) => this.#lead(epoch),
+      stepDown: async () => {
+        this.#isOpen = false;
+        await this.#leader?.stop();
+        await closeController();
+        this.#leader = null;
+        this.#leadershipChanged.notify();
+      },
+    });
+    return this.#election;
+  }
+
+  #newLeader(): Leader {
+    this.#leader = new Leader({
+      ...this.#deps,
+      settings: this.#settings,
+      etcd: this.#etcd,
+      followers: this.#followers,
+      endJournal: async () => {
+        await this.#etcd?.replica.end();
+        const election = this.#election;
+        this.#election = null;
+        await election?.abandon();
+        await this.#etcd?.end();
+        this.#leader = null;
+      },
+    });
+    return this.#leader;
+  }
+
+  async #lead(epoch: number): Promise<void> {
+    // The secrets key would be generated if the controller opened without it.
+    if ((await readKeys(this.#deps.home)).authorities.length === 0) throw noCopy();
+    await this.#etcd?.loadMembers();
+    const leader = this.#newLeader();
+    await this.#deps.openController(epoch);
+    leader.start();
+    this.#isOpen = true;
+    this.#leadershipChanged.notify();
+  }
+
+  /** Waits for the lease of an earlier run to expire. Rejects if the controller fails to open. */
+  async #leadAlone(election: Election): Promise<void> {
+    const { clock, leaseMs } = this.#deps;
+    const endMs = clock.now() + 3 * leaseMs;
+    election.start();
+    while (!this.#isOpen) {
+      if (election.failure) throw election.failure;
+      if (clock.now() > endMs && !election.holdsLease) throw leaseUnavailable();
+      await pause(clock, 50);
+    }
+  }
+
+  #serve(peerId: string, socket: TLSSocket): RpcChannel<Record<string, never>> {
+    const dispatch = dispatchTo(peerOperations, {
+      poll: (report) => this.#respond(peerId, report),
+      snapshot: async () => {
+        if (!this.#etcd || !this.#isOpen) throw notLeaderError();
+        return { body: await this.#etcd.snapshot() };
+      },
+    });
+    return new RpcChannel({
+      input: socket,
+      output: socket,
+      peer: 'the other controller',
+      dispatch,
+    });
+  }
+
+  async #respond(peerId: string, report: Report): Promise<PollResponse> {
+    const { clock } = this.#deps;
+    const leader = () => (this.#isOpen && this.holdsLease ? this.#leader : null);
+    this.#followers.record(peerId, report);
+    if (leader()) this.#etcd?.noteReport(peerId, report);
+    const woken = Promise.withResolvers<void>();
+    const cancel = clock.after(pollWaitMs, woken.resolve);
+    const unsubscribe = this.#leadershipChanged.subscribe(woken.resolve);
+    const unsubscribeLeader = leader()?.onNews(report, woken.resolve);
+    await woken.promise;
+    for (const end of [cancel, unsubscribe, unsubscribeLeader]) end?.();
+    const successorId = clock.now() < (this.#successor?.untilMs ?? 0) ? this.#successor?.id : null;
+    if (leader()) this.#etcd?.noteReport(peerId, report);
+    const update = await leader()?.updateFor(peerId, report);
+    return { update: update ?? null, successorId: successorId ?? null };
+  }
+
+  #newPoller(peerId: string): Poller {
+    const { clock, nodeId, home, address, adoptSet } = this.#deps;
+    return new Poller({
+      peerId,
+      peers: this.peers,
+      clock,
+      report: async () => ({
+        address: address(),
+        keysDigest: digestOf(await readKeys(home)),
+        position: this.#etcd?.replica.position ?? null,
+        hasEtcdMember: Boolean(this.#etcd?.member.record),
+        settings: this.#settings,
+        problem: (this.#followProblem ?? this.#etcd?.member.problem)?.slice(0, 1024) ?? null,
+      }),
+      onResponse: async (report, { update, successorId }, snapshot) => {
+        if (update) {
+          this.#leaderContact = { peerId, atMs: clock.now() };
+          return await this.#updates.run(() => this.#follow(report, update, snapshot));
+        }
+        if (this.#leaderContact?.peerId !== peerId) return 0;
+        // The leader has resigned.
+        this.#leaderContact = null;
+        const isPassedOver = successorId !== null && successorId !== nodeId;
+        this.#election?.campaignAfter(isPassedOver ? successorHeadStartMs : 0);
+        return 0;
+      },
+      onControllerSet: async (set) => {
+        if (isNewer(set, this.knownSet())) await adoptSet(set);
+      },
+    });
+  }
+
+  /** Applies a leader's update. Resolves with the delay before the next poll. */
+  async #follow(
+    report: Report,
+    { generation, keys, journal }: LeaderUpdate,
+    snapshot: () => Promise<Readable>,
+  ): Promise<number> {
+    const { home, store, clock, log } = this.#deps;
+    if (this.#isStopped || this.#leader || generation !== this.knownSet().generation)
+      return pollWaitMs;
+    try {
+      if (keys) await addKeys(home, keys);
+      if (journal) await this.#etcd?.follow(report.position, journal, { generation, snapshot });
+      if (keys) {
+        // Only the controller writes this document.
+        const cluster = (await store.document('settings', 'cluster')) as ClusterRecord | undefined;
+        await removeOldAuthorities(home, keys, cluster?.caFingerprint);
+      }
+      if ((this.#etcd?.replica.position?.seq ?? -1) >= (journal?.head.seq ?? 0))
+        this.#inSyncAt = clock.wallNow();
+      this.#followProblem = null;
+      return 0;
+    } catch (error) {
+      const { message: problem, details } = toMusterError(error);
+      if (problem !== this.#followProblem)
+        log.warn('could not follow the leader', { problem, details });
+      this.#followProblem = problem;
+      return applyRetryMs;
+    }
+  }
+}
+
+function promotionUnnecessary(details: string): MusterError {
+  return new MusterError('CONFLICT', 'this controller does not need to be promoted', {
+    details,
+    suggestion: 'to change the leader, run: muster controllers transfer NODE',
+  });
+}
+
+function noCopy(): MusterError {
+  return new MusterError('CONFLICT', 'this controller has not received the cluster state yet', {
+    suggestion: 'start another controller, or restore a backup: muster restore BACKUP',
+  });
+}
+
+function leaseUnavailable(): MusterError {
+  return new MusterError('UNAVAILABLE', 'this controller cannot acquire the leader lease', {
+    suggestion: 'check that the database is running, and that no other controller uses it',
+  });
+}

@@ -1,0 +1,345 @@
+/**
+ * The controller side of a node. It takes up and gives up the controller role as the controller set
+ * changes, and opens the controller whenever the role requires it.
+ */
+import type { X509Certificate } from 'node:crypto';
+import { resolve } from 'node:path';
+import type { TLSSocket } from 'node:tls';
+import type { PromotionView } from '../cluster/controllers/api.ts';
+import {
+  type ControllerSet,
+  controllerSetOf,
+  isNewer,
+  promotedSet,
+  withControllerSet,
+} from '../cluster/controllers/model/controller-set.ts';
+import { leaderTag } from '../cluster/controllers/model/leader-tag.ts';
+import type { ControllerRequirements } from '../cluster/controllers/model/link-messages.ts';
+import type { ControllerRole } from '../cluster/controllers/role.ts';
+import type { ControllerAddress } from '../cluster/enrolment/model/join-messages.ts';
+import { readAuthorityFiles } from '../cluster/identity/authority-files.ts';
+import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
+import { MusterError, toMusterError } from '../lib/errors.ts';
+import { Mutex } from '../lib/mutex.ts';
+import { type Repeater, repeat } from '../lib/repeat.ts';
+import { version } from '../lib/version.ts';
+import { leaderLeaseMs, textOf } from '../platform/config/model/config.ts';
+import type { ApiServer, ApiServerOptions, ServedApp } from '../platform/http/server.ts';
+import type { NodeContext } from '../platform/node/context.ts';
+import type { ControllerStore } from '../platform/store/data-directory.ts';
+import type { BackupView } from './api.ts';
+import type { Controller } from './controller/controller.ts';
+import type { OpenControllerDeps } from './controller-deps.ts';
+import type { Host } from './host.ts';
+import type { DaemonReport } from './model/start-report.ts';
+import { addNodeEndpoints } from './node/host.ts';
+import type { Node } from './node/node.ts';
+
+const searchPath = process.env['PATH'] ?? '/usr/local/bin:/usr/bin:/bin';
+const retryMs = 2000;
+/** The role is checked when the controller set changes, so the periodic check can be rare. */
+const checkMs = 3_600_000;
+/** The settings that only the leader applies, and that should therefore be equal on all controllers. */
+const leaderSettings = /^(alerts|pam|files|controllers)\./;
+
+export interface LocalControllerDeps {
+  readonly home: string;
+  readonly context: NodeContext;
+  readonly host: Host;
+  /** The store, if it is already open. It is closed when the node stops. */
+  readonly store: ControllerStore | null;
+  /** The SQLite file, or null if the store is in PostgreSQL. */
+  readonly storePath: string | null;
+  openStore(): Promise<ControllerStore>;
+  report(report: DaemonReport): void;
+  later(): { readonly node: Node; readonly server: ApiServer; readonly options: ApiServerOptions };
+}
+
+export class LocalController {
+  readonly #deps: LocalControllerDeps;
+  /** Serialises taking up, giving up and promoting the role. */
+  readonly #exclusive = new Mutex(Number.POSITIVE_INFINITY, notController);
+  #store: ControllerStore | null;
+  #role: ControllerRole | null = null;
+  /** The last set that listed this node. */
+  #servedSet: ControllerSet | null = null;
+  #watcher: Repeater | null = null;
+  #controllerDeps: OpenControllerDeps | null = null;
+  #controller: Controller | null = null;
+  #app: ServedApp | null = null;
+  #epoch = 0;
+
+  constructor(deps: LocalControllerDeps) {
+    this.#deps = deps;
+    this.#store = deps.store;
+  }
+
+  /** Null unless this node is the leader. */
+  get controller(): Controller | null {
+    return this.#controller;
+  }
+
+  /** Whether closing the controller needs the API server, which carries etcd's traffic. */
+  get isElected(): boolean {
+    return this.#role?.isElected ?? false;
+  }
+
+  /** Opens the cluster's only controller, so that a failure to open it fails the daemon's start. */
+  async startIfSingle(): Promise<void> {
+    if (this.#store) await this.#takeUpRole();
+  }
+
+  /** Follows the controller set from now on. Call this once the node's modules have started. */
+  watch(): void {
+    const { clock, log } = this.#deps.context;
+    this.#watcher = repeat(
+      clock,
+      () => this.#exclusive.run(() => this.#followSet()).then(() => checkMs),
+      (error) => {
+        const { message: problem, details, suggestion } = toMusterError(error);
+        log.error('this node cannot act as a controller', { problem, details, suggestion });
+        return retryMs;
+      },
+    );
+  }
+
+  onSetChanged(): void {
+    this.#watcher?.wake();
+  }
+
+  onCredentialsChanged(isTrusted: (certificate: X509Certificate) => boolean): void {
+    this.#controllerDeps?.listener()?.credentialsChanged(isTrusted);
+  }
+
+  /** Closes the controller and stops replication. Idempotent. */
+  async stop(): Promise<void> {
+    await this.#watcher?.stop();
+    await this.#exclusive.run(() => this.#stopRole());
+  }
+
+  /** Serves a connection from another controller. Returns false if it must be closed. */
+  acceptPeer(socket: TLSSocket): boolean {
+    return this.#role?.accept(socket) ?? false;
+  }
+
+  async backup(directory: string): Promise<BackupView> {
+    const { home, context } = this.#deps;
+    if (!this.#store) throw notController();
+    const { createBackup } = await import('../cluster/backup.ts');
+    const target = resolve(directory);
+    return {
+      directory: target,
+      files: await createBackup(home, this.#store, target, context.clock),
+    };
+  }
+
+  /** Checks that this node can become a controller, and returns the addresses that it would use. */
+  async check(leader: ControllerRequirements): Promise<ControllerAddress> {
+    const { home, context, storePath } = this.#deps;
+    const { checkMatchesLeader } = await import('../cluster/controllers/requirements.ts');
+    const machine = { home, nodeId: context.identity.nodeId, clock: context.clock, searchPath };
+    await checkMatchesLeader(machine, storePath === null, leader);
+    if (storePath === null) await this.#checkDatabase();
+    await this.#chooseLinkPort();
+    const { checkPorts } = await import('../drivers/network/free-port.ts');
+    await checkPorts(textOf(context.config, 'bind'), [context.ports.link]);
+    return controllerAddressOf(context);
+  }
+
+  /** Makes this node the only controller. Rejects with CONFLICT if that is not possible. */
+  promote(isDryRun: boolean): Promise<PromotionView> {
+    const { context } = this.#deps;
+    return this.#exclusive.run(async () => {
+      if (!this.#role) throw notController();
+      const plan = await this.#role.checkPromotion();
+      if (isDryRun) return { ...plan, is_promoted: false };
+      const set = promotedSet(
+        this.#knownSet(),
+        controllerAddressOf(context),
+        context.clock.wallNow(),
+      );
+      await this.#stopRole();
+      // This one write is the promotion. Starting the role then discards the old journal.
+      await this.#adoptSet(set);
+      if (isNewer(set, this.#knownSet())) throw promotionNotSaved();
+      context.log.warn('this node was promoted to be the only controller', plan);
+      await this.#takeUpRole();
+      return { ...plan, is_promoted: true };
+    });
+  }
+
+  #knownSet(): ControllerSet {
+    return controllerSetOf(this.#deps.context.membership());
+  }
+
+  async #adoptSet(set: ControllerSet): Promise<void> {
+    await this.#deps.context.changeMembership((current) => withControllerSet(current, set));
+    this.onSetChanged();
+  }
+
+  async #checkDatabase(): Promise<void> {
+    const store = await this.#deps.openStore();
+    const { readCluster } = await import('../cluster/enrolment/controller/create-cluster.ts');
+    try {
+      if ((await readCluster(store))?.id === this.#deps.context.membership().cluster.id) return;
+    } finally {
+      await store.close();
+    }
+    throw new MusterError('UNSATISFIABLE', 'its database does not contain this cluster', {
+      suggestion: 'set `store` (MUSTER_STORE) as on the leader, and restart the node',
+    });
+  }
+
+  /** Other nodes need the port before this node leads, so port 0 cannot be left to the listener. */
+  async #chooseLinkPort(): Promise<void> {
+    const { ports, freePort, config } = this.#deps.context;
+    if (ports.link === 0) ports.link = await freePort(textOf(config, 'bind'));
+  }
+
+  async #followSet(): Promise<void> {
+    const { context, home } = this.#deps;
+    if (!context.membership().node.roles.includes('controller')) {
+      if (this.#store || (await readAuthorityFiles(home)).length > 0) await this.#giveUpRole();
+    } else if (this.#role) {
+      this.#servedSet = this.#knownSet();
+      await this.#role.onSetChanged();
+    } else {
+      await this.#chooseLinkPort();
+      await this.#takeUpRole();
+    }
+    this.#announce();
+  }
+
+  /** Imports the controller's code dynamically, so that it uses no memory on other nodes. */
+  async #takeUpRole(): Promise<void> {
+    const { home, context, openStore, later } = this.#deps;
+    const { config } = context;
+    const { ControllerRole } = await import('../cluster/controllers/role.ts');
+    // Load the controller's code now, so that a failover does not wait for it.
+    await importController();
+    this.#store ??= await openStore();
+    this.#servedSet = this.#knownSet();
+    const settings = Object.entries(config).filter(([key]) => leaderSettings.test(key));
+    this.#role = new ControllerRole({
+      home,
+      nodeId: context.identity.nodeId,
+      store: this.#store,
+      searchPath,
+      leaseMs: leaderLeaseMs(config),
+      settings: Object.fromEntries(settings.map(([key, { text }]) => [key, text])),
+      clock: context.clock,
+      log: context.log,
+      credentials: context.credentials,
+      controllers: later().node.modules.discovery.controllers,
+      address: () => controllerAddressOf(context),
+      knownSet: () => this.#knownSet(),
+      adoptSet: (set) => this.#adoptSet(set),
+      openController: (epoch) => this.#openController(epoch),
+      closeController: () => this.#closeController(),
+    });
+    try {
+      await this.#role.start();
+    } catch (error) {
+      await this.#stopRole();
+      throw error;
+    }
+  }
+
+  /** Also closes the store, because a replica stays bound to the role that followed with it. */
+  async #stopRole(): Promise<void> {
+    await this.#role?.stop();
+    this.#role = null;
+    await this.#store?.close();
+    this.#store = null;
+  }
+
+  async #giveUpRole(): Promise<void> {
+    const { home, context, storePath } = this.#deps;
+    await this.#stopRole();
+    const isSuperseded = this.#servedSet?.generation !== this.#knownSet().generation;
+    const asideName = isSuperseded ? `superseded-${context.clock.wallNow()}` : null;
+    const { retireController } = await import('../cluster/controllers/retire.ts');
+    await retireController(home, storePath, asideName);
+    context.log.warn('this node is no longer a controller', {
+      ...(asideName && { former_state: asideName }),
+    });
+  }
+
+  /** Publishes the node's role in gossip, and whether it is the leader. */
+  #announce(): void {
+    const tag = this.#app && leaderTag(this.#knownSet(), this.#epoch);
+    this.#deps.later().node.modules.gossip.gossip.announceRole(tag);
+  }
+
+  async #openController(epoch: number): Promise<void> {
+    const { home, context, host, report, later } = this.#deps;
+    const { node, server, options } = later();
+    const [role, store, startMs] = [this.#role, this.#store, context.clock.now()];
+    if (!role || !store) throw notController();
+    const { gossip, useKeys } = node.modules.gossip;
+    const { openControllerDeps, openController, serveController } = await importController();
+    this.#controllerDeps = await openControllerDeps(home, context, host, role, {
+      gossipCounts: () => gossip.serf?.stats() ?? {},
+      onJoinRequest({ name, source: address, digits }) {
+        context.log.info('join request received', { name, address });
+        if (digits !== null) report({ request: { name, address, digits } });
+      },
+      useGossipKeys: useKeys,
+      followCa: (controller) => {
+        // Store the controller now, although `openController` has not returned, because it may have
+        // to issue this node's certificate while it starts.
+        this.#controller = controller;
+        const { facts, state } = controller.modules.pki.ca;
+        return node.modules.pki.certificate.follow(facts, state.caPhase === 'handover');
+      },
+      prune: (name) => gossip.prune(name),
+    });
+    // A certificate renewal may be waiting for the previous leader, and would delay the opening.
+    node.worker?.controlLink.link.disconnect();
+    const controller = await openController(store, this.#controllerDeps.controllerDeps);
+    this.#controller = controller;
+    context.ports.link = this.#controllerDeps.listener()?.port ?? 0;
+    addNodeEndpoints(controller.endpoints, node, {
+      members: () => gossip.views(),
+      network: () => node.network(),
+    });
+    this.#app = serveController({ ...options, controller, version });
+    await server.serveInstead(this.#app);
+    if (epoch > 0)
+      context.log.info('the controller is open', { ms: Math.round(context.clock.now() - startMs) });
+    this.#epoch = epoch;
+    this.#announce();
+    controller.modules.gossip.onGossipMembers(gossip.members());
+    node.worker?.controlLink.link.findLeader();
+  }
+
+  async #closeController(): Promise<void> {
+    const [app, controller, controllerDeps] = [this.#app, this.#controller, this.#controllerDeps];
+    this.#app = null;
+    this.#controller = null;
+    this.#controllerDeps = null;
+    if (app) await this.#deps.later().server.serveInstead(null);
+    this.#announce();
+    await controller?.close();
+    await controllerDeps?.release();
+  }
+}
+
+async function importController() {
+  const { openControllerDeps } = await import('./controller-deps.ts');
+  const { openController } = await import('./controller/controller.ts');
+  const { serveController } = await import('./routes/controller-app.ts');
+  return { openControllerDeps, openController, serveController };
+}
+
+function notController(): MusterError {
+  return new MusterError('CONFLICT', 'this node is not a controller', {
+    suggestion: 'run the command on a controller, or restore a backup: muster restore BACKUP',
+  });
+}
+
+function promotionNotSaved(): MusterError {
+  return new MusterError('STORAGE_FULL', 'the promotion could not be saved', {
+    suggestion: 'see the cause in `muster logs`, then try again',
+  });
+}

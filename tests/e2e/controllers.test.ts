@@ -1,0 +1,129 @@
+/** End-to-end tests of several controllers on etcd: adding, failover, transfer, removal and promotion. */
+import assert from 'node:assert/strict';
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import type { ControllerStateView } from '../../src/cluster/controllers/api.ts';
+import { until } from '../support/until.ts';
+import { controllersOf, untilLeader, untilRedundant } from './support/controllers.ts';
+import type { MusterNode } from './support/muster-node.ts';
+import { type TestBed, useTestBed } from './support/test-bed.ts';
+
+const echoSecret = ['run', '--secret', 'WORD', '--', 'sh', '-c', 'echo "$WORD"'];
+
+async function setSecret(node: MusterNode, value: string): Promise<void> {
+  const { exitCode, stderr } = await node.muster(['secrets', 'set', 'WORD'], { stdin: value });
+  assert.equal(exitCode, 0, stderr);
+}
+
+const runsEtcd = ({ machine }: MusterNode) =>
+  machine.processes().some(({ commandLine }) => commandLine.startsWith('etcd'));
+
+describe('three controllers', () => {
+  let bed: TestBed;
+  let all: MusterNode[];
+  let worker: MusterNode;
+  const except = (node: MusterNode) => all.filter((each) => each !== node);
+
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    const [one, two, three, four] = await bed.cluster(['one', 'two', 'three', 'worker']);
+    all = [one, two, three];
+    worker = four;
+    await setSecret(one, 'first');
+    await one.expect('controllers', 'add', 'two', 'three');
+  });
+
+  test('the list shows one leader and three voters', async () => {
+    await untilRedundant(worker);
+    const list = await worker.json<ControllerStateView[]>('controllers', 'list');
+    assert.deepEqual(
+      list.map(({ name, voter }) => [name, voter]),
+      all.map(({ name }) => [name, true]),
+    );
+    assert.equal(list.filter(({ leader }) => leader).length, 1);
+  });
+
+  test('another controller takes over when the leader loses power', async (context) => {
+    const leader = await untilLeader(worker, all);
+    await setSecret(leader, 'second');
+    await bed.lan.cut(leader.machine);
+    const startMs = performance.now();
+    await leader.powerOff();
+    const successor = await untilLeader(worker, except(leader));
+    context.diagnostic(`failover took ${Math.round(performance.now() - startMs)} ms`);
+    assert.equal(await successor.expect(...echoSecret), 'second\n');
+    assert.match(await worker.expect('events', '--kind', 'cluster'), /took over from/);
+
+    // The old leader misses a CA rotation, and must receive the new key when it returns.
+    await successor.expect('ca', 'regen', '--yes');
+    await bed.powerOn(leader);
+    await leader.up();
+    await untilRedundant(worker);
+    await successor.expect('controllers', 'transfer', leader.name);
+    assert.equal(await leader.expect(...echoSecret), 'second\n');
+  });
+
+  test('a removed controller deletes its keys, and the other becomes a standby', async () => {
+    await untilRedundant(worker);
+    const leader = await untilLeader(worker, all);
+    const [removed = leader] = except(leader);
+    const refused = await leader.muster(['controllers', 'remove', leader.name]);
+    assert.match(refused.stderr, /is the leader and cannot be removed/);
+    const { stderr, exitCode } = await leader.muster(['controllers', 'remove', removed.name]);
+    assert.equal(exitCode, 0, stderr);
+    assert.match(stderr, /is a standby/);
+    await until('the keys are deleted', () => !existsSync(join(removed.home, 'ca')));
+    for (const name of ['secrets', 'store.sqlite', 'etcd'])
+      assert.ok(!existsSync(join(removed.home, name)), name);
+    await until('only the leader runs etcd', () => !except(leader).some(runsEtcd));
+    all = except(removed);
+  });
+
+  test('leadership can be transferred to a standby', async () => {
+    const leader = await untilLeader(worker, all);
+    const [standby = leader] = except(leader);
+    await leader.expect('controllers', 'transfer', standby.name);
+    await until('the new leader is the only voter', async () => {
+      const voters = (await controllersOf(worker))?.controllers.filter(({ voter }) => voter);
+      return voters?.length === 1 && voters[0]?.name === standby.name;
+    });
+  });
+
+  test('a promoted standby replaces the leader, which returns as a worker', async () => {
+    const leader = await untilLeader(worker, all);
+    const [standby = leader] = except(leader);
+    assert.match(
+      (await standby.muster(['promote', '--yes'])).stderr,
+      /does not need to be promoted/,
+    );
+    await setSecret(leader, 'third');
+    await until('the standby has caught up', async () =>
+      (await controllersOf(worker))?.controllers.every(({ lag }) => lag === 0),
+    );
+    await bed.lan.cut(leader.machine);
+    await leader.powerOff();
+    const { stderr } = await worker.muster(['status']);
+    assert.match(stderr, new RegExp(`no leader[^]*${leader.name}[^]*muster promote`));
+
+    await standby.expect('promote', '--yes');
+    assert.equal(await standby.expect(...echoSecret), 'third\n');
+    await bed.powerOn(leader);
+    await leader.up();
+    await until('the old leader has given up its keys', () => !existsSync(join(leader.home, 'ca')));
+    assert.ok(readdirSync(leader.home).some((name) => name.startsWith('superseded-')));
+    assert.equal(await standby.expect('run', '--on', leader.name, '--', 'echo', 'hi'), 'hi\n');
+    assert.equal((await controllersOf(worker))?.engine, 'sqlite');
+  });
+
+  test('a cluster that returns to one controller stops etcd', async () => {
+    const leader = await untilLeader(worker, all);
+    await leader.expect('controllers', 'add', 'worker');
+    await leader.expect('controllers', 'remove', 'worker');
+    await until('etcd has stopped', () => !runsEtcd(leader));
+    await setSecret(leader, 'fourth');
+    await leader.stop();
+    await leader.up();
+    assert.equal(await leader.expect(...echoSecret), 'fourth\n');
+  });
+});
