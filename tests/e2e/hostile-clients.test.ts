@@ -13,8 +13,10 @@ import { encode } from '../../src/cluster/gossip/model/wire/struct.ts';
 import { mdnsQuery } from '../../src/gateway/model/mdns.ts';
 import { membershipPath } from '../../src/lib/data-directory.ts';
 import { commands, encodeFrame } from '../../src/memory/model/frames.ts';
+import { buildFakeCuda } from '../support/cuda-stand-in.ts';
 import { until } from '../support/until.ts';
 import { clientHello, type Hello } from './support/client-hello.ts';
+import { FakeGpus } from './support/fake-gpus.ts';
 import type { Exchange } from './support/honest-client.ts';
 import type { Attack, TcpTarget } from './support/hostile-client.ts';
 import type { Machine } from './support/machine.ts';
@@ -30,6 +32,7 @@ const ports = {
   https: 443,
   http: 80,
   published: 5000,
+  linked: 8000,
   memory: 9999,
   agent: 7373,
   mdns: 5353,
@@ -97,13 +100,23 @@ describe('hostile clients', () => {
   let honest: Machine;
   let membership: JoinAnswer;
   let apiKey: string;
+  let hasGpu: boolean;
   /** The attacked ports, as `tcp 443`. */
   const attacked = new Set<string>();
 
   useTestBed(async (testBed) => {
     bed = testBed;
     const env = { MUSTER_MEMORY_LEND: '16m', MUSTER_AGENT_RPC: String(ports.agent) };
-    [node] = await bed.cluster(['target'], { env });
+    node = await bed.node('target');
+    const gpus = await FakeGpus.plugIn(node.machine);
+    hasGpu = (await buildFakeCuda(node.machine.directory)) !== null;
+    await node.up({ env: { ...env, PATH: gpus.path, LD_LIBRARY_PATH: node.machine.directory } });
+    // The kernel can grow a receive buffer to this size. Start with it, so that every run has the worst case.
+    await node.machine.expect(
+      'sh',
+      '-c',
+      'echo 4096 33554432 33554432 >/proc/sys/net/ipv4/tcp_rmem',
+    );
     attacker = await bed.machine('attacker');
     honest = await bed.machine('honest');
     await attacker.expect(
@@ -164,24 +177,31 @@ describe('hostile clients', () => {
     );
   }
 
-  /** Runs `honestClient` during an attack. Asserts that no process exits and that memory is bounded. */
+  /**
+   * Runs `honestClient` during an attack. Asserts that no process exits and that memory is bounded.
+   * @param enter A command prefix that enters the network namespace of an attempt.
+   */
   async function withstand(
     context: TestContext,
     attack: Partial<Attack>,
     honestClient: () => Promise<unknown>,
+    enter: readonly string[] = [],
   ) {
-    if (attack.tcp) attacked.add(`tcp ${attack.tcp.port}`);
+    if (attack.tcp && enter.length === 0) attacked.add(`tcp ${attack.tcp.port}`);
     for (const { port } of attack.udp ?? []) attacked.add(`udp ${port}`);
     const before = memoryUse('VmRSS');
     // Reset each process's peak.
     for (const { pid } of before.values()) writeFileSync(`/proc/${pid}/clear_refs`, '5');
     const logBytes = statSync(node.logPath).size;
     const [machine, network] =
-      attack.host === loopback ? [node.machine, '127.0.0'] : [attacker, '10.77.0'];
-    const running = machine.start(process.execPath, [
+      attack.host?.startsWith('127.') === true ? [node.machine, '127.0.0'] : [attacker, '10.77.0'];
+    const [command, ...args] = [
+      ...enter,
+      process.execPath,
       program('hostile-client.ts'),
       JSON.stringify({ host, network, ...attack }),
-    ]);
+    ];
+    const running = machine.start(command, args);
     try {
       await until('the attack is sustained', () => running.stdout !== '' || running.stderr !== '');
       assert.equal(running.stderr, '');
@@ -190,6 +210,8 @@ describe('hostile clients', () => {
       running.signal('SIGKILL');
       await running.ended;
     }
+    // Let the peak include the handling of the connections that the attacker's exit has reset.
+    if (attack.tcp) await honestClient();
     const peaks = memoryUse('VmHWM');
     const growth = [...before].map(
       ([name, { bytes }]) => [name, (peaks.get(name)?.bytes ?? Number.NaN) - bytes] as const,
@@ -350,6 +372,43 @@ describe('hostile clients', () => {
       await untilAudited('memory.connect', `${source} via target`);
     });
   }
+
+  test('the GPU memory server withstands hostile clients', async (context) => {
+    if (!hasGpu) return context.skip('needs gcc');
+    await until('the GPU is lent', () => node.expect('mem', 'alloc', '1m', '--gpu'));
+    const table = await node.machine.expect('ss', '-Hlntp');
+    const pid = (await node.machine.expect('pgrep', '-f', '__memory .* gpu$')).trim();
+    const port = Number(new RegExp(`:(\\d+) .*pid=${pid},`).exec(table)?.[1]);
+    await withstand(context, { tcp: { ...memoryTarget, port, isTls: true } }, () =>
+      request(port, memoryFrame(commands.AUTH, apiKey), 'key:ci', { tls: {} }),
+    );
+  });
+
+  test('a linked port withstands a hostile task', async (context) => {
+    const task = await node.submit(
+      ['--cpus', '0.1', '--link', `web:${ports.linked}`],
+      'sleep',
+      '6543',
+    );
+    const pid = await until('the task runs', () =>
+      node.machine.expect('pgrep', '-xf', 'sleep 6543'),
+    );
+    const enter = ['nsenter', `--net=/proc/${pid.trim()}/ns/net`];
+    const inside = (...command: readonly string[]) =>
+      node.machine.expect('env', ...enter, ...command);
+    const [, address = ''] = await until(
+      'the gateway listens for the task',
+      async () =>
+        new RegExp(`([\\d.]+):${ports.linked} `).exec(await inside('ss', '-Hlnt')) ?? undefined,
+    );
+    const tcp = { ...gatewayTarget, port: ports.linked, isTls: false };
+    const honestClient = async () => {
+      assert.equal(await inside('curl', '-s', `http://${address}:${ports.linked}/`), 'hello');
+      await request(ports.https, get('/'), 'hello', { tls: { servername: 'web.local' } });
+    };
+    await withstand(context, { host: address, tcp }, honestClient, enter);
+    await node.expect('tasks', 'cancel', task);
+  });
 
   test('the agent RPC server withstands hostile clients, and audits wrong keys', async (context) => {
     const streams = [

@@ -11,11 +11,19 @@ const emptyView = viewOf(empty);
  * split into chunks.
  */
 export class Incoming {
-  /** The latest chunk. `#at` is the read position in it. */
+  /** The current chunk. `#at` is the read position in it. */
   #chunk = empty;
   #chunkView = emptyView;
   #end = 0;
   #at = 0;
+  /** Whether `#chunk` is the caller's buffer, as opposed to a copy. */
+  #isBorrowed = false;
+  /**
+   * Copies of the chunks that arrived before `#chunk` was read. A paused socket still delivers its whole
+   * receive buffer when the client resets it, so joining the chunks would take quadratic time and memory.
+   */
+  readonly #queued: Uint8Array[] = [];
+  #queuedBytes = 0;
   /** The start of a slice that spans several chunks. */
   #partial = empty;
   #partialBytes = 0;
@@ -33,7 +41,7 @@ export class Incoming {
 
   /** The number of bytes that this buffer holds. */
   get bufferedBytes(): number {
-    return this.#partial.length + this.unreadBytes;
+    return this.#partial.length + this.unreadBytes + this.#queuedBytes;
   }
 
   /** The number of unread bytes in the current chunk. */
@@ -48,16 +56,28 @@ export class Incoming {
 
   /** Adds the first `length` bytes of `chunk`. `view` must be a view of `chunk`. */
   add(chunk: Uint8Array, length: number, view: DataView): void {
-    if (this.unreadBytes > 0) {
-      const all = joined(this.peekUpTo(this.unreadBytes), chunk.subarray(0, length));
-      this.#replace(all, all.length, viewOf(all));
-    } else this.#replace(chunk, length, view);
+    if (this.unreadBytes > 0 || this.#queued.length > 0) {
+      this.#queued.push(copyOf(chunk, 0, length));
+      this.#queuedBytes += length;
+      return;
+    }
+    this.#replace(chunk, length, view);
+    this.#isBorrowed = true;
+  }
+
+  /** Moves on to the next chunk. Returns false if the current one has unread bytes or is the last. */
+  nextChunk(): boolean {
+    const next = this.unreadBytes === 0 ? this.#queued.shift() : undefined;
+    if (next === undefined) return false;
+    this.#queuedBytes -= next.length;
+    this.#replace(next, next.length, viewOf(next));
+    return true;
   }
 
   /** Copies the unread bytes, so that the caller can reuse the chunk's buffer. */
   keep(): void {
     if (this.unreadBytes === 0) this.#replace(empty, 0, emptyView);
-    else {
+    else if (this.#isBorrowed) {
       const unread = copyOf(this.#chunk, this.#at, this.#end);
       this.#replace(unread, unread.length, viewOf(unread));
     }
@@ -66,6 +86,7 @@ export class Incoming {
   #replace(chunk: Uint8Array, length: number, view: DataView): void {
     this.#chunk = chunk;
     this.#chunkView = view;
+    this.#isBorrowed = false;
     this.#end = length;
     this.#at = 0;
   }

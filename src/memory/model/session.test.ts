@@ -596,3 +596,33 @@ test('an arbitrary request gets exactly one response and does not affect others'
   );
   assert.deepEqual(anna.request(commands.READ, hers, encodeRead(0, 5)).payload, hello);
 });
+
+test('input that arrives while a session is blocked is kept in order, in linear time', () => {
+  let room = 0;
+  const client = new Client(newNode(), null, true, () => room);
+  const requestIds = Array.from({ length: 300 }, (_, index) => index);
+  const pings = Buffer.concat(
+    requestIds.map((requestId) =>
+      encodeFrame({ command: commands.PING, requestId }, Buffer.alloc(0)),
+    ),
+  );
+  // The chunks split frames, and share one buffer.
+  const shared = Buffer.alloc(100);
+  for (let at = 0; at < pings.length; at += shared.length)
+    client.session.received(shared.subarray(0, pings.copy(shared, 0, at)), 0);
+  assert.ok(client.isPaused && client.session.bufferedBytes > pings.length / 2);
+  room = Infinity;
+  client.session.drained(0);
+  assert.deepEqual(
+    client.responses().map(({ head }) => head.requestId),
+    requestIds,
+  );
+  assert.equal(client.session.bufferedBytes, 0);
+
+  // When a client resets a paused socket, the runtime delivers its whole receive buffer of up to 32 MiB.
+  room = 0;
+  const started = process.cpuUsage();
+  for (let sent = 0; sent < 32 << 20; sent += pings.length) client.session.received(pings, 0);
+  const { user, system } = process.cpuUsage(started);
+  assert.ok(user + system < 3_000_000, `buffering took ${user + system} µs of CPU time`);
+});

@@ -220,6 +220,12 @@ export class MemorySession {
   /** Advances the state machine by one step. Returns false if more input is needed. */
   #step(): boolean {
     const state = this.#state;
+    while (!this.#stepInChunk()) if (!state.isReady || !state.input.nextChunk()) return false;
+    return true;
+  }
+
+  #stepInChunk(): boolean {
+    const state = this.#state;
     const { unreadBytes: left } = state.input;
     if (this.#strayBytes > 0 && left > 0) {
       // Distinguish the stray bytes of Ether's client from a new frame by the first byte. Stray
