@@ -8,6 +8,7 @@ import { lstat, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
+import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import type { SharedDirectories } from '../inventory/ports.ts';
 
 /** Directories that hold kernel interfaces or the sockets of system services. */
@@ -118,17 +119,12 @@ async function realDirectory(path: string, timeoutMs: number): Promise<string> {
  */
 async function assertWorldReadable(directory: string): Promise<void> {
   const isOpen = ((await stat(directory)).mode & 0o005) === 0o005;
-  const closed = isOpen ? await closedAbove(dirname(directory)) : directory;
+  const closed = isOpen ? findPrivateDirectory(dirname(directory)) : directory;
   if (closed === undefined) return;
   throw new MusterError('INVALID_ARGUMENT', `tasks could not read ${directory}`, {
     details: `${closed} is not accessible to other users, and each task runs as a separate user`,
     suggestion: `share another directory, or run: chmod o+${closed === directory ? 'rx' : 'x'} ${closed}`,
   });
-}
-
-async function closedAbove(directory: string): Promise<string | undefined> {
-  if (((await stat(directory)).mode & 0o001) === 0) return directory;
-  return directory === '/' ? undefined : await closedAbove(dirname(directory));
 }
 
 /**

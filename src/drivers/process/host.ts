@@ -1,11 +1,12 @@
 /** Inspects the host for the exec driver, and installs the files that runners and sandboxes need. */
 import { execFile } from 'node:child_process';
-import { chmod, lstat, mkdir, realpath, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdir, realpath, rm, writeFile } from 'node:fs/promises';
 import { release } from 'node:os';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
@@ -82,7 +83,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
       notes,
     };
   }
-  const isClosed = await hasClosedParent(await realpath(attemptsDirectory));
+  const isClosed = findPrivateDirectory(dirname(await realpath(attemptsDirectory))) !== undefined;
   const visibleDirectory = isClosed ? mountPoint : attemptsDirectory;
   if (isClosed) await makeDirectory(mountPoint);
   const uidBase = settings.uidBase ?? (await claimUidRange(attemptsDirectory));
@@ -122,15 +123,6 @@ async function replaceFile(path: string, content: string | Uint8Array): Promise<
   await rm(path, { force: true });
   await writeFile(path, content);
   await chmod(path, 0o644);
-}
-
-/** Whether any ancestor of the directory cannot be traversed by other users. */
-async function hasClosedParent(directory: string): Promise<boolean> {
-  for (let path = dirname(directory); ; path = dirname(path)) {
-    const { mode } = await lstat(path);
-    if ((mode & 0o001) === 0) return true;
-    if (path === dirname(path)) return false;
-  }
 }
 
 type RunnerSettings = Pick<ExecHost, 'programs' | 'attemptsDirectory'> & { readonly sh: string };

@@ -1,7 +1,8 @@
 /** Chooses paths that tasks can reach under their own uids: the attempts directory and the PATH. */
 import { createHash } from 'node:crypto';
 import { chmod, mkdir, realpath, stat } from 'node:fs/promises';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
+import { findPrivateDirectory } from './private-directory.ts';
 
 /** The attempts directory to use when task users cannot reach the data directory. */
 export function externalAttemptsDirectory(home: string): string {
@@ -19,7 +20,7 @@ export async function attemptsRoot(home: string): Promise<string> {
   if (!isRoot) return join(home, 'attempts');
   await mkdir(home, { recursive: true, mode: 0o711 });
   await chmod(home, (await stat(home)).mode | 0o001);
-  if (await isReachable(home)) return join(home, 'attempts');
+  if (findPrivateDirectory(home) === undefined) return join(home, 'attempts');
   const external = externalAttemptsDirectory(home);
   await mkdir(external, { recursive: true, mode: 0o711 });
   return external;
@@ -34,15 +35,12 @@ export async function taskSearchPath(path: string | undefined): Promise<string> 
   if (path === undefined || process.getuid?.() !== 0) return path ?? defaultPath;
   const directories = [...new Set(path.split(':'))];
   const areReachable = await Promise.all(
-    directories.map((directory) => realpath(directory).then(isReachable, () => false)),
+    directories.map((directory) =>
+      realpath(directory).then(
+        (real) => findPrivateDirectory(real) === undefined,
+        () => false,
+      ),
+    ),
   );
   return directories.filter((_, at) => areReachable[at]).join(':') || defaultPath;
-}
-
-/** Whether all users can traverse the directory and all of its ancestors. */
-async function isReachable(path: string): Promise<boolean> {
-  for (let directory = path; ; directory = dirname(directory)) {
-    if (((await stat(directory)).mode & 0o001) === 0) return false;
-    if (directory === dirname(directory)) return true;
-  }
 }

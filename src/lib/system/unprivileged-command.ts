@@ -2,6 +2,7 @@
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { MusterError } from '../errors.ts';
+import { findPrivateDirectory } from './private-directory.ts';
 
 /** Ports below this number need CAP_NET_BIND_SERVICE. */
 export const firstUnprivilegedPort = 1024;
@@ -58,13 +59,6 @@ export function unprivilegedCommand(
     return [...namespace, '/bin/sh', '-c', exposeScript, 'sh', covered, path, ...drop];
   }
   return drop;
-}
-
-/** Returns the outermost directory in the path that other users cannot traverse, if there is one. */
-export function findPrivateDirectory(path: string): string | undefined {
-  if (path === dirname(path)) return undefined;
-  const outer = findPrivateDirectory(dirname(path));
-  return outer ?? ((statSync(path).mode & 0o001) === 0 ? path : undefined);
 }
 
 /** Returns the groups that grant access to this machine's GPUs, such as `video` and `render`. */

@@ -24,7 +24,7 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Platform } from '../../lib/executable.ts';
 import { isSingleExecutable, programArguments, subprocessArguments } from '../../lib/subprocess.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { findPrivateDirectory } from '../../lib/system/unprivileged-command.ts';
+import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 
 const copiesDirectory = '/var/lib/muster-executables';
 
