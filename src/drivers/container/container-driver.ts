@@ -259,7 +259,8 @@ export class ContainerDriver implements Driver {
       for (const [path, volume] of Object.entries(volumes)) {
         await fillVolume(engine, image, path, directories.filesOf(volume));
       }
-      if (launch.mounts) await directories.open(volumeNames, user, readerId);
+      for (const volume of launch.mounts ? volumeNames : [])
+        await directories.giveToContainerUser(volume, readerId);
       // Create the cache mount points now. If the engine created them, they would have an owner
       // whose files this process's user cannot delete.
       using attempt = Directory.open(directory);

@@ -2,14 +2,16 @@
 
 import { randomUUID } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
+import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Launch } from '../ports.ts';
 import { shellQuote } from './runner.ts';
 
-/**
- * A tmpfs on standard Linux systems. If it is missing, secrets are stored in the attempt directory.
- */
-const memoryDirectory = '/dev/shm';
+const uidOfNode = process.getuid?.();
+/** Directories that are usually in memory, in order of preference. */
+const memoryDirectories = ['/dev/shm', uidOfNode === 0 ? '/run' : `/run/user/${uidOfNode}`];
+/** The `statfs` types of tmpfs and ramfs, from linux/magic.h. */
+const memoryFileSystems = [0x0102_1994, 0x8584_58f6];
 const prefix = 'muster-secrets-';
 
 /**
@@ -31,7 +33,7 @@ export const secretFiles = { variables: 'variables', files: 'files' } as const;
 /**
  * Writes an attempt's secrets to a directory that only the attempt can read. For a container the
  * files are world-readable, because the image chooses the user. The private parent directory keeps
- * host users out.
+ * host users out. Rejects with UNSATISFIABLE if the node could store the secrets only on disk.
  *
  * @param uid Undefined if the attempt has no uid of its own.
  * @returns The secrets directory.
@@ -39,9 +41,15 @@ export const secretFiles = { variables: 'variables', files: 'files' } as const;
 export async function writeSecrets(
   { secrets = {}, directory: attempt, isolationLevel }: Launch,
   uid: number | undefined,
+  candidates: readonly string[] = memoryDirectories,
 ): Promise<string> {
-  using memory = Directory.find(memoryDirectory);
-  using parent = memory?.openDirectory('') ?? Directory.open(attempt);
+  const memoryDirectory = candidates.find(isInMemory);
+  if (memoryDirectory === undefined) {
+    throw new MusterError('UNSATISFIABLE', 'this node cannot keep secrets in memory', {
+      details: `mount a tmpfs at ${candidates.join(' or ')}, or use another node`,
+    });
+  }
+  using parent = Directory.open(memoryDirectory);
   // Other users can write to the parent directory, so the name must be unpredictable.
   const name = prefix + randomUUID();
   await parent.makeDirectory(name, 0o700);
@@ -70,7 +78,13 @@ export async function writeSecrets(
       await directory.chmod(path, 0o750);
     }
   }
-  return join(memory ? memoryDirectory : attempt, name);
+  return join(memoryDirectory, name);
+}
+
+function isInMemory(path: string): boolean {
+  using directory = Directory.find(path);
+  // Some runtimes report the type as a signed number.
+  return directory !== undefined && memoryFileSystems.includes(directory.statfs().type >>> 0);
 }
 
 /**
@@ -78,11 +92,15 @@ export async function writeSecrets(
  * deleted.
  */
 export async function removeOrphanedSecrets(): Promise<void> {
+  for (const directory of memoryDirectories) await removeOrphansIn(directory);
+}
+
+async function removeOrphansIn(memoryDirectory: string): Promise<void> {
   using memory = Directory.find(memoryDirectory);
   for (const name of (await memory?.list().catch(() => undefined)) ?? []) {
     const found = name.startsWith(prefix) ? memory?.stat(name) : undefined;
     // Check the owner, because any user can create an entry with this prefix.
-    if (!found?.isDirectory() || found.uid !== process.getuid?.()) continue;
+    if (!found?.isDirectory() || found.uid !== uidOfNode) continue;
     const path = String((await memory?.read(`${name}/${attemptFile}`, pathBytesMax))?.bytes ?? '');
     if (path !== '' && !Directory.exists(path)) await removeSecrets(join(memoryDirectory, name));
   }

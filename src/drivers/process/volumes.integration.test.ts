@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { succeeds } from '../../lib/errors.ts';
+import { treeDepthMax } from '../../lib/linux/directory.ts';
 import { driverLimits } from '../limits.ts';
 import { VolumeDirectories } from './volumes.ts';
 
@@ -100,4 +101,30 @@ test('changing and deleting a volume follows no link, even while a process swaps
   await until('the volume is deleted', () => succeeds(directories.remove('data')));
   assert.deepEqual(await readdir(join(root, 'volumes')), []);
   assert.equal(describe(), before);
+});
+
+test('setuid files that a container leaves in a volume are not exposed on the host', {
+  skip: process.getuid?.() !== 0 && 'needs root',
+}, async (context) => {
+  const root = await mkdtemp(join(tmpdir(), 'volumes-'));
+  context.after(() => execFileSync('rm', ['-rf', root]));
+  const directories = new VolumeDirectories(root);
+  const uid = 50_000;
+  const inVolume = (script: string) =>
+    String(execFileSync('sh', ['-ec', script], { cwd: directories.filesOf('data') }));
+  const asContainer = async (script: string) => {
+    await directories.open(['data'], 'a.1', undefined);
+    inVolume(script);
+  };
+  // The top directory already has the owner of the next attempt.
+  await asContainer(`touch shell; chmod 6755 shell; chown ${uid} .`);
+  await directories.open(['data'], 'a.1', uid);
+  assert.equal(inVolume('stat -c "%u %a" shell'), `${uid} 755\n`);
+
+  const deep = 'd/'.repeat(treeDepthMax + 1);
+  await asContainer(`mkdir -p ${deep}; touch ${deep}shell; chmod 6755 ${deep}shell`);
+  await directories.giveToContainerUser('data', 65_534);
+  assert.equal(inVolume('stat -c %a ..'), '700\n');
+  await assert.rejects(directories.open(['data'], 'a.1', uid), /only by containers/);
+  assert.equal(inVolume('stat -c %a ..'), '700\n');
 });

@@ -1,7 +1,7 @@
 /** Stores volumes and caches, and transfers their ownership between attempts. */
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
-import { Directory } from '../../lib/linux/directory.ts';
+import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
 import { driverLimits } from '../limits.ts';
 
 /**
@@ -14,6 +14,11 @@ const filesDirectory = 'files';
  * and repeated.
  */
 const chownTempDirectory = 'changing';
+/**
+ * Marks a volume that a container has used since its last chown. Its files can then have any owner and
+ * mode, including setuid root, regardless of the owner of its top directory.
+ */
+const containerMark = 'used-by-container';
 
 /**
  * Caches are stored as volumes with this name prefix. Users cannot give a volume such a name, so a
@@ -133,6 +138,15 @@ export class VolumeDirectories {
     return join(this.#attemptsDirectory, volumeFiles(name));
   }
 
+  /**
+   * Gives the files of an open volume to the user of a container. Their parent directory stays private,
+   * because the host has users with the same id, and the container engine mounts the files as root.
+   */
+  async giveToContainerUser(name: string, uid: number): Promise<void> {
+    using volumes = Directory.open(this.#path);
+    await volumes.changeTree(join(name, filesDirectory), () => ({ uid }));
+  }
+
   /** Makes a volume's files world-writable. Their private parent directory restricts access. */
   async makeWorldWritable(name: string): Promise<void> {
     using volumes = Directory.open(this.#path);
@@ -184,12 +198,25 @@ export class VolumeDirectories {
       if (!isCache(name))
         await Promise.all([volume, volumes, attempts].map((one) => one.syncEntries()));
     }
-    if (uid === undefined) return await volume.chmod('', 0o700);
+    await volume.chmod('', 0o700);
+    if (uid === undefined) {
+      if (volume.stat(chownTempDirectory)) await volume.rename(chownTempDirectory, filesDirectory);
+      if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
+      return;
+    }
     const files = volume.stat(filesDirectory);
-    if (files?.uid !== uid) {
+    const isFromContainer = volume.stat(containerMark) !== undefined;
+    if (files?.uid !== uid || isFromContainer) {
       if (files) await volume.rename(filesDirectory, chownTempDirectory);
-      await volume.changeTree(chownTempDirectory, () => ({ uid }));
+      let depthMax = 0;
+      // The kernel clears the setuid and setgid bits of an executable whose owner is set.
+      await volume.changeTree(chownTempDirectory, (stats, depth) => {
+        if (stats.isDirectory()) depthMax = Math.max(depthMax, depth);
+        return { uid };
+      });
       await volume.rename(chownTempDirectory, filesDirectory);
+      if (isFromContainer && depthMax >= treeDepthMax) throw tooDeep(name);
+      if (isFromContainer) await volume.remove(containerMark);
     }
     await volume.chown('', 0, uid);
     await volume.chmod('', 0o750);
@@ -199,5 +226,11 @@ export class VolumeDirectories {
 function inUse(name: string, attempt: string | undefined): MusterError {
   return new MusterError('UNAVAILABLE', `the volume ${name} is still in use on this node`, {
     details: `attempt ${attempt} is using the volume`,
+  });
+}
+
+function tooDeep(name: string): MusterError {
+  return new MusterError('UNSATISFIABLE', `the volume ${name} can be used only by containers`, {
+    details: `a container nested its directories ${treeDepthMax} levels deep; delete them from a container`,
   });
 }

@@ -35,7 +35,7 @@ export interface FilePart {
  * Depth limit for `chownTree`, which holds one descriptor per level. A task's input and output
  * paths are never deeper.
  */
-const treeDepthMax = 512;
+export const treeDepthMax = 512;
 const removalDepthMax = 64;
 /** A walk of a tree yields to the event loop after this many entries. */
 const entriesPerTick = 256;
@@ -292,7 +292,7 @@ export class Directory implements Disposable {
    */
   async changeTree(
     path: RelativePath,
-    changeOf: (stats: fs.Stats) => EntryChange,
+    changeOf: (stats: fs.Stats, depth: number) => EntryChange,
   ): Promise<boolean> {
     using root = this.#hold(path);
     return await changeHeldTree(root, changeOf);
@@ -384,7 +384,7 @@ function hold(path: Buffer): HeldEntry {
 
 async function changeHeldTree(
   root: HeldEntry,
-  changeOf: (stats: fs.Stats) => EntryChange,
+  changeOf: (stats: fs.Stats, depth: number) => EntryChange,
 ): Promise<boolean> {
   /**
    * For each inode with hard links that the walk has not all reached yet, the number found so far.
@@ -405,7 +405,7 @@ async function changeHeldTree(
   const visit = async (held: HeldEntry, depth: number): Promise<void> => {
     if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
     if (!hasFoundAllLinks(held)) return;
-    const { uid, mode } = changeOf(held.stats);
+    const { uid, mode } = changeOf(held.stats, depth);
     if (uid !== undefined) fs.chownSync(held.path, uid, uid);
     if (mode !== undefined && !held.stats.isSymbolicLink()) fs.chmodSync(held.path, mode);
     if (!held.stats.isDirectory()) return;
