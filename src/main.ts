@@ -16,6 +16,7 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __files: () => import('./tasks/files/confined/main.ts'),
   __image: () => import('./drivers/images/confined/helper.ts'),
   __registry: () => import('./drivers/images/registry-helper.ts'),
+  __scan: () => import('./daemon/scan/main.ts'),
   __program: async () => {
     const { buildAsProcess } = await import('./install/build-executable.ts');
     // oxlint-disable-next-line eslint/no-restricted-properties -- the entry point of the build process

@@ -14,6 +14,7 @@ export type Subprocess =
   | '__files'
   | '__image'
   | '__registry'
+  | '__scan'
   | '__program'
   | '__store'
   | '__gateway'

@@ -175,6 +175,18 @@ describe('muster doctor', () => {
     await lone.stop();
   });
 
+  test('finds no multicast problem right after a join, whose hints fit the local role', async () => {
+    const fresh = await bed.node('fresh');
+    const { code } = await (await nas.client()).request('POST /join/codes', { local_role: 'none' });
+    const welcome = await fresh.expect('join', code, '--detach');
+    assert.match(welcome, /its local role is none/);
+    assert.doesNotMatch(welcome, /muster (run|status)/);
+    const report = await runDoctor(fresh);
+    assert.equal(finding(report, 'multicast').level, 'ok', JSON.stringify(report, null, 1));
+    assert.match(finding(report, 'multicast').summary, /receiving multicast from [1-9]/);
+    await fresh.powerOff();
+  });
+
   test('reports a second machine with the same identity', async () => {
     const twin = await bed.node('twin');
     await box.stop();

@@ -47,9 +47,7 @@ describe('an untrusted node', () => {
 
   test('is not a problem for muster doctor on either machine', async () => {
     assert.match((await home.muster(['doctor'])).stdout, /^ok +borrowed .*https/m);
-    // A new node reports blocked multicast until it has received the first multicast beacon.
-    const isHealthy = async () => (await borrowed.muster(['doctor'])).exitCode === 0;
-    await until('the doctor finds no blocker', isHealthy);
+    await borrowed.expect('doctor');
   });
 
   test('holds a region that opts in, which the CLI and Python reach by its certificate hash', async () => {

@@ -25,7 +25,7 @@ const findingView: View<Finding> = {
 /** Runs the checks and prints the report. Returns 1 if a problem prevents the node from working. */
 export async function runDoctorCommand(cli: Cli): Promise<number> {
   const { runDiagnostics: run } = await cli.daemonCode.commands();
-  const report = await run(await queryNode(cli));
+  const report = await run(() => queryNode(cli));
   if (cli.format === 'json') {
     await cli.writeJson(report);
   } else if (cli.format === 'table' && !cli.quiet) {

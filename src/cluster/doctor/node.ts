@@ -31,6 +31,10 @@ import type {
 /** Maximum number of members to probe. Probing more would add little information. */
 const peersMax = 64;
 
+/** Longer than the interval between two beacons on a LAN. */
+const multicastWaitMs = 7000;
+const multicastPollMs = 500;
+
 const unknown: ProbeResult = {
   probeResponse: 'no',
   respondsToLargeProbe: false,
@@ -40,7 +44,7 @@ const unknown: ProbeResult = {
 
 /** This node's identity and cluster membership, as read from the data directory. */
 interface LocalMember {
-  readonly identity: NodeIdentity;
+  readonly identity: Pick<NodeIdentity, 'nodeId' | 'tlsKeyPem'>;
   readonly membership: JoinAnswer;
 }
 
@@ -73,6 +77,21 @@ export interface DoctorTools {
   queryTimeServer(
     host: string,
   ): Promise<{ readonly offsetMs: number; readonly roundTripMs: number }>;
+  /** Returns the status of the local node, or null if it is not running. */
+  queryNode(this: void): Promise<RunningNodeView | null>;
+  /** Runs `gatherNetwork` in a process without privileges. */
+  probeNetwork(query: NetworkQuery): Promise<NetworkFacts>;
+}
+
+/** The input of `gatherNetwork`, as plain data. */
+export interface NetworkQuery {
+  readonly live: Omit<RunningNodeView, 'refusal'> | null;
+  readonly localMember: LocalMember | null;
+  /** The gossip snapshot (the saved member list). */
+  readonly snapshotText: string;
+}
+
+interface NetworkTools {
   isContainerNetwork(): Promise<boolean>;
   /**
    * Returns the reason why other machines cannot reach this local address, or null if they should.
@@ -92,8 +111,8 @@ export interface DoctorTools {
 export async function runDoctorChecks(
   machine: NodeDeps,
   tools: DoctorTools,
-  live: RunningNodeView | null,
 ): Promise<DoctorReport> {
+  const live = await tools.queryNode();
   const { localMember, problem: readError } = await tools.readLocalMember();
   const found = readError ?? (live ? live.refusal : await tools.stateProblem(localMember));
   const problem = found && identityProblem(found);
@@ -103,7 +122,7 @@ export async function runDoctorChecks(
       identityProblem: problem,
     }),
     gatherClock(machine, tools, localMember),
-    gatherNetwork(machine, tools, live, localMember),
+    probeUntilSettled(machine, tools, live, localMember),
   ]);
   return diagnose({ machine: machineFacts, clock, network, outage: live?.outage ?? null });
 }
@@ -163,15 +182,42 @@ async function gatherClock(
   };
 }
 
-/** Tests network connectivity in both directions. */
-async function gatherNetwork(
-  machine: NodeDeps,
+/**
+ * Probes the network. Two nodes that have just met know each other only by unicast until their next
+ * beacons, so multicast counts as missing only after a whole beacon interval.
+ */
+async function probeUntilSettled(
+  { clock, snapshot }: NodeDeps,
   tools: DoctorTools,
-  live: RunningNodeView | null,
-  localMember: LocalMember | null,
+  initial: RunningNodeView | null,
+  member: LocalMember | null,
 ): Promise<NetworkFacts> {
-  // The gossip snapshot (the saved member list) may be readable only by the daemon's user.
-  const snapshotText = await machine.snapshot.read().catch(() => '');
+  // The snapshot may be readable only by the daemon's user.
+  const snapshotText = await snapshot.read().catch(() => '');
+  const localMember = member && {
+    identity: { nodeId: member.identity.nodeId, tlsKeyPem: member.identity.tlsKeyPem },
+    membership: member.membership,
+  };
+  const deadline = clock.now() + multicastWaitMs;
+  for (let live = initial; ; live = await tools.queryNode()) {
+    const isLast = clock.now() >= deadline;
+    const facts = await tools.probeNetwork({ live, localMember, snapshotText });
+    const lacksMulticast = facts.peers.some(
+      ({ probeResponse, inboundBeacons, outboundBeacons }) =>
+        probeResponse !== 'no' &&
+        (inboundBeacons !== 'multicast' || (outboundBeacons ?? 'multicast') !== 'multicast'),
+    );
+    if (isLast || live === null || !facts.areBeaconsEnabled || !lacksMulticast) return facts;
+    await new Promise<void>((resolve) => void clock.after(multicastPollMs, resolve));
+  }
+}
+
+/** Tests network connectivity in both directions. */
+export async function gatherNetwork(
+  machine: NodeDeps,
+  tools: NetworkTools,
+  { live, localMember, snapshotText }: NetworkQuery,
+): Promise<NetworkFacts> {
   const snapshot = new Snapshot(snapshotText, true);
   const localNode = live?.members.find(({ node_id: id }) => id === localMember?.identity.nodeId);
   const localAddress = splitHostPort(localNode?.address ?? '') ?? null;
@@ -222,7 +268,7 @@ async function gatherNetwork(
 
 /** Lists the other members according to the running daemon. */
 function peersFromMembers(
-  { members }: RunningNodeView,
+  { members }: Pick<RunningNodeView, 'members'>,
   localNode: MemberView | undefined,
 ): readonly KnownPeer[] {
   return members.flatMap((member): KnownPeer[] => {

@@ -283,6 +283,8 @@ interface Welcome {
   readonly node: string;
   /** The cluster's name, or null if the controller is unreachable. */
   readonly cluster: string | null;
+  /** The role of this machine's users, if it does not let them run tasks. */
+  readonly limitedRole?: 'none' | 'viewer';
   readonly signin?: SigninLinkView;
   readonly join?: JoinCodeView;
   /** Reasons why some fields are missing. The node is running regardless. */
@@ -306,16 +308,21 @@ export async function gatherWelcome(
       return undefined;
     }
   };
+  const role = await client.request('GET /session').then(
+    (identity) => identity.role,
+    (error: unknown) => (toMusterError(error).code === 'PERMISSION_DENIED' ? 'none' : null),
+  );
+  const limited = role === 'none' || role === 'viewer' ? ({ limitedRole: role } as const) : {};
   const cluster = (await ifPossible(client.request('GET /cluster')))?.name ?? null;
   const signin = invite ? await ifPossible(client.request('POST /signin-links')) : undefined;
   const join = invite ? await ifPossible(client.request('POST /join/codes')) : undefined;
   const invitation = { ...(signin && { signin }), ...(join && { join }) };
-  return { node, cluster, ...invitation, problems: [...problems] };
+  return { node, cluster, ...limited, ...invitation, problems: [...problems] };
 }
 
 /** Formats the welcome message as labelled links and commands. */
 export function welcomeText(
-  { node, cluster, signin, join, problems }: Welcome,
+  { node, cluster, limitedRole, signin, join, problems }: Welcome,
   stop: string,
   wallNow: number,
 ): string {
@@ -323,7 +330,19 @@ export function welcomeText(
   const lines: [name: string, text: string][] = [];
   if (signin) lines.push(['Console', `${signin.url}  ${valid(signin.expires_at)}`]);
   if (join) lines.push(['Join', `${join.command}  ${valid(join.expires_at)}`]);
-  lines.push(['Try', `${commandName()} run -- uname -a`], ['', `${commandName()} status`]);
+  const status = `${commandName()} status`;
+  if (limitedRole === undefined)
+    lines.push(['Try', `${commandName()} run -- uname -a`], ['', status]);
+  else {
+    lines.push(
+      ['Try', limitedRole === 'viewer' ? status : `${commandName()} lend show`],
+      [
+        'Access',
+        `users of this machine cannot run tasks, because its local role is ${limitedRole}`,
+      ],
+      ['', `an admin can change that: muster nodes local-role ${node} submitter`],
+    );
+  }
   lines.push(['Stop', stop]);
   for (const problem of problems) lines.push(['Warning', problem]);
   const title =

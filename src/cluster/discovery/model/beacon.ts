@@ -31,7 +31,7 @@ import {
   Neighbours,
   type ReceivedRecord,
 } from './neighbours.ts';
-import { type BeaconTiming, heartbeatFloorMs, jittered } from './timing.ts';
+import { type BeaconTiming, beaconTimings, heartbeatFloorMs, jittered } from './timing.ts';
 import { type UnknownPeer, type UnknownPeerKind, UnknownPeers } from './unknown-peers.ts';
 
 /**
@@ -237,7 +237,15 @@ export class Beacon {
       this.#sendRequest(at.now, from.node_id, source, '');
       return;
     }
-    if (acceptance === 'first') this.#unknownPeers.forget(from.node_id);
+    if (acceptance === 'first') {
+      this.#unknownPeers.forget(from.node_id);
+      // Even on a metered network, let a new neighbour learn soon whether multicast reaches it.
+      if (
+        !this.#options.isSilent &&
+        this.#options.timing.heartbeatMs > beaconTimings.lan.heartbeatMs
+      )
+        this.#schedule.expediteHeartbeat(at.now, beaconTimings.lan.heartbeatMs);
+    }
     const node = this.#neighbours.get(from.node_id, at.now);
     if (node === undefined || node.descriptor !== null || node.record.card === '') return;
     this.#sendRequest(at.now, node.id, node.address, node.record.card);

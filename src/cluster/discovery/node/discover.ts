@@ -112,19 +112,22 @@ export async function discover(
  */
 export async function listenPassively(
   machine: NodeDeps,
-  member: { readonly identity: NodeIdentity; readonly membership: JoinAnswer } | null,
+  member: {
+    readonly identity: Pick<NodeIdentity, 'nodeId'>;
+    readonly membership: JoinAnswer;
+  } | null,
   peerCount: number,
 ): Promise<ScanResult> {
   const { config, beaconCrypto } = machine;
   if (!beaconsAreOn(config)) return { network: disabledNetworkView, clusters: [] };
   const keys = member === null ? [] : gossipKeys(config, member.membership);
-  const signed = (data: Uint8Array) => member?.identity.sign(data) ?? new Uint8Array(0);
-  const signer = createBeaconSigner(beaconCrypto, signed, keys);
+  // This listener sends nothing, so it needs no identity key.
+  const signer = createBeaconSigner(beaconCrypto, () => new Uint8Array(0), keys);
   return await listen(machine, {
     beacon: {
       self: {
         nodeId: member?.identity.nodeId ?? '',
-        publicKey: member?.identity.publicKey ?? new Uint8Array(0),
+        publicKey: new Uint8Array(0),
         cluster: () => member?.membership.cluster.id ?? '',
         signer: () => signer,
         facts: () => emptyInfo,

@@ -1,0 +1,49 @@
+/**
+ * Entry point of the process that listens on the network for `muster join` and `muster doctor`, so that
+ * those commands receive no datagrams as root.
+ */
+import { PassThrough } from 'node:stream';
+import type { DiscoveryView } from '../../cluster/discovery/api.ts';
+import { whyUnreachable } from '../../cluster/discovery/interface-files.ts';
+import { discover } from '../../cluster/discovery/node/discover.ts';
+import { probePeerPorts } from '../../cluster/doctor/machine-facts.ts';
+import { gatherNetwork, type NetworkQuery } from '../../cluster/doctor/node.ts';
+import { hasContainerNetwork } from '../../cluster/inventory/probes/machine-profile.ts';
+import { queryTimeServer } from '../../cluster/inventory/probes/sntp-client.ts';
+import { toMusterError } from '../../lib/errors.ts';
+import { KernelFiles } from '../../lib/linux/kernel-files.ts';
+import { dispatchTo } from '../../lib/rpc/operations.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { serveUnprivileged } from '../../lib/system/confine.ts';
+import { createSystemRandom } from '../../lib/system/random.ts';
+import { createNodeDeps } from '../node-deps.ts';
+import { scanOperations } from './protocol.ts';
+
+const clock = createSystemClock();
+
+serveUnprivileged(
+  dispatchTo(scanOperations, {
+    discover({ home, config }) {
+      const body = new PassThrough();
+      const lineOf = (found: DiscoveryView) => `${JSON.stringify(found)}\n`;
+      discover(createNodeDeps(home, config), (found) => void body.write(lineOf(found))).then(
+        (found) => body.end(lineOf(found)),
+        (error: unknown) => body.destroy(toMusterError(error)),
+      );
+      return { body };
+    },
+    probeNetwork: ({ home, config, query }) =>
+      gatherNetwork(
+        createNodeDeps(home, config),
+        {
+          isContainerNetwork: () => hasContainerNetwork(new KernelFiles()),
+          whyUnreachable,
+          openPorts: (peer, credentials) => probePeerPorts(peer, credentials, clock),
+        },
+        // The protocol's type is a deeply read-only copy of `NetworkQuery`.
+        query as NetworkQuery,
+      ),
+    queryTimeServer: ({ host }) =>
+      queryTimeServer({ host }, { clock, random: createSystemRandom() }),
+  }),
+);
