@@ -78,7 +78,7 @@ export const host = defineEndpoints('node', {
     route: 'POST /node/lending',
     summary: 'Change the lending rules of this node',
     description:
-      'Omitted fields keep their values. On a node that was started as root, a directory can be shared only with `muster shares create`.',
+      'Omitted fields keep their values. On a node that was started as root, a change is rejected if it lends more than root has allowed with `muster lend` and `muster shares`.',
     role: 'local',
     input: LendingChange.properties,
     output: refTo(Lending),

@@ -3,21 +3,20 @@
  * discovery and doctor.
  */
 import { existsSync } from 'node:fs';
+import { createInterface } from 'node:readline';
 import { hostSigninFacts } from '../accounts/pam/pam-accounts.ts';
 import { type RestoredBackup, restoreBackup as restore, stateProblem } from '../cluster/backup.ts';
-import type { DiscoveryView, RunningNodeView } from '../cluster/discovery/api.ts';
-import { whyUnreachable } from '../cluster/discovery/interface-files.ts';
-import { discover as listen } from '../cluster/discovery/node/discover.ts';
-import { probePeerPorts, readMachineFacts } from '../cluster/doctor/machine-facts.ts';
+import type { DiscoveryView } from '../cluster/discovery/api.ts';
+import { readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
 import { type DoctorTools, runDoctorChecks as examineMachine } from '../cluster/doctor/node.ts';
 import { assertNotMember, readMembershipStatus } from '../cluster/identity/membership-file.ts';
 import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
-import { hasContainerNetwork } from '../cluster/inventory/probes/machine-profile.ts';
-import { queryTimeServer } from '../cluster/inventory/probes/sntp-client.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
-import { KernelFiles } from '../lib/linux/kernel-files.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
+import { type HelperProcess, startUnprivileged } from '../lib/system/confined-process.ts';
+import { serviceUids } from '../lib/system/service-users.ts';
 import { textOf } from '../platform/config/model/config.ts';
 import { removeState as removeData, storePath } from '../platform/store/data-directory.ts';
 import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
@@ -25,12 +24,15 @@ import { removeUnusedCopies } from '../privileged/startup/public-program.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
 import type { MigratedStore, StoreMigration } from './model/store-migration.ts';
 import { createNodeDeps } from './node-deps.ts';
+import type { scanOperations } from './scan/protocol.ts';
 
 export { pinKey, readPinnedKey } from '../install/pinned-key.ts';
 export { hashOf as hashOfFile, verifyExecutable } from '../install/signed-file.ts';
 export { localBuildPublicKey } from '../install/signing-keys.ts';
-export { approveShare } from '../privileged/approved-shares.ts';
+export { withApproval } from '../privileged/approve-rules.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
+
+const scannerBytesMax = 512 << 20;
 
 /**
  * Deletes all of a node's data, and the copies of Muster's program files that no node uses any
@@ -68,21 +70,45 @@ export async function discover(
   const args = readArguments(argv);
   const home = ownHome();
   if (!args.isNewIdentity) await assertNotMember(home);
-  return await listen(createNodeDeps(home, await readConfig(home, args)), onUpdate);
+  const config = await readConfig(home, args);
+  await using scanner = startScanner();
+  const { body } = await scanner.call('discover', { home, config });
+  let found: DiscoveryView = { enabled: true, clusters: [], interfaces: [] };
+  for await (const line of createInterface({ input: body })) {
+    // Like the beacons that it describes, this value is only displayed or used as an address to join.
+    found = JSON.parse(line) as DiscoveryView;
+    onUpdate(found);
+  }
+  return found;
+}
+
+/** If this command runs as root, the process runs as the daemon's user, which has the same keys. */
+function startScanner(): HelperProcess<typeof scanOperations> {
+  return startUnprivileged(
+    '__scan',
+    { [Symbol.dispose]() {} },
+    {
+      name: 'the process that listens on the network',
+      uid: serviceUids.daemon,
+      memoryBytesMax: scannerBytesMax,
+      clock: createSystemClock(),
+    },
+  );
 }
 
 /**
  * Examines this machine and its network, whether or not the node is running.
- * @param running The status reported by the local node, or null if it is not running.
+ * @param queryNode Returns the status of the local node, or null if it is not running.
  * @throws INVALID_CONFIG
  */
-export async function runDiagnostics(running: RunningNodeView | null): Promise<DoctorReport> {
+export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promise<DoctorReport> {
   const userHome = ownHome();
   // A user without a node of their own examines root's node.
   const hasUserNode = process.env['MUSTER_HOME'] || existsSync(membershipPath(userHome));
   const home = hasUserNode || !existsSync(rootHome) ? userHome : rootHome;
   const machine = createNodeDeps(home, await readConfig(home));
-  const { config, clock, random } = machine;
+  const { config, clock } = machine;
+  await using scanner = startScanner();
   const store = textOf(config, 'store');
   const findStore = () => (isPostgresUrl(store) ? null : storePath(store, home));
   const tools: DoctorTools = {
@@ -94,10 +120,9 @@ export async function runDiagnostics(running: RunningNodeView | null): Promise<D
       hostSignin: isController ? await hostSigninFacts(config, clock) : null,
     }),
     isPortTaken: (port) => isPortTaken(textOf(config, 'bind'), port),
-    queryTimeServer: (host) => queryTimeServer({ host }, { clock, random }),
-    isContainerNetwork: () => hasContainerNetwork(new KernelFiles()),
-    whyUnreachable,
-    openPorts: (peer, credentials) => probePeerPorts(peer, credentials, clock),
+    queryNode,
+    queryTimeServer: (host) => scanner.call('queryTimeServer', { host }),
+    probeNetwork: (query) => scanner.call('probeNetwork', { home, config, query }),
   };
-  return await examineMachine(machine, tools, running);
+  return await examineMachine(machine, tools);
 }

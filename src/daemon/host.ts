@@ -6,6 +6,7 @@
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { HostAccounts } from '../accounts/ports.ts';
+import type { ApprovedLendingRules } from '../cluster/inventory/ports.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
@@ -29,6 +30,7 @@ export interface Host {
   /** Kills attempts that listen on these ports of the node, and returns their names. */
   reclaimPorts(ports: readonly number[]): Promise<readonly string[]>;
   readSecretSetting(this: void, name: SecretFileSetting): Promise<string | null>;
+  readonly approvedLendingRules: ApprovedLendingRules;
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;
@@ -59,6 +61,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     lost: connection.lost,
     reclaimPorts: (ports) => connection.call('node.reclaimPorts', { ports }),
     readSecretSetting: (name) => connection.call('node.readSecretSetting', { name }),
+    approvedLendingRules: () => connection.call('node.approvedLendingRules', {}),
     servers: {
       socketUid: serviceUids.daemon,
       start: async (kind) => await (await connection.channel()).call('server.start', { kind }),
@@ -106,6 +109,7 @@ async function localHost(home: string, { flags, configPath }: DaemonArguments): 
       return await reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock);
     },
     readSecretSetting: (name) => readSecretSetting(config, name),
+    approvedLendingRules: async () => null,
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
     nameByDigest: async (name) =>

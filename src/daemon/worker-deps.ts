@@ -39,6 +39,7 @@ export async function createWorkerDeps(
     cache,
     presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),
     lendingFile: new JsonLendingFile(home),
+    approvedLendingRules: host.approvedLendingRules,
     gateways: detachedProcesses(home, 'gw', host.servers),
     memories: detachedProcesses(home, 'mem', host.servers),
     gpuMemories: detachedProcesses(home, 'gpu', host.servers),

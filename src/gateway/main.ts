@@ -13,6 +13,7 @@ import {
   serveDaemonConnections,
   writeJsonLine,
 } from '../lib/system/detached-processes.ts';
+import { RestartFile } from '../lib/system/restart-file.ts';
 import { serverMemoryBytesMax } from '../lib/system/server-process.ts';
 import { version } from '../lib/version.ts';
 import { MdnsResponder } from './mdns-responder.ts';
@@ -38,13 +39,21 @@ export async function runGateway(home: string): Promise<void> {
     () => serverMemoryBytesMax(0),
     () => process.exit(1),
   );
-  await serveDaemonConnections(
-    home,
-    'gw',
-    clock,
-    new RunningGateway(openNetworkAccess(home, 'gateway')),
-  );
+  const restartFile = new RestartFile<SavedGateway>(home, 'gw', process.env);
+  const gateway = new RunningGateway(openNetworkAccess(home, 'gateway'), restartFile);
+  if (!(await restartFile.recover((saved) => gateway.restore(saved)))) process.exit(1);
+  await serveDaemonConnections(home, 'gw', clock, gateway);
+  await restartFile.remove();
   process.exit(0);
+}
+
+type Listen = ToGateway & { readonly kind: 'listen' };
+
+/** What a gateway needs in order to replace a crashed one without a daemon. */
+interface SavedGateway {
+  readonly listen: Listen;
+  readonly own: CustomCertificates;
+  readonly certificates: readonly (readonly [service: string, ServiceCertificate])[];
 }
 
 class RunningGateway {
@@ -62,8 +71,36 @@ class RunningGateway {
   #customCertificates: CustomCertificates = { certificates: [] };
   #isRetired = false;
 
-  constructor(networks: NetworkAccess) {
+  readonly #restartFile: RestartFile<SavedGateway>;
+  /** The `listen` message, with the latest credentials. */
+  #settings: Listen | null = null;
+  /** The latest certificate of each service, for use while the daemon is down. */
+  #certificates = new Map<string, ServiceCertificate>();
+
+  constructor(networks: NetworkAccess, restartFile: RestartFile<SavedGateway>) {
     this.#networks = networks;
+    this.#restartFile = restartFile;
+  }
+
+  /** Serves with the configuration of a crashed gateway. Returns false if that fails. */
+  async restore({ listen, own, certificates }: SavedGateway): Promise<boolean> {
+    this.#certificates = new Map(certificates);
+    await this.#listen(listen);
+    this.#handleMessage({ kind: 'own_certificates', own });
+    this.#updateRoutes(listen.routes);
+    return this.#gateway !== null;
+  }
+
+  #save(): void {
+    const routes = this.#routes;
+    if (this.#gateway === null || this.#settings === null || routes === null) return;
+    const names = new Set(routes.services.map(({ name }) => name));
+    this.#certificates = new Map([...this.#certificates].filter(([name]) => names.has(name)));
+    this.#restartFile.save({
+      listen: { ...this.#settings, routes, takesOver: this.#gateway.port, published: [] },
+      own: this.#customCertificates,
+      certificates: [...this.#certificates],
+    });
   }
 
   get ended(): Promise<void> {
@@ -103,6 +140,7 @@ class RunningGateway {
         break;
       case 'credentials':
         this.#gateway?.useCredentials(message.credentials);
+        this.#settings &&= { ...this.#settings, credentials: message.credentials };
         break;
       case 'routes':
         this.#updateRoutes(message.routes);
@@ -112,6 +150,7 @@ class RunningGateway {
         this.#gateway?.setCustomCertificates(message.own);
         break;
       case 'certificate':
+        if (message.certificate) this.#certificates.set(message.service, message.certificate);
         this.#resolveCertificate(message.service, message.certificate);
         break;
       case 'report':
@@ -119,6 +158,7 @@ class RunningGateway {
         break;
       case 'retire':
         this.#isRetired = true;
+        void this.#restartFile.remove();
         this.#mdns?.stop();
         void this.#gateway?.retire(message.isReplaced).then(() => this.#ended.resolve());
         break;
@@ -127,12 +167,14 @@ class RunningGateway {
         this.#ended.resolve();
         break;
     }
+    if (message.kind !== 'report') this.#save();
   }
 
   /**
    * Starts the proxy and the mDNS responder, and reports the result to the daemon. Never rejects.
    */
-  async #listen(message: ToGateway & { readonly kind: 'listen' }): Promise<void> {
+  async #listen(message: Listen): Promise<void> {
+    this.#settings = message;
     const { nodeId, place, takesOver, credentials, routes } = message;
     const gateway = new Gateway({
       clock: createSystemClock(),
@@ -164,6 +206,7 @@ class RunningGateway {
     if (!routes.is_tunnel_only) await this.#listenForClients(gateway, place, takesOver !== null);
     this.#gateway = gateway;
     this.#listenAddress = place;
+    this.#save();
     this.#send({ kind: 'listening', port: gateway.port });
   }
 
@@ -197,7 +240,7 @@ class RunningGateway {
   }
 
   #certificateFor(service: string): Promise<ServiceCertificate | null> {
-    if (this.#daemons.size === 0) return Promise.resolve(null);
+    if (this.#daemons.size === 0) return Promise.resolve(this.#certificates.get(service) ?? null);
     const pending = Promise.withResolvers<ServiceCertificate | null>();
     this.#pendingCertificates.set(service, pending);
     this.#send({ kind: 'certificate_wanted', service });
@@ -222,7 +265,7 @@ async function listenHttp(gateway: Gateway, host: string, isShared: boolean): Pr
 /** Listens on the HTTPS port. Rejects with UNAVAILABLE if the port is in use. */
 async function listenHttps(
   gateway: Gateway,
-  { place, takesOver, published }: ToGateway & { readonly kind: 'listen' },
+  { place, takesOver, published }: Listen,
 ): Promise<void> {
   const { host, port, ownPorts } = place;
   const otherPorts = { ownPorts, published };

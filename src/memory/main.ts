@@ -16,6 +16,7 @@ import {
   writeJsonLine,
 } from '../lib/system/detached-processes.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
+import { RestartFile } from '../lib/system/restart-file.ts';
 import { serverMemoryBytesMax } from '../lib/system/server-process.ts';
 import { version } from '../lib/version.ts';
 import type { CudaMemory } from './gpu/cuda-memory.ts';
@@ -69,17 +70,26 @@ const listedMax = 1000;
 export async function runMemory(home: string, kind: 'mem' | 'gpu'): Promise<void> {
   const clock = createSystemClock();
   returnIdleMemory(clock);
-  const memory = new RunningMemory(home);
+  const restartFile = kind === 'mem' ? new RestartFile<SavedMemory>(home, kind, process.env) : null;
+  const memory = new RunningMemory(home, restartFile);
   watchMemoryLimit(
     clock,
     () => serverMemoryBytesMax(memory.peakLentBytes),
     () => process.exit(1),
   );
+  if ((await restartFile?.recover((saved) => memory.restore(saved))) === false) process.exit(1);
   await serveDaemonConnections(home, kind, clock, memory);
+  await restartFile?.remove();
   process.exit(0);
 }
 
 type Listen = ToMemory & { readonly kind: 'listen' };
+
+/** What a memory process needs in order to replace a crashed one without a daemon. */
+interface SavedMemory {
+  readonly listen: Listen;
+  readonly port: number;
+}
 
 class RunningMemory {
   /** Regions stay when the owner lends less, so the memory limit follows the largest amount. */
@@ -107,8 +117,27 @@ class RunningMemory {
 
   readonly #home: string;
 
-  constructor(home: string) {
+  readonly #restartFile: RestartFile<SavedMemory> | null;
+  /** The `listen` message, with the changes of later messages. */
+  #settings: Listen | null = null;
+
+  constructor(home: string, restartFile: RestartFile<SavedMemory> | null) {
     this.#home = home;
+    this.#restartFile = restartFile;
+  }
+
+  /** Serves the persistent regions of a crashed process on its port. Returns false if that fails. */
+  async restore({ listen, port }: SavedMemory): Promise<boolean> {
+    this.peakLentBytes = listen.lentBytes;
+    await this.#listen({ ...listen, hasLost: true }, port);
+    this.#exitWhenEmpty();
+    return this.#memoryServer !== null;
+  }
+
+  #save(change: Partial<Listen> = {}): void {
+    this.#settings &&= { ...this.#settings, ...change };
+    if (this.#settings && this.#memoryServer)
+      this.#restartFile?.save({ listen: this.#settings, port: this.#memoryServer.port });
   }
 
   get ended(): Promise<void> {
@@ -154,8 +183,10 @@ class RunningMemory {
       case 'lend':
         if (this.#regions) this.#regions.lentBytes = message.lentBytes;
         this.#server = message.server;
+        this.#save({ lentBytes: message.lentBytes, server: message.server });
         break;
       case 'credentials':
+        this.#save({ credentials: message.credentials });
         this.#memoryServer?.useCredentials(message.credentials);
         this.#regions?.replicas?.removed([
           ...(message.credentials.removedNodes ?? []),
@@ -203,7 +234,8 @@ class RunningMemory {
   }
 
   /** Sets up the regions, starts the server and reports the result to the daemon. Never rejects. */
-  async #listen(message: Listen): Promise<void> {
+  async #listen(message: Listen, fixedPort = message.place.port): Promise<void> {
+    this.#settings = message;
     const { place, credentials } = message;
     this.#server = message.server;
     let regions: Regions;
@@ -227,7 +259,7 @@ class RunningMemory {
     });
     try {
       await this.#store?.open();
-      const port = await portFor(place);
+      const port = await portFor({ ...place, port: fixedPort });
       memoryServer.listen(place.host, port, credentials);
     } catch (error) {
       await this.#fail(error);
@@ -236,6 +268,7 @@ class RunningMemory {
     this.#regions = regions;
     this.#memoryServer = memoryServer;
     this.#listenAddress = place;
+    this.#save();
     this.#send({ kind: 'listening', port: memoryServer.port });
     void this.#store?.load();
     this.#reportUsage();

@@ -8,6 +8,8 @@ import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { assertEmpty, finishBackup, isDaemonState } from '../cluster/backup.ts';
+import { corrections } from '../cluster/lending/model/approval.ts';
+import { unrestrictedLending } from '../cluster/lending/model/rules.ts';
 import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
 import type { BackupView } from '../daemon/api.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
@@ -16,7 +18,7 @@ import { createSystemClock } from '../lib/system/clock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
-import { readApprovedShares } from './approved-shares.ts';
+import { approvedRulesFile } from './approved-rules.ts';
 
 /**
  * Has the daemon create the backup in the data directory, and copies it to `directory`. Rejects with
@@ -47,7 +49,7 @@ export async function backUpAsRoot(
       await copyFromDaemon(source, target, path);
     const config = await readConfigFile(home, null);
     if (config) await target.writeFile('muster.toml', config.text, 0o600);
-    await removeUnapprovedShares(partial, await readApprovedShares(home));
+    await removeUnapprovedRules(partial, home);
     const files = await finishBackup(partial, createSystemClock().wallNow());
     await rename(partial, directory);
     await syncPath(dirname(directory));
@@ -78,12 +80,12 @@ async function copyFromDaemon(source: Directory, target: Directory, path: string
   for await (const chunk of chunks) await copy.writeFile(chunk);
 }
 
-async function removeUnapprovedShares(backup: string, approved: readonly string[]): Promise<void> {
+/** Tightens the daemon's lending rules to those that root has approved, because a restore approves them. */
+async function removeUnapprovedRules(backup: string, home: string): Promise<void> {
   const file = new JsonLendingFile(backup);
   const rules = await file.read();
-  if (rules.directories === undefined) return;
-  await file.write({
-    ...rules,
-    directories: rules.directories.filter((path) => approved.includes(path)),
-  });
+  const approved = { ...unrestrictedLending, ...(await approvedRulesFile(home).read()) };
+  const now = createSystemClock().wallNow();
+  const corrected = corrections({ ...unrestrictedLending, ...rules }, approved, now);
+  if (Object.keys(corrected).length > 0) await file.write({ ...rules, ...corrected });
 }

@@ -1,7 +1,7 @@
 /**
  * Entry point of the privileged process. It runs as root, has no network listener, and serves one daemon
- * at a time on a Unix socket. It exits when neither a daemon nor a gateway needs it, or on SIGTERM when it is
- * replaced.
+ * at a time on a Unix socket. While the daemon is down, it restarts a gateway or memory server that
+ * crashes. It exits when neither a daemon nor one of these servers runs, or on SIGTERM when it is replaced.
  */
 
 import { once } from 'node:events';
@@ -51,6 +51,7 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
     // rejected daemon retries.
     if (session !== undefined || stopping.signal.aborted) return void socket.destroy();
     session = startSession(socket, { ...settings, servers });
+    void servers.forgetCrashes();
     void session.ended.then(() => {
       session = undefined;
     });
@@ -69,7 +70,8 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
   // If this process was restarted after a crash and no daemon is running, give a running gateway
   // time to reconnect before exiting.
   const graceEndMs = isDaemonAlive() ? 0 : clock.now() + reconnectMs;
-  const isNeeded = () => isDaemonAlive() || sockets.clientCount > 0 || clock.now() < graceEndMs;
+  const isNeeded = () =>
+    session !== undefined || isDaemonAlive() || sockets.clientCount > 0 || clock.now() < graceEndMs;
   logUncaughtErrors({ error: (message, fields) => session?.log.error(message, fields) });
   returnIdleMemory(clock);
   const terminated = once(process, 'SIGTERM').then(() => {
@@ -79,7 +81,10 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
   process.stdout.write('ready\n');
   for (;;) {
     await (session?.ended ?? Promise.race([pause(clock, idleCheckMs), terminated]));
-    if (session === undefined && (stopping.signal.aborted || !isNeeded())) break;
+    if (session !== undefined) continue;
+    if (stopping.signal.aborted) break;
+    const hasServers = !isDaemonAlive() && (await servers.restartCrashed());
+    if (!hasServers && !isNeeded()) break;
   }
   process.exit(0);
 }

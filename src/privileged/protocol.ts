@@ -7,6 +7,7 @@
 
 import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
+import type { LendingRules } from '../cluster/lending/model/rules.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
 import type {
   AttemptKey,
@@ -122,6 +123,7 @@ export const privilegedOperations = {
   'node.readSecretSetting': operation(fields({ name: Type.Enum(secretFileSettings) })).returns<
     string | null
   >(),
+  'node.approvedLendingRules': operation(Nothing).returns<LendingRules>(),
   'node.nameByDigest': operation(fields({ name: Text })).returns<string | null>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),

@@ -16,9 +16,13 @@ import {
 import { connect } from 'node:net';
 import { dirname, join } from 'node:path';
 import { before, describe, test } from 'node:test';
+import type { Launch } from '../../src/drivers/ports.ts';
+import { readControl } from '../../src/lib/linux/cgroups.ts';
+import { readProcessLimits } from '../../src/lib/linux/process-limits.ts';
 import { RpcChannel } from '../../src/lib/rpc/channel.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';
-import { readApprovedShares } from '../../src/privileged/approved-shares.ts';
+import { withApproval } from '../../src/privileged/approve-rules.ts';
+import { approvedRulesFile } from '../../src/privileged/approved-rules.ts';
 import { backUpAsRoot } from '../../src/privileged/backup.ts';
 import { privilegedSocketPath } from '../../src/privileged/paths.ts';
 import type { PrivilegedOperations } from '../../src/privileged/protocol.ts';
@@ -163,6 +167,7 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       'mv logs x',
       'touch attempts/active/x',
       'touch run/x',
+      'echo >run/lending.json',
       'ln -s 1:1:1 ports/1',
     ]) {
       const { stderr } = await runAs(serviceUids.daemon, node, `cd ${node.home} && ${attack}`);
@@ -196,10 +201,12 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       (await runAs(uid, node, script)).stdout
         .split('\n')
         .filter((path) => !['', 'muster.toml'].includes(path));
-    assert.deepEqual(await reachable(serviceUids.gateway), ['run/net-gw']);
+    const othersThan = async (uid: number, restartFiles: string) =>
+      (await reachable(uid)).filter((path) => !path.startsWith(restartFiles));
+    assert.deepEqual(await othersThan(serviceUids.gateway, 'run/gw/'), ['run/net-gw']);
     const regionFiles = paths.filter((path) => path.startsWith('memory/'));
     assert.ok(regionFiles.length > 0);
-    assert.deepEqual(await reachable(serviceUids.memory), regionFiles);
+    assert.deepEqual(await othersThan(serviceUids.memory, 'run/mem/'), regionFiles);
   });
 
   test('a crash of the privileged process restarts it, and no task', async () => {
@@ -210,6 +217,81 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     assert.equal(await node.expect('run', '--', 'echo', 'again'), 'again\n');
     assert.notEqual(privilegedPid(node), pid);
     await finish();
+  });
+
+  test('a gateway and a memory server that crash while the daemon is down are restarted', async () => {
+    await node.expect(
+      'deploy',
+      'web',
+      '--port',
+      '8000',
+      '--',
+      'python3',
+      '-m',
+      'http.server',
+      '8000',
+    );
+    const handle = (await node.expect('mem', 'alloc', '1m', '--persist')).trim();
+    const ca = join(node.machine.directory, 'ca.pem');
+    await node.machine.expect('curl', '-sk', '-o', ca, 'https://127.0.0.1:7443/ca.pem');
+    const curl = [
+      '-sf',
+      '--cacert',
+      ca,
+      '--resolve',
+      'web.local:443:127.0.0.1',
+      'https://web.local/',
+    ];
+    const isServed = async () => (await node.machine.execute('curl', curl)).exitCode === 0;
+    const serverPids = () => [
+      ...new Set(
+        listeners(node)
+          .filter(({ commandLine }) => / __(gateway|memory) /.test(commandLine))
+          .map(({ pid }) => pid),
+      ),
+    ];
+    await until('the service is served', isServed);
+    await node.stop();
+    for (let crash = 0; crash < 2; crash++) {
+      const old = serverPids();
+      assert.equal(old.length, 2);
+      for (const pid of old) process.kill(pid, 'SIGKILL');
+      await until(
+        'both servers listen again',
+        () => serverPids().filter((pid) => !old.includes(pid)).length === 2,
+      );
+      await until('the service is served again', isServed);
+    }
+    const restarted = serverPids();
+    await node.up(withMemory);
+    assert.match(
+      await until('the region is found', () => node.expect('mem', 'stat', handle)),
+      /1 MiB/,
+    );
+    assert.deepEqual(serverPids(), restarted);
+    await node.down('--kill-tasks');
+    await until('the privileged process exits', () => privilegedPid(node) === undefined);
+    assert.deepEqual(serverPids(), []);
+    await node.up(withMemory);
+    await node.expect('services', 'remove', 'web', '--yes');
+  });
+
+  test('join and doctor do not listen on the network as root', async () => {
+    const newcomer = await bed.node('newcomer');
+    // Hide the cluster, so that each command listens for several seconds.
+    const env = { MUSTER_BEACON_PORT: '47200', MUSTER_NTP_SERVERS: '10.77.0.99' };
+    for (const command of [['join', '--yes'], ['doctor']]) {
+      const running = newcomer.start(command, { env });
+      await until('the beacon socket is open', async () =>
+        (await newcomer.machine.expect('ss', '-Hlun')).includes(':47200 '),
+      );
+      assert.deepEqual(
+        listeners(newcomer).map(({ uid }) => uid),
+        [serviceUids.daemon],
+      );
+      running.signal('SIGKILL');
+      await until('the listener exits with the command', () => listeners(newcomer).length === 0);
+    }
   });
 
   test('a data directory that belongs to root is migrated, and its task keeps running', async () => {
@@ -271,6 +353,70 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     // The unmodified request is valid, so each rejection above was caused by its attack.
     await channel.call('driver.launch', launch);
     channel.close();
+  });
+
+  test('the API can tighten the lending rules and undo that, but cannot exceed what root has set', async (t) => {
+    const client = await node.client();
+    t.after(() => node.expect('lend', 'set', '--cpus', 'all'));
+    await node.expect('lend', 'set', '--cpus', '1');
+    for (const change of [{ cpus: 0.5 }, { is_on: false }, { is_on: true, cpus: 1 }])
+      await client.request('POST /node/lending', change);
+    await assert.rejects(client.request('POST /nodes/:id/lending', { id: node.name, cpus: null }), {
+      code: 'PERMISSION_DENIED',
+      suggestion: /sudo muster lend set --cpus/,
+    });
+    const directories = [await bed.sharedDirectory('unapproved')];
+    await assert.rejects(client.request('POST /node/lending', { directories }), {
+      suggestion: /sudo muster shares create/,
+    });
+  });
+
+  test('a compromised daemon cannot start attempts outside the lending rules', async (t) => {
+    const victim = await bed.node('lender');
+    await victim.up();
+    await victim.expect('lend', 'set', '--cpus', '0.5', '--memory', '256m');
+    t.after(() => victim.resume());
+    let channel = await takeDaemonsPlace(victim);
+    t.after(() => channel.close());
+    const keyOf = (taskId: string) => ({ taskId, attempt: 1 });
+    const launch = async (taskId: string, limits: Partial<Launch> = {}) => {
+      const directory = join(victim.home, `attempts/active/${taskId}.1`);
+      await mkdir(join(directory, 'work'), { recursive: true });
+      await channel.call('driver.launch', {
+        ...{ key: keyOf(taskId), directory, command: ['sleep', '601'], env: {}, stdin: false },
+        ...{ isolationLevel: 2, network: 'none', outputBytes: 100, leased: false, ...limits },
+      });
+    };
+    const sleeper = async (seconds: number) =>
+      (await victim.machine.execute('pgrep', ['-xf', `sleep ${seconds}`])).stdout.trim() ||
+      undefined;
+    await launch('unlimited', { command: ['sleep', '602'] });
+    const pid = await until('the attempt runs', () => sleeper(602));
+    const membership = await victim.machine.expect('cat', `/proc/${pid}/cgroup`);
+    const limits = readProcessLimits((path) =>
+      path.endsWith('self/cgroup') ? membership : readControl('/', path),
+    );
+    assert.deepEqual([limits.cpus, limits.memoryBytes], [0.5, 256 << 20]);
+    await launch('first', { cpus: 0.4 });
+    await until('the attempt runs', () => sleeper(601));
+
+    // A new privileged process knows the reservations, although the attempts are not adopted.
+    channel = await takeDaemonsPlace(victim);
+    await assert.rejects(launch('second', { cpus: 0.2 }), { details: /free CPUs/ });
+    await assert.rejects(launch('second', { memoryBytes: 200 << 20 }), { details: /free memory/ });
+    await channel.call('files.retire', {
+      key: keyOf('first'),
+      keep: { output: false, work: false },
+    });
+    await until('the retired attempt is killed', async () => (await sleeper(601)) === undefined);
+    await launch('second', { cpus: 0.2 });
+
+    const day =
+      ['sun', 'mon', 'tue', 'wed', 'thu', 'fri', 'sat'][(new Date().getDay() + 3) % 7] ?? '';
+    await withApproval(victim.home, { rules: { hours: day } }, async () => {});
+    await assert.rejects(launch('third'), { details: /outside lending hours/ });
+    await withApproval(victim.home, { rules: { hours: null, is_on: false } }, async () => {});
+    await assert.rejects(launch('third'), { details: /turned off/ });
   });
 
   test('adopting a finished attempt with a forged claim gives no access as root', async (t) => {
@@ -375,10 +521,10 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
         });
       await assert.rejects(backUp('linked', `ln -s ${hidden} $staged`, ['store.sqlite']));
       const script =
-        'mkdir -p $staged/run && echo x | tee $staged/muster.toml $staged/run/shares.json';
+        'mkdir -p $staged/run && echo x | tee $staged/muster.toml $staged/run/lending.json';
       const { directory, files } = await backUp('forged', script, [
         'muster.toml',
-        'run/shares.json',
+        'run/lending.json',
       ]);
       assert.deepEqual(files, ['muster.toml']);
       assert.equal(readFileSync(join(directory, 'muster.toml'), 'utf8'), '');
@@ -403,7 +549,10 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       await chown(lending, 0, 0);
       await victim.up();
       assert.deepEqual(
-        [(await stat(canary)).uid, (await readApprovedShares(victim.home)).includes('/etc')],
+        [
+          (await stat(canary)).uid,
+          (await approvedRulesFile(victim.home).read()).directories?.includes('/etc'),
+        ],
         [0, false],
       );
     });

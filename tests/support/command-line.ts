@@ -15,6 +15,7 @@ const machineCommands = [
   'mem',
   'backup',
   'shares',
+  'lend',
 ];
 
 /** Returns whether a command only calls the API and prints, and can therefore run in-process. */

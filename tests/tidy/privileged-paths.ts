@@ -22,7 +22,6 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/drivers/images/registry-login.ts':
     "reads Docker's settings in the home directory of the node's owner",
   'src/drivers/network/socket-server.ts': 'creates sockets in directories that only root can write',
-  'src/privileged/approved-shares.ts': "resolves a path that the machine's owner passes to the CLI",
   'src/privileged/backup.ts': "writes to a path that the machine's owner passes to the CLI",
   'src/privileged/startup/data-directory.ts':
     'sets up the data directory before the daemon drops root',

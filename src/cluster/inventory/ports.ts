@@ -28,6 +28,12 @@ export interface Presence {
   idleMs(): Promise<number | undefined>;
 }
 
+/**
+ * Returns the lending rules that root has approved, or null on a node that was started without root.
+ * Rejects with INVALID_CONFIG.
+ */
+export type ApprovedLendingRules = () => Promise<LendingRules | null>;
+
 /** Stores the lending rules that the machine's owner has set. */
 export interface LendingFile {
   /**

@@ -1,13 +1,11 @@
 /** Node module that applies the owner's lending rules and reports the lending state. */
 
-import { parseSize } from '../../lib/size.ts';
-import type { Config } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { MetricsSampler } from '../inventory/node/metrics-sampler.ts';
-import type { LendingRules, LendingState } from './model/rules.ts';
-import { unrestrictedLending } from './model/rules.ts';
+import { defaultRules } from './model/default-rules.ts';
+import type { LendingState } from './model/rules.ts';
 import { Lending } from './node.ts';
 
 interface LendingModuleDeps {
@@ -29,6 +27,7 @@ export function lendingModule(
     clock,
     log,
     file: adapters.lendingFile,
+    approvedRules: adapters.approvedLendingRules,
     presence: adapters.presence,
     sharedDirectories: adapters.sharedDirectories,
     zone: (wallMs) => -new Date(wallMs).getTimezoneOffset(),
@@ -68,20 +67,4 @@ export function lendingModule(
     onHeartbeat: sendState,
   };
   return { ...module, lending, stateForRegistration };
-}
-
-/**
- * The rules that apply until the machine's owner sets any.
- * @param isController On a controller, cluster admins may change the rules by default, because
- *   their admin role was granted on that machine.
- */
-function defaultRules(config: Config, isController: boolean): LendingRules {
-  const { text: cpus } = config['worker.cpus'];
-  const { text: memory } = config['worker.memory'];
-  return {
-    ...unrestrictedLending,
-    cpus: cpus === null ? null : Number(cpus),
-    memory_bytes: memory === null ? null : parseSize(memory),
-    admins: isController,
-  };
 }

@@ -29,6 +29,7 @@ function setUp(deps: Partial<LendingDeps> = {}) {
       read: async () => written.at(-1) ?? {},
       write: async (rules) => void written.push(rules),
     },
+    approvedRules: async () => null,
     sharedDirectories: { shareable: async (path) => path },
     presence: { idleMs: async () => conditions.idleMs },
     machine: { milliCpus: 4000, memoryBytes: 2 ** 33 },

@@ -8,7 +8,13 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Resources } from '../../tasks/model/placement/resources.ts';
 import type { SystemMetrics } from '../inventory/model/schemas.ts';
-import type { LendingFile, Presence, SharedDirectories } from '../inventory/ports.ts';
+import type {
+  ApprovedLendingRules,
+  LendingFile,
+  Presence,
+  SharedDirectories,
+} from '../inventory/ports.ts';
+import { assertApproved, corrections } from './model/approval.ts';
 import type { ZoneOffset } from './model/hours.ts';
 import { LendingGate } from './model/lending-gate.ts';
 import {
@@ -26,6 +32,7 @@ export interface LendingDeps {
   readonly log: Log;
   readonly zone: ZoneOffset;
   readonly file: LendingFile;
+  readonly approvedRules: ApprovedLendingRules;
   readonly presence: Presence;
   readonly sharedDirectories: Pick<SharedDirectories, 'shareable'>;
   /** The machine's total resources. */
@@ -71,9 +78,9 @@ export class Lending {
    * forbidden lending.
    */
   async start(): Promise<void> {
-    const { file, log, defaults } = this.#deps;
+    const { file, log, defaults, approvedRules } = this.#deps;
     try {
-      this.#rules = { ...defaults, ...(await file.read()) };
+      this.#rules = this.#within({ ...defaults, ...(await file.read()) }, await approvedRules());
     } catch (error) {
       const { message, details, suggestion } = toMusterError(error);
       log.error(message, { details, suggestion });
@@ -99,12 +106,19 @@ export class Lending {
    */
   change(change: LendingChange, { isOwner, actor }: Requester): Promise<LendingState> {
     return this.#serialise(async () => {
-      const { clock, machine, defaults, file, log } = this.#deps;
+      const { clock, machine, defaults, file, log, approvedRules } = this.#deps;
       if (!isOwner) checkAdminMayChange(this.#rules, change);
-      const changed = changedRules(this.#rules, change, clock.wallNow(), machine);
+      const approved = await approvedRules();
+      const changed = changedRules(
+        this.#within(this.#rules, approved),
+        change,
+        clock.wallNow(),
+        machine,
+      );
       const rules = change.directories
         ? { ...changed, directories: await this.#shareable(change.directories) }
         : changed;
+      if (approved) assertApproved(rules, approved, clock.wallNow());
       await file.write(differences(rules, defaults));
       log.info('lending rules changed', { actor, ...change });
       this.#rules = rules;
@@ -112,6 +126,11 @@ export class Lending {
       this.#gate.resetViolations();
       return await this.#evaluate();
     });
+  }
+
+  /** Tightens the rules that are looser than the approved ones, which the privileged process enforces. */
+  #within(rules: LendingRules, approved: LendingRules | null): LendingRules {
+    return { ...rules, ...(approved && corrections(rules, approved, this.#deps.clock.wallNow())) };
   }
 
   /**

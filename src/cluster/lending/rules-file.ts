@@ -11,37 +11,41 @@ import { LendingRules } from './model/rules.ts';
 /** Schema of the file, in which every rule is optional. */
 const PartialRules = { ...LendingRules, required: [] };
 
-/** Reads and writes `lending.json` in the data directory. */
+/** Reads and writes `lending.json` in a directory. */
 export class JsonLendingFile implements LendingFile {
   readonly #path: string;
 
-  constructor(home: string) {
-    this.#path = join(home, 'lending.json');
+  constructor(directory: string) {
+    this.#path = join(directory, 'lending.json');
   }
 
   async read(): Promise<Partial<LendingRules>> {
     const text = await readPrivateFile(this.#path);
-    if (text === undefined) return {};
-    try {
-      const rules = migrate(JSON.parse(text));
-      const violation = findViolation(PartialRules, rules);
-      if (violation)
-        throw new Error(`${violation.path.slice(1)} ${describeViolation(violation)}`.trimStart());
-      // Validated against the schema above.
-      const found = rules as Partial<LendingRules>;
-      if (typeof found.hours === 'string') Hours.parse(found.hours);
-      return found;
-    } catch (error) {
-      throw new MusterError('INVALID_CONFIG', 'the lending rules cannot be read', {
-        details: `${this.#path}: ${error instanceof Error ? error.message : String(error)}`,
-        suggestion: 'set the rules again: muster lend set',
-        cause: error,
-      });
-    }
+    return text === undefined ? {} : parseRules(text, this.#path);
   }
 
   async write(rules: Partial<LendingRules>): Promise<void> {
     await writePrivateFile(this.#path, `${JSON.stringify(rules, null, 1)}\n`);
+  }
+}
+
+/** Parses the content of a rules file. Throws INVALID_CONFIG. */
+export function parseRules(text: string, path: string): Partial<LendingRules> {
+  try {
+    const rules = migrate(JSON.parse(text));
+    const violation = findViolation(PartialRules, rules);
+    if (violation)
+      throw new Error(`${violation.path.slice(1)} ${describeViolation(violation)}`.trimStart());
+    // Validated against the schema above.
+    const found = rules as Partial<LendingRules>;
+    if (typeof found.hours === 'string') Hours.parse(found.hours);
+    return found;
+  } catch (error) {
+    throw new MusterError('INVALID_CONFIG', 'the lending rules cannot be read', {
+      details: `${path}: ${error instanceof Error ? error.message : String(error)}`,
+      suggestion: 'set the rules again: muster lend set',
+      cause: error,
+    });
   }
 }
 

@@ -2,6 +2,7 @@
 
 import type { DiscoveryView, RunningNodeView } from '../../cluster/discovery/api.ts';
 import type { DoctorReport } from '../../cluster/doctor/model/diagnose.ts';
+import type { OwnerChange } from '../../cluster/lending/model/approval.ts';
 import type { ExpectedSignature, PinnedKey, SignedFields } from '../../install/model/signature.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 import type { BackupView } from '../api.ts';
@@ -34,7 +35,12 @@ interface CommandsModule {
     directory: string,
     create: (directory: string) => Promise<BackupView>,
   ): Promise<BackupView>;
-  approveShare(home: string, path: string, isShared: boolean): Promise<void>;
+  /** If the caller is root, approves a change of the lending rules before `apply` sends it to the daemon. */
+  withApproval<Result>(
+    home: string,
+    change: OwnerChange,
+    apply: () => Promise<Result>,
+  ): Promise<Result>;
   removeState(home: string): Promise<void>;
   /** Returns the key that verifies upgrades of an installed executable, or null if none is pinned. */
   readPinnedKey(executable: string): Promise<PinnedKey | null>;
@@ -47,8 +53,8 @@ interface CommandsModule {
     argv: readonly string[],
     onHeard: (found: DiscoveryView) => void,
   ): Promise<DiscoveryView>;
-  /** @param running State reported by the local node, or null if it is not running. */
-  runDiagnostics(running: RunningNodeView | null): Promise<DoctorReport>;
+  /** @param queryNode Returns the state of the local node, or null if it is not running. */
+  runDiagnostics(queryNode: () => Promise<RunningNodeView | null>): Promise<DoctorReport>;
 }
 
 interface ConfigModule {

@@ -5,6 +5,7 @@ import { join } from 'node:path';
 import { MusterError } from '../errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../subprocess.ts';
 import { sendSignal } from './process-table.ts';
+import { crashedPidVariable } from './restart-file.ts';
 
 /**
  * The kinds of server, keyed by the prefix of their socket names. Prefixes are short so that the
@@ -82,11 +83,13 @@ interface SpawnOptions {
   readonly wrap?: (command: readonly string[]) => readonly [string, ...string[]];
   /** A listening socket for a server that cannot create its own. */
   readonly controlSocket?: number;
+  /** The crashed server whose configuration the new one restores. */
+  readonly crashedPid?: number | undefined;
 }
 
 /** Spawns a server. The caller must pass it to `serverReady` in the same tick. */
 export function spawnServer(home: string, kind: ServerKind, options: SpawnOptions): ChildProcess {
-  const { libraries, wrap, controlSocket } = options;
+  const { libraries, wrap, controlSocket, crashedPid } = options;
   const { subprocess, oomScore } = serverKinds[kind];
   const command = [
     process.execPath,
@@ -102,6 +105,7 @@ export function spawnServer(home: string, kind: ServerKind, options: SpawnOption
       ...longRunningEnvironment,
       ...gcEnvironment,
       ...(subprocess === '__memory' && memoryEnvironment),
+      ...(crashedPid !== undefined && { [crashedPidVariable]: String(crashedPid) }),
       ...(kind === 'gpu' && libraries && { LD_LIBRARY_PATH: libraries }),
     },
     stdio: ['ignore', 'pipe', 'ignore', ...(controlSocket === undefined ? [] : [controlSocket])],

@@ -12,6 +12,7 @@ import {
   readdir,
   rm,
   symlink,
+  utimes,
   writeFile,
 } from 'node:fs/promises';
 import { createServer } from 'node:net';
@@ -26,6 +27,7 @@ import { readProcessLimits } from '../linux/process-limits.ts';
 import { createSystemClock } from './clock.ts';
 import { watchMemoryLimit } from './current-process.ts';
 import { readProcessStat, sendSignal } from './process-table.ts';
+import { restartDirectory } from './restart-file.ts';
 import { controlSocketPath } from './server-process.ts';
 import { serviceUids } from './service-users.ts';
 import { testServers } from './testing/servers.ts';
@@ -129,6 +131,24 @@ test('the daemon can resume only its own servers', options, async (t) => {
   await until('both processes are stopped', () => stopped().every(Boolean));
   for (const pid of pids) servers.wake(pid);
   assert.deepEqual(stopped(), [true, false]);
+});
+
+test('a server that keeps crashing is restarted with backoff', options, async (t) => {
+  const home = await testHome(t);
+  let nowMs = 0;
+  const servers = await testServers(home, { clock: { ...clock, now: () => nowMs } });
+  assert.equal(await servers.restartCrashed(), false);
+  // A replacement exits, because it cannot read this file. Each start creates a socket in `run`.
+  await writeFile(join(restartDirectory(home, 'gw'), '9999999'), '');
+  const starts: number[] = [];
+  for (; nowMs <= 7000; nowMs += 500) {
+    await utimes(join(home, 'run'), 0, 0);
+    assert.equal(await servers.restartCrashed(), true);
+    if ((await lstat(join(home, 'run'))).mtimeMs > 0) starts.push(nowMs);
+  }
+  assert.deepEqual(starts, [0, 1000, 3000, 7000]);
+  await servers.forgetCrashes();
+  assert.equal(await servers.restartCrashed(), false);
 });
 
 test('links that a service user plants do not redirect root', options, async (t) => {

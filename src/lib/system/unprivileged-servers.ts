@@ -9,13 +9,14 @@ import { randomInt } from 'node:crypto';
 import { closeSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { lchown, lstat, mkdir, readdir, realpath, rm, stat, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { MusterError } from '../errors.ts';
+import { MusterError, succeeds } from '../errors.ts';
 import { type Cgroups, readControl } from '../linux/cgroups.ts';
 import { readProcessLimits } from '../linux/process-limits.ts';
 import type { Clock } from '../ports/clock.ts';
 import { pause } from './clock.ts';
 import { listenUnixSocket } from './descriptor-passing.ts';
 import { listPids, processUid, sendSignal } from './process-table.ts';
+import { type RestartedKind, restartDirectory, restartedKinds } from './restart-file.ts';
 import {
   controlSocketPath,
   controlSocketPid,
@@ -40,6 +41,10 @@ const kinds = ['gw', 'mem', 'gpu'] as const;
 const exitMsMax = 5000;
 const exitPollMs = 50;
 
+/** The delay between restarts of a crashing server doubles from the first value up to the second. */
+const restartMsMin = 1000;
+const restartMsMax = 60_000;
+
 export interface UnprivilegedServersDeps {
   readonly home: string;
   readonly clock: Clock;
@@ -59,6 +64,10 @@ export interface UnprivilegedServersDeps {
 export class UnprivilegedServers implements ServerLauncher {
   readonly socketUid = serviceUids.daemon;
   readonly #deps: UnprivilegedServersDeps;
+  readonly #lastRestarts = new Map<
+    RestartedKind,
+    { readonly atMs: number; readonly delayMs: number }
+  >();
 
   constructor(deps: UnprivilegedServersDeps) {
     this.#deps = deps;
@@ -71,6 +80,10 @@ export class UnprivilegedServers implements ServerLauncher {
   async prepare(): Promise<void> {
     const { home } = this.#deps;
     await mkdir(join(home, 'run'), { recursive: true, mode: 0o711 });
+    for (const kind of restartedKinds) {
+      await mkdir(restartDirectory(home, kind), { recursive: true, mode: 0o700 });
+      await lchown(restartDirectory(home, kind), uids[kind], uids[kind]);
+    }
     await this.#deps.cgroups?.clean().catch(() => {});
     await this.#migrateRegions();
     for (const name of await readdir(home)) {
@@ -83,6 +96,48 @@ export class UnprivilegedServers implements ServerLauncher {
   }
 
   async start(kind: ServerKind): Promise<number> {
+    if (kind !== 'gpu') await this.forgetCrashes([kind]);
+    return await this.#start(kind);
+  }
+
+  /**
+   * Restarts the servers that have crashed, with backoff. Call it at intervals while the daemon is down.
+   * Returns whether any server is running or waits for its restart. Never rejects.
+   */
+  async restartCrashed(): Promise<boolean> {
+    let hasServers = false;
+    for (const kind of restartedKinds) {
+      const pids = (await this.#restartFiles(kind))
+        .filter((name) => /^\d{1,7}$/.test(name))
+        .map(Number);
+      hasServers ||= pids.length > 0;
+      if (pids.length === 0 || pids.some((pid) => this.#kindOf(pid) === kind)) continue;
+      const nowMs = this.#deps.clock.now();
+      const { atMs = -Infinity, delayMs = 0 } = this.#lastRestarts.get(kind) ?? {};
+      if (nowMs < atMs + delayMs) continue;
+      const wasStable = nowMs - atMs > 2 * restartMsMax;
+      const nextDelayMs = wasStable ? restartMsMin : Math.min(2 * delayMs, restartMsMax);
+      this.#lastRestarts.set(kind, { atMs: nowMs, delayMs: nextDelayMs });
+      if (await succeeds(this.#start(kind, pids[0]))) await this.forgetCrashes([kind]);
+    }
+    return hasServers;
+  }
+
+  /** Deletes the restart files of servers that have exited, because they are replaced or not needed. */
+  async forgetCrashes(which: readonly RestartedKind[] = restartedKinds): Promise<void> {
+    for (const kind of which) {
+      for (const name of await this.#restartFiles(kind)) {
+        if (this.#kindOf(Number.parseInt(name, 10)) === kind) continue;
+        await unlink(join(restartDirectory(this.#deps.home, kind), name)).catch(() => {});
+      }
+    }
+  }
+
+  #restartFiles(kind: RestartedKind): Promise<readonly string[]> {
+    return readdir(restartDirectory(this.#deps.home, kind)).catch(() => []);
+  }
+
+  async #start(kind: ServerKind, crashedPid?: number): Promise<number> {
     const { home, libraries, isMemoryPortLow } = this.#deps;
     if (kind === 'mem') await this.#awaitMigration();
     const user = {
@@ -97,7 +152,7 @@ export class UnprivilegedServers implements ServerLauncher {
     if (controlSocket === undefined) throw notStartedError(kind);
     try {
       const wrap = (command: readonly string[]) => unprivilegedCommand(user, command);
-      const child = spawnServer(home, kind, { libraries, wrap, controlSocket });
+      const child = spawnServer(home, kind, { libraries, wrap, controlSocket, crashedPid });
       if (child.pid !== undefined) this.#adopt(kind, child, child.pid, temporary);
       return await serverReady(kind, child);
     } finally {

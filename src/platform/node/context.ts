@@ -8,6 +8,7 @@ import type {
   TlsCredentials,
 } from '../../cluster/identity/ports.ts';
 import type {
+  ApprovedLendingRules,
   GpuProbe,
   LendingFile,
   Presence,
@@ -93,6 +94,7 @@ export interface NodeWorkerDeps {
   readonly terminals: Terminals;
   readonly presence: Presence;
   readonly lendingFile: LendingFile;
+  readonly approvedLendingRules: ApprovedLendingRules;
   readonly sharedDirectories: SharedDirectories;
   readonly gateways: GatewayProcesses;
   readonly serviceKeys: ServiceKeys;

@@ -6,7 +6,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { isolationLevels } from '../../tasks/model/spec.ts';
-import { readApprovedShares } from '../approved-shares.ts';
+import { readApprovedRules } from '../approved-rules.ts';
 import { assertLaunchAllowed, assertOwnDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
@@ -30,33 +30,45 @@ function invalidImage(): MusterError {
 }
 
 export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> {
-  const { home, config, attemptsDirectory, workloads, daemon, notify } = context;
+  const { home, config, attemptsDirectory, clock, workloads, admission, daemon, notify } = context;
   const { driver, sharedDirectories } = workloads;
   return {
     'driver.start': () =>
       driver.start({
         started: (key, startedAt, ageMs) => notify('driver.started', { key, startedAt, ageMs }),
-        exited: (key, exit) => notify('driver.exited', { key, exit }),
+        exited(key, exit) {
+          void admission.release(key);
+          notify('driver.exited', { key, exit });
+        },
         changed: (capabilities) => notify('driver.changed', capabilities),
       }),
     'driver.stop': () => driver.stop(),
     async 'driver.launch'(launch) {
       assertOwnDirectory(attemptsDirectory, launch);
       assertLaunchAllowed(config, launch);
+      const rules = await readApprovedRules(home, config);
       const isContainer = launch.isolationLevel >= isolationLevels.container;
       const mounts: Record<string, string> = {};
       for (const [mountPoint, path] of Object.entries(launch.mounts ?? {})) {
         mounts[mountPoint] = await sharedDirectories.find(
           path,
-          await readApprovedShares(home),
+          rules.directories ?? [],
           isContainer,
         );
       }
-      await driver.launch({ ...launch, ...(launch.mounts && { mounts }) });
+      const admitted = await admission.admit(launch, rules, clock.wallNow());
+      try {
+        await driver.launch({ ...admitted, ...(launch.mounts && { mounts }) });
+      } catch (error) {
+        await admission.release(launch.key);
+        throw error;
+      }
     },
-    'driver.adopt'(attempt) {
+    async 'driver.adopt'(attempt) {
       assertOwnDirectory(attemptsDirectory, attempt);
-      return driver.adopt(attempt.key, attempt.directory);
+      const state = await driver.adopt(attempt.key, attempt.directory);
+      if (state === 'unknown') await admission.release(attempt.key);
+      return state;
     },
     async 'driver.stdin'({ key, body }) {
       const stdin = await driver.stdin(key);

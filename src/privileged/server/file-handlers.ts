@@ -1,10 +1,20 @@
 /** The privileged process's handlers for the `files.*` operations on attempt directories. */
+import type { AttemptKey } from '../../drivers/ports.ts';
 import type { Assignment } from '../../tasks/model/assignment.ts';
 import { assertAttemptDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
-  const { directories } = context.workloads;
+  const { directories, driver } = context.workloads;
+  /** Kills an attempt that still has a reservation, so that removing its directory cannot hide it. */
+  const endReservation = async (key: AttemptKey) => {
+    if (!(await context.admission.isReserved(key))) return;
+    const directory = await directories.locate(key);
+    // The driver rejects an attempt that it has already adopted.
+    if (directory !== undefined) await driver.adopt(key, directory).catch(() => {});
+    await driver.signal(key, 'SIGKILL');
+    await context.admission.release(key);
+  };
   const checked = (directory: string) => {
     assertAttemptDirectory(context.attemptsDirectory, directory);
     return directory;
@@ -55,7 +65,10 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     },
     'files.endLog': ({ follow }) => followedLogs.get(follow)?.(),
     'files.clearWork': ({ directory }) => directories.clearWork(checked(directory)),
-    'files.retire': ({ key, keep }) => directories.retire(key, keep),
+    async 'files.retire'({ key, keep }) {
+      await endReservation(key);
+      await directories.retire(key, keep);
+    },
     'files.retainedFiles': ({ key, path, isPattern }) =>
       directories.retainedFiles(key, path, isPattern),
     'files.stream': ({ directory, files, isPacked }) =>

@@ -7,10 +7,11 @@ import { MusterError } from '../../lib/errors.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { type ConfigSources, textOf } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
+import { readApprovedRules } from '../approved-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 export function hostHandlers(
-  { config, attemptsDirectory, clock, log, workloads }: SessionContext,
+  { home, config, attemptsDirectory, clock, log, workloads }: SessionContext,
   configFile: ConfigSources['file'],
 ): HandlerGroup<'node' | 'shares' | 'accounts'> {
   const pam = new PamAccounts({ service: textOf(config, 'pam.service') }, clock, log);
@@ -30,6 +31,7 @@ export function hostHandlers(
       taskPath: await taskSearchPath(process.env['PATH']),
     }),
     'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
+    'node.approvedLendingRules': () => readApprovedRules(home, config),
     'node.nameByDigest': ({ name }) => nameByDigest(name, clock),
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),

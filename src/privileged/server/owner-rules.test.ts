@@ -1,4 +1,4 @@
-/** Tests that the privileged process enforces the owner's rule for the host network. */
+/** Tests that the privileged process enforces the owner's rules for the host network and for volumes. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Launch } from '../../drivers/ports.ts';
@@ -33,4 +33,14 @@ test('a compromised daemon cannot use the host network if the owner forbids it',
       /forbids the host network/,
     );
   }
+});
+
+test('a compromised daemon cannot give a volume to an attempt without a sandbox', () => {
+  const config = loadConfig({ flags: {}, env: {}, file: null });
+  const withVolume = { ...launch, volumes: { '/data': 'data' } };
+  assertLaunchAllowed(config, withVolume);
+  assert.throws(
+    () => assertLaunchAllowed(config, { ...withVolume, isolationLevel: 1 }),
+    /require a sandbox/,
+  );
 });

@@ -35,7 +35,7 @@ export function assertOwnDirectory(
 /** Throws PERMISSION_DENIED. The driver itself enforces `worker.isolation_max`. */
 export function assertLaunchAllowed(
   config: Config,
-  { isolationLevel, network, devices = [] }: Launch,
+  { isolationLevel, network, volumes, caches, devices = [] }: Launch,
 ): void {
   const capabilities = { isolationLevels: [isolationLevel], ownUid: true };
   if (allowedLevels(capabilities, config['worker.isolation_min'].text).length === 0)
@@ -49,6 +49,8 @@ export function assertLaunchAllowed(
     );
     if (refusal !== null) throw denied(refusal, network);
   }
+  if ((volumes ?? caches) !== undefined && isolationLevel < isolationLevels.sandbox)
+    throw denied('volumes and caches require a sandbox', String(isolationLevel));
   const device = devices.find((path) => !gpuDevice.test(path));
   if (device !== undefined) throw denied('the device is not a GPU', device);
 }

@@ -8,6 +8,7 @@ import type { UnprivilegedServers } from '../../lib/system/unprivileged-servers.
 import type { ConfigSources } from '../../platform/config/model/config.ts';
 import { type DaemonOperations, privilegedOperations } from '../protocol.ts';
 import { createWorkloads, type WorkloadSettings } from '../workloads.ts';
+import { Admission } from './admission.ts';
 import { driverHandlers } from './driver-handlers.ts';
 import { fileHandlers } from './file-handlers.ts';
 import { hostHandlers } from './host-handlers.ts';
@@ -47,7 +48,8 @@ export function startSession(socket: Socket, settings: SessionSettings): Session
     error: logAt('error'),
   };
   const workloads = createWorkloads({ ...settings, log });
-  const context = { ...settings, log, workloads, daemon, notify };
+  const admission = new Admission(settings.attemptsDirectory);
+  const context = { ...settings, log, workloads, admission, daemon, notify };
   const dispatch = dispatchTo(privilegedOperations, {
     ...hostHandlers(context, settings.configFile),
     'server.start': ({ kind }) => settings.servers.start(kind),

@@ -28,7 +28,7 @@ import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { isDivided, serviceUids } from '../../lib/system/service-users.ts';
 import { assertOwnedByRoot } from '../../platform/config/config-file.ts';
-import { writeApprovedShares } from '../approved-shares.ts';
+import { adoptRules } from '../approve-rules.ts';
 
 const { daemon } = serviceUids;
 
@@ -65,7 +65,7 @@ export async function divideDataDirectory(home: string, store: string): Promise<
     await chmod(path, mode);
   }
   await reserveConfigFile(join(home, 'muster.toml'), isTrusted);
-  if (isTrusted) await adoptShares(home);
+  await adoptRules(home, isTrusted);
   const logs = join(home, 'logs');
   const entries = [
     ...(await entriesOf(home, (name) => daemonEntries.test(name))),
@@ -139,14 +139,4 @@ export async function prepareGroupSocket(): Promise<void> {
   await chmod(groupSocketDirectory, 0o755);
   await rm(groupSocketPath, { force: true });
   await symlink(join(groupSocketDirectory, basename(groupSocketPath)), groupSocketPath);
-}
-
-/** Approves the shares in lending rules that root wrote: an earlier version, or `muster restore`. */
-async function adoptShares(home: string): Promise<void> {
-  const file = await lstat(join(home, 'lending.json')).catch(() => undefined);
-  if (!file?.isFile() || file.uid !== 0) return;
-  const { JsonLendingFile } = await import('../../cluster/lending/rules-file.ts');
-  // Ignore an invalid file here. The daemon reports it.
-  const rules = await new JsonLendingFile(home).read().catch(() => undefined);
-  await writeApprovedShares(home, rules?.directories ?? []);
 }

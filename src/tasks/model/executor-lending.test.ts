@@ -23,6 +23,15 @@ test('a node rejects assignments with the reason while lending is closed', () =>
   assert.deepEqual(worker.done(), ['launch u/1']);
 });
 
+test('an attempt whose launch is rejected after lending has closed is returned', () => {
+  const worker = new TestWorker();
+  worker.assign('t');
+  worker.lend('not now');
+  worker.done();
+  worker.handle({ type: 'unprepared', taskId: 't', attempt: 1, reason: 'rejected', lost: true });
+  assert.match(worker.done().join(), /^returned t\/1/);
+});
+
 test('running attempts finish by default when lending closes', () => {
   const worker = running();
   worker.lend('not now');

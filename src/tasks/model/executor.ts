@@ -206,6 +206,11 @@ export class Executor {
       case 'started':
         return this.#started(nowMs, input);
       case 'unprepared': {
+        // The privileged process rejects a launch if lending stopped while the attempt was being prepared.
+        const { closedReason } = this.#lending;
+        const tracked = this.#current(input);
+        if (tracked && input.lost && closedReason !== null)
+          tracked.ending ??= { status: 'returned', reason: closedReason };
         const outcome = { exit_code: null, execution_ms: 0, reason: input.reason };
         return this.#ended(nowMs, { ...input, outcome, interrupted: input.lost });
       }

@@ -7,6 +7,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';
 import type { LendingView } from '../../nodes/api.ts';
 import { lentText, nextChangeText } from '../../nodes/cli/views.ts';
+import type { OwnerChange } from '../model/approval.ts';
 import type { LendingChange, LendingRules } from '../model/rules.ts';
 
 type Arguments = readonly string[];
@@ -85,9 +86,8 @@ export async function share(cli: Cli, [directory]: Arguments): Promise<void> {
   const client = await cli.localClient();
   const { directories: before = [] } = (await client.request('GET /node/lending')).rules;
   if (directory === undefined) return await showDirectories(cli, before);
-  const update = [...before, resolve(directory)];
-  const { rules } = await client.request('POST /node/lending', { directories: update });
-  await (await cli.daemonCode.commands()).approveShare(cli.home, resolve(directory), true);
+  const path = resolve(directory);
+  const { rules } = await changeLocally(cli, { share: path }, { directories: [...before, path] });
   await showDirectories(cli, rules.directories ?? []);
 }
 
@@ -95,14 +95,14 @@ export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<vo
   const client = await cli.localClient();
   const { directories: before = [] } = (await client.request('GET /node/lending')).rules;
   const path = resolve(directory);
+  const directories = before.filter((one) => one !== path);
+  // Withdraw root's approval even if the daemon no longer lists the directory.
+  await changeLocally(cli, { unshare: path }, { directories });
   if (!before.includes(path)) {
     throw new MusterError('NOT_FOUND', `the directory ${path} is not shared`, {
       details: `shared directories: ${before.join(', ') || 'none'}`,
     });
   }
-  await (await cli.daemonCode.commands()).approveShare(cli.home, path, false);
-  const directories = before.filter((one) => one !== path);
-  await client.request('POST /node/lending', { directories });
   await showDirectories(cli, directories);
 }
 
@@ -118,11 +118,19 @@ async function showDirectories(cli: Cli, directories: readonly string[]): Promis
   );
 }
 
+async function changeLocally(
+  cli: Cli,
+  change: OwnerChange,
+  update: LendingChange,
+): Promise<LendingView> {
+  const client = await cli.localClient();
+  const { withApproval } = await cli.daemonCode.commands();
+  return await withApproval(cli.home, change, () => client.request('POST /node/lending', update));
+}
+
 async function changeLending(cli: Cli, update: LendingChange, node?: string): Promise<void> {
-  if (node === undefined) {
-    const local = await (await cli.localClient()).request('POST /node/lending', update);
-    return await cli.showOne(lendingView, local);
-  }
+  if (node === undefined)
+    return await cli.showOne(lendingView, await changeLocally(cli, { rules: update }, update));
   await cli.showOne(
     lendingView,
     await cli.request('POST /nodes/:id/lending', { id: node, ...update }),

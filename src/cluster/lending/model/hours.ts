@@ -42,7 +42,17 @@ export class Hours {
   }
 
   allow(wallMs: number, zone: ZoneOffset): boolean {
-    const minute = minuteOfWeek(wallMs, zone);
+    return this.#includes(minuteOfWeek(wallMs, zone));
+  }
+
+  /** Whether this schedule allows every time that the other one allows. */
+  covers(other: Hours): boolean {
+    for (let minute = 0; minute < weekMinutes; minute++)
+      if (other.#includes(minute) && !this.#includes(minute)) return false;
+    return true;
+  }
+
+  #includes(minute: number): boolean {
     return this.#spans.some(({ start, end }) => {
       // A span that wraps into the next week also covers the start of this week.
       return (minute >= start && minute < end) || minute + weekMinutes < end;

@@ -89,13 +89,22 @@ export class LendingGate {
   }
 }
 
+/** Returns why the on/off switch or the hours forbid new tasks, or null if they do not. */
+export function closedByClock(
+  rules: LendingRules,
+  wallMs: number,
+  zone: ZoneOffset,
+): string | null {
+  return byClock({ wallMs, zone }, withExpiredPause(rules, wallMs)).reasons[0] ?? null;
+}
+
 interface ByClock {
   readonly reasons: readonly string[];
   readonly nextChangeAt: number | null;
 }
 
 /** Evaluates the on/off switch and the hours, and computes when their result next changes. */
-function byClock({ wallMs, zone }: LocalMoment, rules: LendingRules): ByClock {
+function byClock({ wallMs, zone }: Omit<LocalMoment, 'nowMs'>, rules: LendingRules): ByClock {
   const { is_on: isOn, off_until: untilMs } = rules;
   if (!isOn && untilMs === null) return { reasons: [turnedOffReason], nextChangeAt: null };
   const hours = rules.hours === null ? null : Hours.parse(rules.hours);
@@ -112,7 +121,7 @@ function byClock({ wallMs, zone }: LocalMoment, rules: LendingRules): ByClock {
 const turnedOffReason = 'lending is turned off';
 
 /** Turns lending back on if a timed pause has expired. */
-function withExpiredPause(rules: LendingRules, wallMs: number): LendingRules {
+export function withExpiredPause(rules: LendingRules, wallMs: number): LendingRules {
   const isOver = !rules.is_on && rules.off_until !== null && rules.off_until <= wallMs;
   return isOver ? { ...rules, is_on: true, off_until: null } : rules;
 }

@@ -9,7 +9,7 @@ import type { Resources } from '../../../tasks/model/placement/resources.ts';
 import { clusterLimits } from '../../limits.ts';
 import { Hours } from './hours.ts';
 
-/** What happens to running tasks when lending stops. */
+/** What happens to running tasks when lending stops, from the most lenient to the strictest. */
 export const closeActions = ['finish', 'pause', 'return'] as const;
 export type CloseAction = (typeof closeActions)[number];
 

@@ -6,12 +6,10 @@ import type { ApiRole } from '../../../accounts/model/roles.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
-import type { GpuDemand, Resources } from './resources.ts';
+import { defaultMemoryBytes, type GpuDemand, type Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
 import { type TrustNeed, trustNeedOf } from './trust.ts';
 
-/** Default memory reservation of a task: enough for a small interpreter. */
-export const defaultMemoryBytes = 64 * 2 ** 20;
 /** Default CPU reservation of a task. */
 export const defaultCpus = 1;
 /**

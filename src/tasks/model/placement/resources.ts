@@ -42,3 +42,6 @@ export interface GpuDemand {
   /** Filter from the node selector. If absent, any GPU is acceptable. */
   readonly matchesSelector?: (gpu: LentGpu) => boolean;
 }
+
+/** Default memory reservation of a task: enough for a small interpreter. */
+export const defaultMemoryBytes = 64 * 2 ** 20;

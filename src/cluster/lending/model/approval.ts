@@ -1,0 +1,114 @@
+/**
+ * Compares lending rules with those that root has approved. On a node that was started as root, the
+ * rules in effect can be stricter than the approved ones, but never looser.
+ */
+import { MusterError } from '../../../lib/errors.ts';
+import { Hours } from './hours.ts';
+import { withExpiredPause } from './lending-gate.ts';
+import { closeActions, type LendingChange, type LendingRules } from './rules.ts';
+
+/**
+ * A change that the machine's owner makes with the CLI. It names a single shared directory, because a list
+ * of them would come from the daemon.
+ */
+export type OwnerChange =
+  | { readonly rules: Omit<LendingChange, 'directories'> }
+  | { readonly share: string }
+  | { readonly unshare: string };
+
+const isAtMost = (value: number | null, max: number | null) =>
+  (value ?? Infinity) <= (max ?? Infinity);
+const isAtLeast = (value: number | null, min: number | null) => (value ?? 0) >= (min ?? 0);
+const hoursOf = (text: string | null) => Hours.parse(text ?? 'mon-sun');
+
+interface Comparison {
+  readonly name: Exclude<keyof LendingRules, 'admins' | 'off_until'>;
+  isWithin(rules: LendingRules, approved: LendingRules): boolean;
+  /** The arguments of `muster` with which root approves the rule. */
+  readonly command: string;
+}
+
+const comparisons: readonly Comparison[] = [
+  {
+    name: 'is_on',
+    isWithin: (rules, approved) =>
+      approved.is_on || (!rules.is_on && isAtMost(approved.off_until, rules.off_until)),
+    command: 'lend on',
+  },
+  {
+    name: 'hours',
+    isWithin: (rules, { hours }) => hours === null || hoursOf(hours).covers(hoursOf(rules.hours)),
+    command: 'lend set --hours HOURS',
+  },
+  {
+    name: 'cpus',
+    isWithin: (rules, approved) => isAtMost(rules.cpus, approved.cpus),
+    command: 'lend set --cpus N',
+  },
+  {
+    name: 'memory_bytes',
+    isWithin: (rules, approved) => isAtMost(rules.memory_bytes, approved.memory_bytes),
+    command: 'lend set --memory SIZE',
+  },
+  {
+    name: 'mains_only',
+    isWithin: (rules, approved) => rules.mains_only || !approved.mains_only,
+    command: 'lend set --mains off',
+  },
+  {
+    name: 'battery_min',
+    isWithin: (rules, approved) => isAtLeast(rules.battery_min, approved.battery_min),
+    command: 'lend set --battery PERCENT',
+  },
+  {
+    name: 'temperature_max',
+    isWithin: (rules, approved) => isAtMost(rules.temperature_max, approved.temperature_max),
+    command: 'lend set --temperature DEGREES',
+  },
+  {
+    name: 'idle_ms',
+    isWithin: (rules, approved) => isAtLeast(rules.idle_ms, approved.idle_ms),
+    command: 'lend set --idle DURATION',
+  },
+  {
+    name: 'when_closed',
+    isWithin: (rules, approved) =>
+      closeActions.indexOf(rules.when_closed) >= closeActions.indexOf(approved.when_closed),
+    command: 'lend set --when-closed ACTION',
+  },
+  {
+    name: 'directories',
+    isWithin: ({ directories = [] }, approved) =>
+      directories.every((path) => approved.directories?.includes(path)),
+    command: 'shares create DIR',
+  },
+];
+
+function looserRules(rules: LendingRules, approved: LendingRules, wallMs: number) {
+  return comparisons.filter((each) => !each.isWithin(rules, withExpiredPause(approved, wallMs)));
+}
+
+/** Returns the values that must replace the rules which are looser than the approved ones. */
+export function corrections(
+  rules: LendingRules,
+  approved: LendingRules,
+  wallMs: number,
+): Partial<LendingRules> {
+  const directories = rules.directories?.filter((path) => approved.directories?.includes(path));
+  const values = { ...approved, directories };
+  const names = looserRules(rules, approved, wallMs).flatMap(({ name }) =>
+    name === 'is_on' ? [name, 'off_until' as const] : [name],
+  );
+  return Object.fromEntries(names.map((name) => [name, values[name]]));
+}
+
+/** Throws PERMISSION_DENIED, with the command to run, if a rule is looser than the approved one. */
+export function assertApproved(rules: LendingRules, approved: LendingRules, wallMs: number): void {
+  const looser = looserRules(rules, approved, wallMs);
+  if (looser.length === 0) return;
+  const names = looser.map(({ name }) => name).join(', ');
+  throw new MusterError('PERMISSION_DENIED', 'only root on that machine may lend more of it', {
+    details: `the change exceeds the lending rules that root has set: ${names}`,
+    suggestion: `on that machine: ${looser.map(({ command }) => `sudo muster ${command}`).join('; ')}`,
+  });
+}

@@ -1,0 +1,51 @@
+/** Tests how root's record of the lending rules is created and changed. */
+import assert from 'node:assert/strict';
+import { chmod, chown, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { serviceUids } from '../lib/system/service-users.ts';
+import { adoptRules, withApproval } from './approve-rules.ts';
+import { approvedRulesFile } from './approved-rules.ts';
+
+async function homeWith(t: TestContext, rules: string): Promise<string> {
+  const home = await mkdtemp(join(tmpdir(), 'approved-'));
+  t.after(() => rm(home, { recursive: true }));
+  await mkdir(join(home, 'run'));
+  await writeFile(join(home, 'lending.json'), rules);
+  return home;
+}
+
+test("the daemon's rules are adopted once, with only the directories that root had approved", async (t) => {
+  const home = await homeWith(t, '{"cpus":2,"directories":["/etc","/mnt"]}');
+  await writeFile(join(home, 'run/shares.json'), '["/mnt"]');
+  await adoptRules(home, false);
+  await writeFile(join(home, 'lending.json'), '{}');
+  await adoptRules(home, false);
+  assert.deepEqual(await approvedRulesFile(home).read(), { cpus: 2, directories: ['/mnt'] });
+  assert.deepEqual(await readdir(join(home, 'run')), ['lending.json']);
+});
+
+test('rules that root wrote are adopted whole, and unreadable rules turn lending off', async (t) => {
+  for (const [text, expected] of [
+    ['{"directories":["/mnt"]}', { directories: ['/mnt'] }],
+    ['{', { is_on: false, directories: [] }],
+  ] as const) {
+    const home = await homeWith(t, text);
+    await adoptRules(home, true);
+    assert.deepEqual(await approvedRulesFile(home).read(), expected);
+  }
+});
+
+test('a change that the daemon rejects is not approved', {
+  skip: process.getuid?.() !== 0 && 'needs root',
+}, async (t) => {
+  const home = await homeWith(t, '{}');
+  await chown(home, 0, serviceUids.daemon);
+  await chmod(home, 0o1771);
+  await withApproval(home, { rules: { cpus: 1 } }, async () => {});
+  await assert.rejects(
+    withApproval(home, { rules: { cpus: 999 } }, () => Promise.reject(new Error('no'))),
+  );
+  assert.equal((await approvedRulesFile(home).read()).cpus, 1);
+});

@@ -1,0 +1,93 @@
+/** Writes root's record of the lending rules. Only the CLI and the start of a node run this code. */
+import { join } from 'node:path';
+import type { OwnerChange } from '../cluster/lending/model/approval.ts';
+import {
+  changedRules,
+  type LendingRules,
+  unrestrictedLending,
+} from '../cluster/lending/model/rules.ts';
+import { parseRules } from '../cluster/lending/rules-file.ts';
+import { HostDirectories } from '../cluster/lending/shared-directories.ts';
+import { Directory } from '../lib/linux/directory.ts';
+import { createSystemClock } from '../lib/system/clock.ts';
+import { isDivided } from '../lib/system/service-users.ts';
+import { approvedRulesFile } from './approved-rules.ts';
+import { runDirectory } from './paths.ts';
+
+type Rules = Partial<LendingRules>;
+
+const fileName = 'lending.json';
+/** The file in which earlier versions recorded only the approved directories. */
+const legacySharesName = 'shares.json';
+const fileBytesMax = 1 << 20;
+/** Only the daemon knows the machine's capacity, and checks a change against it. */
+const anyMachine = { milliCpus: Infinity, memoryBytes: Infinity };
+
+/**
+ * Records a change as approved, and then calls `apply`, which sends the change to the daemon. Withdraws
+ * the approval if `apply` rejects. Without root, or on a node without root, only calls `apply`.
+ */
+export async function withApproval<Result>(
+  home: string,
+  change: OwnerChange,
+  apply: () => Promise<Result>,
+): Promise<Result> {
+  if (process.getuid?.() !== 0 || !(await isDivided(home))) return await apply();
+  await adoptRules(home, false);
+  const file = approvedRulesFile(home);
+  // Setting a rule replaces an unreadable file.
+  const before = await file.read().catch(() => undefined);
+  await file.write(await changed(home, before ?? {}, change));
+  try {
+    return await apply();
+  } catch (error) {
+    await file.write(before ?? { is_on: false });
+    throw error;
+  }
+}
+
+async function changed(home: string, rules: Rules, change: OwnerChange): Promise<Rules> {
+  const { directories = [] } = rules;
+  if ('unshare' in change)
+    return { ...rules, directories: directories.filter((path) => path !== change.unshare) };
+  if ('share' in change) {
+    const path = await new HostDirectories([home]).shareable(change.share);
+    return { ...rules, directories: [...new Set([...directories, path])] };
+  }
+  const now = createSystemClock().wallNow();
+  const { off_until } = changedRules(unrestrictedLending, change.rules, now, anyMachine);
+  const { off_for_ms: _duration, ...values } = change.rules;
+  return { ...rules, ...values, ...(values.is_on !== undefined && { off_until }) };
+}
+
+/**
+ * Creates root's record from the daemon's file, if there is no record yet.
+ * @param isTrusted Whether root wrote the whole data directory: an earlier version, or `muster restore`.
+ *   Otherwise only the directories that root has approved before stay shared.
+ */
+export async function adoptRules(home: string, isTrusted: boolean): Promise<void> {
+  using data = Directory.open(home);
+  using run = Directory.open(runDirectory(home));
+  if (run.stat(fileName) && !isTrusted) return;
+  const read = async (directory: Directory, name: string) =>
+    String((await directory.read(name, fileBytesMax))?.bytes ?? '');
+  const rules = data.stat(fileName)
+    ? rulesOrOff(await read(data, fileName), join(home, fileName))
+    : {};
+  // Only root can write this file.
+  const shared = JSON.parse((await read(run, legacySharesName)) || '[]') as readonly string[];
+  const directories = (rules.directories ?? []).filter(
+    (path) => isTrusted || shared.includes(path),
+  );
+  await approvedRulesFile(home).write({ ...rules, directories });
+  if (run.stat(legacySharesName)) await run.remove(legacySharesName);
+}
+
+/** Unreadable rules may have forbidden lending. The daemon reports the error. */
+function rulesOrOff(text: string, path: string): Rules {
+  try {
+    return parseRules(text, path);
+  } catch {
+    return { is_on: false };
+  }
+}

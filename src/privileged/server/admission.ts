@@ -1,0 +1,106 @@
+/**
+ * Admits attempts under the lending rules that root has approved: the on/off switch, the hours, and the
+ * caps on CPUs and memory. The daemon applies the same rules first.
+ *
+ * An attempt that starts under a cap has a reservation until the driver reports its end. The reservation
+ * is a file in the attempt directory, so it outlasts the daemon's connection and this process.
+ */
+import { join } from 'node:path';
+import { closedByClock } from '../../cluster/lending/model/lending-gate.ts';
+import type { LendingRules } from '../../cluster/lending/model/rules.ts';
+import type { AttemptKey, Launch } from '../../drivers/ports.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import { usableCpus, usableMemoryBytes } from '../../lib/linux/process-limits.ts';
+import { defaultMemoryBytes, type Resources } from '../../tasks/model/placement/resources.ts';
+
+const fileName = 'reservation.json';
+const fileBytesMax = 256;
+const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;
+
+export class Admission {
+  readonly #activeDirectory: string;
+  /** The reservations by attempt name. */
+  readonly #reserved: Promise<Map<string, Resources>>;
+
+  constructor(attemptsDirectory: string) {
+    this.#activeDirectory = join(attemptsDirectory, 'active');
+    this.#reserved = this.#load();
+  }
+
+  /**
+   * Reserves the attempt's resources, and returns the launch with the caps in place of any missing limits.
+   * Rejects with UNAVAILABLE, after which the controller reschedules the task.
+   */
+  async admit(launch: Launch, rules: LendingRules, wallMs: number): Promise<Launch> {
+    const closed = closedByClock(rules, wallMs, (atMs) => -new Date(atMs).getTimezoneOffset());
+    if (closed !== null) throw notLent(closed);
+    const { cpus: cpusMax, memory_bytes: bytesMax } = rules;
+    if (cpusMax === null && bytesMax === null) return launch;
+    // These are the smallest reservations that the scheduler makes for an attempt without limits.
+    const { cpus = 0, memoryBytes = defaultMemoryBytes } = launch;
+    const wanted = { milliCpus: Math.ceil(cpus * 1000), memoryBytes };
+    const reserved = await this.#reserved;
+    const name = nameOf(launch.key);
+    if (reserved.has(name)) throw notLent('the attempt is already running');
+    const total = (resource: keyof Resources) =>
+      [...reserved.values()].reduce((sum, each) => sum + each[resource], wanted[resource]);
+    if (total('milliCpus') > (cpusMax ?? Infinity) * 1000) throw notLent('not enough free CPUs');
+    if (total('memoryBytes') > (bytesMax ?? Infinity)) throw notLent('not enough free memory');
+    reserved.set(name, wanted);
+    try {
+      using directory = Directory.open(launch.directory);
+      await directory.replaceFile(fileName, JSON.stringify(wanted), 0o600);
+    } catch (error) {
+      reserved.delete(name);
+      throw error;
+    }
+    // A container engine treats a limit of 0 as no limit.
+    const hasCpuLimit = cpus > 0 || cpusMax === null || cpusMax >= usableCpus();
+    const hasMemoryLimit =
+      Boolean(launch.memoryBytes) || bytesMax === null || bytesMax >= usableMemoryBytes();
+    return {
+      ...launch,
+      ...(!hasCpuLimit && { cpus: cpusMax }),
+      ...(!hasMemoryLimit && { memoryBytes: bytesMax }),
+    };
+  }
+
+  async isReserved(key: AttemptKey): Promise<boolean> {
+    return (await this.#reserved).has(nameOf(key));
+  }
+
+  /** Ends the reservation of an attempt that has no processes. Never rejects. */
+  async release(key: AttemptKey): Promise<void> {
+    if (!(await this.#reserved).delete(nameOf(key))) return;
+    try {
+      using active = Directory.open(this.#activeDirectory);
+      await active.remove(`${nameOf(key)}/${fileName}`);
+    } catch {
+      // The reservation is released again when the next daemon adopts the attempt.
+    }
+  }
+
+  async #load(): Promise<Map<string, Resources>> {
+    const reserved = new Map<string, Resources>();
+    using active = Directory.find(this.#activeDirectory);
+    for (const name of (await active?.list()) ?? []) {
+      const file = await active?.read(`${name}/${fileName}`, fileBytesMax);
+      // The file can be incomplete after a power cut, which also ends the attempt.
+      if (!file || !String(file.bytes).endsWith('}')) continue;
+      // Only root can write this file.
+      reserved.set(name, JSON.parse(String(file.bytes)) as Resources);
+    }
+    return reserved;
+  }
+}
+
+function notLent(details: string): MusterError {
+  return new MusterError(
+    'UNAVAILABLE',
+    "the lending rules of the machine's owner forbid this attempt",
+    {
+      details,
+    },
+  );
+}
