@@ -1,6 +1,7 @@
 /** Finds the processes of an attempt, and the attempt that a process belongs to. */
 import { readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
+import { sharedRead } from '../../lib/shared-read.ts';
 import {
   attemptVariable,
   descendants,
@@ -12,6 +13,38 @@ import {
 import type { AttemptKey } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
+
+/** One scan of the machine's processes. Their uids and environments are read on first use. */
+class ProcessScan {
+  readonly table: readonly ProcessStat[];
+  #pidsByUid: Map<number | undefined, number[]> | undefined;
+  #markers: Promise<Map<number, string>> | undefined;
+
+  constructor(table: readonly ProcessStat[]) {
+    this.table = table;
+  }
+
+  pidsOfUid(uid: number): readonly number[] {
+    this.#pidsByUid ??= Map.groupBy(this.#pids, processUid);
+    return this.#pidsByUid.get(uid) ?? [];
+  }
+
+  /** Returns the processes whose environment has the attempt's name in `attemptVariable`. */
+  async pidsMarkedWith(name: string): Promise<readonly number[]> {
+    this.#markers ??= environmentValues(this.#pids, attemptVariable);
+    return [...(await this.#markers)].flatMap(([pid, marker]) => (marker === name ? [pid] : []));
+  }
+
+  get #pids(): number[] {
+    return this.table.map(({ pid }) => pid).filter((pid) => pid !== process.pid);
+  }
+}
+
+/**
+ * Scans the processes. Concurrent callers share a scan, because signalling n attempts at once would
+ * otherwise read the processes of all n attempts n times.
+ */
+export const scanProcesses = sharedRead(async () => new ProcessScan(await readProcessTable()));
 
 /**
  * Returns the pids of the processes in an attempt's sandbox, without bwrap's own two. The process
@@ -57,12 +90,10 @@ function pidNamespace(pid: number): string | undefined {
 export async function sharedUidProcesses(
   attempt: Attempt,
   supervisor: number,
+  scan: ProcessScan,
 ): Promise<Set<number>> {
-  const table = await readProcessTable();
-  const below = descendants(table, supervisor);
-  const pids = table.map(({ pid }) => pid).filter((pid) => pid !== process.pid);
-  const values = await environmentValues(pids, attemptVariable);
-  return new Set([...below, ...pids.filter((pid) => values.get(pid) === attempt.name)]);
+  const marked = await scan.pidsMarkedWith(attempt.name);
+  return new Set([...descendants(scan.table, supervisor), ...marked]);
 }
 
 /**
@@ -87,7 +118,8 @@ export async function ownerOf(
 export async function commandProcesses(host: ExecHost, attempt: Attempt) {
   const supervisor = supervisorPid(attempt, host.bootId);
   if (supervisor === undefined) return [];
-  const table = (await readProcessTable()).filter(({ isZombie }) => !isZombie);
+  const scan = await scanProcesses();
+  const table = scan.table.filter(({ isZombie }) => !isZombie);
   const { record, uid } = attempt.facts;
   if (record.isolationLevel >= 2) {
     const inside = new Set(insideSandbox(table, supervisor, attempt));
@@ -95,8 +127,8 @@ export async function commandProcesses(host: ExecHost, attempt: Attempt) {
   }
   const all =
     uid === undefined
-      ? await sharedUidProcesses(attempt, supervisor)
-      : new Set(table.map(({ pid }) => pid).filter((pid) => processUid(pid) === uid));
+      ? await sharedUidProcesses(attempt, supervisor, scan)
+      : new Set(scan.pidsOfUid(uid));
   // Exclude the lease guard and its `sleep` child. The guard is a fork of the supervisor, so both
   // have the same command line.
   const children = table.filter(({ parentPid }) => parentPid === supervisor);

@@ -9,13 +9,17 @@ import {
   descendants,
   type ProcessStat,
   readProcessStat,
-  readProcessTable,
   sendSignal,
 } from '../../lib/system/process-table.ts';
 import type { StopSignal } from '../images/model/documents.ts';
 import type { Driver } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
-import { commandProcesses, insideSandbox, sharedUidProcesses } from './attempt-processes.ts';
+import {
+  commandProcesses,
+  insideSandbox,
+  scanProcesses,
+  sharedUidProcesses,
+} from './attempt-processes.ts';
 import type { ExecHost } from './host-types.ts';
 
 const run = promisify(execFile);
@@ -43,7 +47,8 @@ export async function signalAttempt(
   if (attempt.facts.record.isolationLevel >= 2)
     return signalSandbox(clock, attempt, supervisor, signal);
   if (attempt.facts.uid !== undefined) return signalUid(host, attempt.facts.uid, signal);
-  for (const pid of await sharedUidProcesses(attempt, supervisor)) sendSignal(pid, signal);
+  const pids = await sharedUidProcesses(attempt, supervisor, await scanProcesses());
+  for (const pid of pids) sendSignal(pid, signal);
 }
 
 /**
@@ -55,7 +60,7 @@ async function killAttempt(attempt: Attempt, supervisor: number): Promise<void> 
   sendSignal(supervisor, 'SIGCONT');
   const main = attempt.mainPid === undefined ? undefined : readProcessStat(attempt.mainPid);
   if (main?.parentPid === supervisor) return sendSignal(main.pid, 'SIGKILL');
-  for (const { pid, parentPid } of await readProcessTable()) {
+  for (const { pid, parentPid } of (await scanProcesses()).table) {
     if (parentPid === supervisor) sendSignal(pid, 'SIGKILL');
   }
 }
@@ -70,7 +75,7 @@ async function signalSandbox(
   signal: AnySignal,
 ): Promise<void> {
   for (let tries = 0; tries < sandboxTries && !attempt.hasEnded; tries++) {
-    const inside = insideSandbox(await readProcessTable(), supervisor, attempt);
+    const inside = insideSandbox((await scanProcesses()).table, supervisor, attempt);
     for (const pid of inside) sendSignal(pid, signal);
     if (inside.length > 0) return;
     await pause(clock, sandboxRetryMs);
