@@ -5,6 +5,7 @@ import type { Cli } from '../../cli/cli.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { ServiceView } from '../api.ts';
+import { RolloutProgress } from './rollout-progress.ts';
 
 /** Poll interval while waiting for a service. */
 const pollMs = 300;
@@ -23,13 +24,10 @@ export function replicaCountFields(replicas: number | 'each' | undefined) {
  * success.
  */
 export async function untilReady(cli: Cli, client: MusterClient, first: ServiceView) {
-  let lastText = '';
+  const progress = new RolloutProgress();
   let service = first;
   while (service.state === 'starting' || service.state === 'updating') {
-    const progress = `${service.name}: ${service.ready} of ${service.replicas} ready`;
-    const text = service.reason === null ? progress : `${progress} (${service.reason})`;
-    if (text !== lastText) await cli.note(text);
-    lastText = text;
+    for (const line of progress.lines(service, performance.now())) await cli.note(line);
     await delay(pollMs);
     service = await client.request('GET /services/:id', { id: service.name });
   }
