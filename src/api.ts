@@ -26,6 +26,7 @@ import { secrets } from './services/secrets/api.ts';
 import { volumes } from './services/volumes/api.ts';
 import { files } from './tasks/api/files.ts';
 import { localReplicas } from './tasks/api/local-replicas.ts';
+import { orphans } from './tasks/api/orphans.ts';
 import { tasks } from './tasks/api/tasks.ts';
 import { groups } from './tasks/arrays/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
@@ -49,6 +50,7 @@ export const apiResources = {
   memory,
   network,
   nodes,
+  orphans,
   programs,
   promotion,
   schedules,

@@ -13,6 +13,7 @@ import { viewState } from '../components/view-state.ts';
 import { plural } from '../model/format.ts';
 import { endStates, taskQuery, taskStates } from '../model/task-query.ts';
 import { Groups } from './groups.tsx';
+import { Orphans } from './orphans.tsx';
 import { Schedules } from './schedules.tsx';
 import { SubmitPanel } from './submit-panel.tsx';
 import { taskColumns, titleOf } from './task-columns.tsx';
@@ -101,6 +102,7 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
           chosen={view.filter}
           filters={tabs.map((each) => ({ ...each, found: countOf(each.states) }))}
         />
+        {(status.value?.orphans ?? 0) > 0 ? <Orphans /> : null}
         {view.filter === '' ? <Schedules /> : null}
         {group === undefined && tab === undefined ? null : (
           <Groups only={group} includesGroup={tab?.includesGroup ?? (() => true)} />

@@ -28,6 +28,10 @@ export const Status = namedObject('Status', {
     cancelled: Count,
     timeout: Count,
   }),
+  orphans: Type.Integer({
+    minimum: 0,
+    description: 'running attempts that the store has no record of; see `GET /orphans`',
+  }),
   resources: Type.Object({
     cpus_total: Type.Number(),
     cpus_reserved: Type.Number(),

@@ -47,6 +47,7 @@ export function clusterOperations(
         node: node(),
         nodes: nodeCounts(nodes),
         tasks: allCounts(await queue.counts()),
+        orphans: queue.orphans().length,
         resources: resourceSums(online),
         footprint: footprintOf(online),
         alerts: { firing: alerts.firing.length, open: alerts.openCount },

@@ -19,6 +19,7 @@ import type { Services } from '../services/controller/services.ts';
 import type { Secrets } from '../services/secrets/controller.ts';
 import type { Volumes } from '../services/volumes/controller.ts';
 import { files as fileEndpoints } from './api/files.ts';
+import { orphans as orphanEndpoints } from './api/orphans.ts';
 import { tasks as taskEndpoints } from './api/tasks.ts';
 import type { Groups } from './arrays/controller/arrays.ts';
 import { FileOperations } from './controller/files.ts';
@@ -26,6 +27,7 @@ import { Images } from './controller/images.ts';
 import { LiveTaskOperations } from './controller/live-tasks.ts';
 import { LogOperations, Logs } from './controller/logs/logs.ts';
 import { browserChannel, TaskNotifications } from './controller/notifications.ts';
+import { orphanOperations } from './controller/orphans.ts';
 import { Queue } from './controller/queue.ts';
 import type { Reconciler } from './controller/reconciler.ts';
 import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
@@ -89,6 +91,7 @@ export function queueModule(context: Context, deps: QueueDeps) {
     reconcilers,
     volumes,
     ownerOf,
+    ownNodeId: context.node().id,
     memoryBytes: ownProcess.memoryBytesMax,
     onEvents(all) {
       events.record(all);
@@ -208,7 +211,10 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
       await stdin.stop();
     },
     addEndpoints: (endpoints) =>
-      endpoints.add(fileEndpoints, operations.files.endpoints).add(taskEndpoints, tasks.endpoints),
+      endpoints
+        .add(fileEndpoints, operations.files.endpoints)
+        .add(taskEndpoints, tasks.endpoints)
+        .add(orphanEndpoints, orphanOperations(queue)),
   };
   return { ...module, operations, uploads, retention, logs, logQuota };
 }

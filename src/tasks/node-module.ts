@@ -106,6 +106,7 @@ export function tasksModule(
     },
     linkHandlers: {
       attempt_deleted: ({ task_id: taskId, attempt }) => void worker.forget({ taskId, attempt }),
+      attempt_list_request: async () => ({ attempts: worker.summaries() }),
       retained_list_request: (request) => retained.list(request),
       retained_files_request: (request) => void retained.send(request),
       log_request: (request) => void worker.sendOutput(request),

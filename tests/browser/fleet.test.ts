@@ -117,3 +117,17 @@ test('on a phone, more node cards load as the user scrolls', async () => {
   while ((await last.count()) === 0) await page.mouse.wheel(0, 2000);
   assert.equal(await cards.count(), 202);
 });
+
+test('the Tasks page lists orphans, and an admin can stop them', async () => {
+  const worker = new TestWorker(cluster, await cluster.join('restored'), {
+    heartbeat_ms: 600_000,
+  });
+  const ref = { task_id: 'forgotten', attempt: 1 };
+  worker.connect([{ ...ref, state: 'running' }]);
+  await page.goto(`https://127.0.0.1:${cluster.apiServer.port}/tasks`);
+  const row = page.getByRole('row', { name: /forgotten .*restored/ });
+  await row.getByRole('button', { name: 'Stop…' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Stop', exact: true }).click();
+  assert.deepEqual((await worker.next('task_cancel')).data, { ...ref, signal: 'SIGTERM' });
+  await row.getByText('stopping').waitFor();
+});

@@ -30,7 +30,8 @@ const hasEnded = ({ ended_at }: TaskView) => ended_at !== null;
 /**
  * All tests share one long partition, because nothing happens until a lease expires. The node "cut"
  * is fully disconnected. Packets from "mute" to the controller are dropped, and so are packets from
- * the controller to "deaf".
+ * the controller to "deaf". The node "bystander" runs nothing, but its heartbeats show the controller
+ * that its own network works.
  */
 describe('network partitions', () => {
   let controller: MusterNode;
@@ -68,9 +69,10 @@ describe('network partitions', () => {
 
   useTestBed(async (bed) => {
     const directory = await bed.sharedDirectory('traces');
-    [controller] = await bed.cluster(['controller'], {
+    [controller] = await bed.cluster(['controller', 'bystander'], {
       env: { MUSTER_WORKER_TAGS: 'cut,mute,deaf' },
     });
+    await controller.expect('nodes', 'drain', 'bystander');
     await controller.expect('nodes', 'drain', 'controller');
     const [cut, mute, deaf] = await Promise.all(
       ['cut', 'mute', 'deaf'].map(async (name) => {
@@ -148,7 +150,7 @@ describe('network partitions', () => {
   test('after the partition heals, replaced attempts are stopped and each task has one result', async () => {
     await heal();
     const nodes = ['cut', 'mute', 'deaf'];
-    await until('all nodes are online', async () => (await controller.status()).nodes.online === 4);
+    await until('all nodes are online', async () => (await controller.status()).nodes.online === 5);
     for (const node of nodes) {
       const { witness } = find(node, 'reschedule');
       const hasStopped = () => secondsSinceBoot() - (witness.trace(1)?.lastSeen ?? 0) > 1;

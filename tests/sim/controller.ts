@@ -42,6 +42,8 @@ export class Controller {
   readonly clock: Clock;
   faults: Faults;
   isDiskFull = false;
+  /** The node on the controller's machine, if there is one. Set it before `start`. */
+  ownNodeId: string | null = null;
   readonly #world: World;
   readonly #oracle: Oracle;
   readonly #store: SimStore;
@@ -92,8 +94,8 @@ export class Controller {
   start(): void {
     if (this.#instance) return;
     const host = new Host(this.#world, this.clock);
-    const dispatcher = new Dispatcher(this.#timing);
-    const mirror = new Mirror(this.#timing);
+    const dispatcher = new Dispatcher(this.#timing, undefined, undefined, this.ownNodeId);
+    const mirror = new Mirror(this.#timing, this.ownNodeId);
     const startMs = this.clock.now();
     const referee = new Referee(this.#world, this.#timing, dispatcher, mirror);
     const sessions = new Map<string, Session>();
@@ -213,6 +215,7 @@ export class Controller {
       instance.sessions.set(nodeId, session);
       if (older && older !== session) older.closeByController();
       this.#input({ type: 'register', nodeId, session: session.id, data: message.data });
+      instance.host.after(this.#world.random.integer(0, 5), () => this.#checkOrphans(nodeId));
       const data = { original_message_id: message.message_id, result: { registered: true } };
       return session.toWorker({ message_type: 'ack', reply_to: message.message_id, data });
     }
@@ -222,6 +225,16 @@ export class Controller {
     instance.host.after(this.#world.random.integer(0, replayMsMax), () => {
       if (instance.sessions.get(nodeId) !== session) this.#input(input);
     });
+  }
+
+  #checkOrphans(nodeId: string): void {
+    for (const { ref } of [...(this.dispatcher?.node(nodeId)?.orphans.values() ?? [])]) {
+      const hasTaskEnded =
+        this.#store.tasks.has(ref.task_id) && !this.dispatcher?.task(ref.task_id);
+      if (!hasTaskEnded)
+        this.#world.fail(`${ref.task_id} is an orphan, but no backup was restored`);
+      this.#input({ type: 'orphan_checked', nodeId, ref, hasTaskEnded });
+    }
   }
 
   #closed(session: Session): void {

@@ -63,7 +63,7 @@ export class Daemon {
       closedReason: null,
       whenClosed: 'finish' as const,
       drivers: new Set(['exec']),
-      isolationLevels: new Set([0]),
+      isolationLevels: new Set([0, 2]),
       policy: defaultPolicy,
     };
     this.executor = new Executor(lending, timing);
@@ -316,7 +316,8 @@ export class Daemon {
         },
         capabilities: [...tags],
         drivers: ['exec'],
-        isolation_levels: [0],
+        features: ['volumes'],
+        isolation_levels: [0, 2],
         attempts: this.executor.attempts(),
         heartbeat_ms: environment.timing.heartbeatMs,
         addresses: [],

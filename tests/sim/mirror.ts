@@ -2,6 +2,7 @@
 import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
 import type { TaskRecord } from '../../src/tasks/model/records.ts';
 import type { DispatcherInput } from '../../src/tasks/model/scheduler/dispatcher.ts';
+import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import type { Timing } from '../../src/tasks/model/timing.ts';
 
 /**
@@ -9,6 +10,7 @@ import type { Timing } from '../../src/tasks/model/timing.ts';
  * state.
  */
 export interface NodeObservation {
+  readonly id: string;
   session: number | null;
   draining: boolean;
   removed: boolean;
@@ -20,6 +22,10 @@ export interface NodeObservation {
   wasSeen: boolean;
   /** Time at which the last link closed. Infinity if no link has closed yet. */
   closedMs: number;
+  /** Whether the last link closed within three heartbeats of its last message. */
+  wasActiveAtClose: boolean;
+  /** Whether, at any time since the last drain, the controller's own network was not in doubt. */
+  wasNetworkTrusted: boolean;
   /**
    * Whether, at any time since the last drain, the lease had expired and no shutdown grace period
    * applied.
@@ -38,6 +44,12 @@ export interface NodeObservation {
   disconnectedMs: number;
 }
 
+/** Whether the task must wait for its node. The workload's only selectors are node names. */
+export function mustWait({ on_disconnect: policy, requirements, volumes }: TaskSpec): boolean {
+  if (policy === 'exclusive') return false;
+  return policy === 'wait' || requirements?.node !== undefined || volumes !== undefined;
+}
+
 /** Tolerance for floating-point error in sums of times. */
 const roundingMs = 0.001;
 
@@ -48,13 +60,21 @@ const roundingMs = 0.001;
 export class Mirror {
   readonly observations = new Map<string, NodeObservation>();
   readonly #timing: Timing;
+  readonly #ownNodeId: string | null;
+  /** Time of the last contact with another machine, and of the first one after an outage. */
+  #contactMs = 0;
+  #recoveredMs = Number.NEGATIVE_INFINITY;
 
-  constructor(timing: Timing) {
+  constructor(timing: Timing, ownNodeId: string | null) {
+    this.#ownNodeId = ownNodeId;
     this.#timing = timing;
   }
 
   add(nodeId: string, draining: boolean, nowMs: number): void {
     this.observations.set(nodeId, {
+      id: nodeId,
+      wasActiveAtClose: false,
+      wasNetworkTrusted: false,
       session: null,
       draining,
       removed: false,
@@ -85,7 +105,25 @@ export class Mirror {
       sight.wasLeaseExpired ||= overdueMs >= 0 && !isInGracePeriod;
       if (!isInGracePeriod) sight.disconnectedMs = Math.max(sight.disconnectedMs, disconnectedMs);
       sight.wasDead ||= this.#deadMs(sight) <= laterMs;
+      sight.wasNetworkTrusted ||= this.#doubtEndsMs(sight) <= laterMs;
     }
+  }
+
+  /** Returns the time until which the controller must blame its own network for a node's silence. */
+  #doubtEndsMs({ id, wasActiveAtClose, lastSeenMs, wasSeen }: NodeObservation): number {
+    const { heartbeatMs, isolationMs, reconnectMs } = this.#timing;
+    if (id === this.#ownNodeId || wasActiveAtClose) return 0;
+    const hasWitness = this.#contactMs > lastSeenMs + (wasSeen ? 1.2 * heartbeatMs : 0);
+    if (!hasWitness) return lastSeenMs + isolationMs;
+    if (this.#recoveredMs <= lastSeenMs) return this.#contactMs;
+    return Math.min(this.#recoveredMs, lastSeenMs + isolationMs) + reconnectMs;
+  }
+
+  #seen(sight: NodeObservation, nowMs: number): void {
+    Object.assign(sight, { lastSeenMs: nowMs, wasSeen: true });
+    if (sight.id === this.#ownNodeId) return;
+    if (nowMs - this.#contactMs > 2.4 * this.#timing.heartbeatMs) this.#recoveredMs = nowMs;
+    this.#contactMs = nowMs;
   }
 
   /**
@@ -106,11 +144,14 @@ export class Mirror {
     // Gossip verdicts and closed links take effect immediately.
     for (const sight of this.observations.values()) {
       sight.wasDead ||= this.#deadMs(sight) <= nowMs + roundingMs;
+      sight.wasNetworkTrusted ||= this.#doubtEndsMs(sight) <= nowMs + roundingMs;
     }
   }
 
   #apply(nowMs: number, input: DispatcherInput): void {
     if (input.type === 'stalled') {
+      this.#contactMs += input.ms;
+      this.#recoveredMs += input.ms;
       for (const sight of this.observations.values()) {
         sight.lastSeenMs += input.ms;
         sight.closedMs += input.ms;
@@ -139,27 +180,35 @@ export class Mirror {
       Object.assign(sight, { removed: true, wasRemoved: true, session: null });
     }
     if (input.type === 'disconnect' && input.session === sight.session) {
-      Object.assign(sight, { session: null, closedMs: nowMs });
+      const wasActiveAtClose = nowMs - sight.lastSeenMs <= this.#timing.silentMs;
+      Object.assign(sight, { session: null, closedMs: nowMs, wasActiveAtClose });
     }
     if (input.type === 'register' && !sight.removed) {
-      Object.assign(sight, { session: input.session, stopping: false });
-      Object.assign(sight, { lastSeenMs: nowMs, wasSeen: true });
+      Object.assign(sight, { session: input.session, stopping: false, wasActiveAtClose: false });
+      this.#seen(sight, nowMs);
     }
     if (input.type !== 'message' || input.session !== sight.session) return;
     if (input.message.message_type !== 'heartbeat') return;
-    Object.assign(sight, { lastSeenMs: nowMs, wasSeen: true });
+    this.#seen(sight, nowMs);
     if (input.message.data.status === 'stopping') sight.stopping = true;
   }
 
   /**
    * Returns the time by which an attempt on this node must be marked lost if the node stays silent.
    */
-  dueMs(sight: NodeObservation, { spec, cancelReason }: Readonly<TaskRecord>): number {
+  dueMs(sight: NodeObservation, task: Readonly<TaskRecord>): number {
+    const dueMs = this.#policyDueMs(sight, task);
+    const isFinal =
+      task.spec.on_disconnect === 'exclusive' || task.cancelReason !== null || sight.removed;
+    return isFinal ? dueMs : Math.max(dueMs, this.#doubtEndsMs(sight));
+  }
+
+  #policyDueMs(sight: NodeObservation, { spec, cancelReason }: Readonly<TaskRecord>): number {
     const { leaseMs, reconnectMs, exclusiveMarginMs, stoppingMs } = this.#timing;
     const leaseEndMs = sight.lastSeenMs + (sight.wasSeen ? leaseMs : reconnectMs);
     if (spec.on_disconnect === 'exclusive') return leaseEndMs + exclusiveMarginMs;
     if (sight.removed) return 0;
-    if (spec.on_disconnect === 'wait' && cancelReason === null) return Number.POSITIVE_INFINITY;
+    if (mustWait(spec) && cancelReason === null) return Number.POSITIVE_INFINITY;
     const deadMs = Math.min(leaseEndMs, this.#deadMs(sight));
     if (sight.session !== null) return deadMs;
     if (sight.stopping) return Math.max(leaseEndMs, sight.closedMs + stoppingMs);
@@ -176,6 +225,7 @@ export class Mirror {
       });
       sight.wasRemoved = sight.removed;
       sight.wasDead = false;
+      sight.wasNetworkTrusted = false;
     }
   }
 }

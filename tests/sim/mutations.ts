@@ -34,14 +34,14 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'messages from old sessions are accepted',
     file: dispatcher,
-    from: 'if (!node || node.session !== session) return;\n    switch',
-    to: 'if (!node) return;\n    switch',
+    from: 'if (!node || node.session !== session) return;\n    if (node.lostOnLink',
+    to: 'if (!node) return;\n    if (node.lostOnLink',
   },
   {
     name: 'closing an old session disconnects the node',
     file: dispatcher,
-    from: 'if (!node || node.session !== session) return;\n    node.session = null',
-    to: 'if (!node) return;\n    node.session = null',
+    from: 'if (!node || node.session !== session) return;\n    node.disconnect',
+    to: 'if (!node) return;\n    node.disconnect',
   },
   {
     name: 'late registrations from old sessions are accepted',
@@ -52,8 +52,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a worker starts a newer attempt while the older one is running',
     file: executor,
-    from: 'return this.#abandon(nowMs, older);\n    }',
-    to: 'this.#abandon(nowMs, older);\n    }',
+    from: "return this.#abandon(nowMs, older, 'SIGTERM');",
+    to: "this.#abandon(nowMs, older, 'SIGTERM');",
   },
   // Durability
   {
@@ -132,7 +132,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'wait is treated as reschedule',
     file: after,
-    from: "if (onDisconnect === 'wait' &&",
+    from: 'if (waitsForNode(node, task) &&',
     to: 'if (false &&',
   },
   {
@@ -207,7 +207,31 @@ export const mutations: readonly Mutation[] = [
     from: 'this.#fleet.sweepBefore(lostAtMs);',
     to: '',
   },
+  {
+    name: 'an attempt that names its node is marked lost',
+    file: after,
+    from: ' || demand.where?.names(node) === true',
+    to: '',
+  },
+  {
+    name: 'an isolated controller marks attempts lost',
+    file: dispatcher,
+    from: 'this.#peers.holdUntilMs(node)',
+    to: 'lostAtMs',
+  },
+  {
+    name: 'a superseded attempt gets no grace period',
+    file: executor,
+    from: "isExclusive(tracked) ? 'SIGKILL' : requested",
+    to: "'SIGKILL'",
+  },
   // Registration
+  {
+    name: 'a lost attempt without a successor is not adopted again',
+    file: dispatcher,
+    from: ' ?? this.#readopt(at, node, attempt)',
+    to: '',
+  },
   {
     name: 'attempts missing from a registration are not marked lost',
     file: dispatcher,
@@ -217,8 +241,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'stale attempts in a registration are not killed',
     file: dispatcher,
-    from: "this.#send(node, cancelDraft(attempt, 'SIGKILL', true));\n        continue;",
-    to: 'continue;',
+    from: 'else this.#stopStale(node, attempt);',
+    to: '',
   },
   {
     name: 'a cancellation is not resent when the node reconnects',
@@ -352,7 +376,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a silent node counts as online',
     file: liveness,
-    from: 'nowMs - lastContactMs <= silentMs',
+    from: 'nowMs - lastContactMs <= toleratedSilenceMs(facts)',
     to: 'true',
   },
   // Gossip

@@ -143,7 +143,10 @@ export class Oracle {
   #checkAttemptEnd(attempt: AttemptRecord): void {
     const key = keyOf(attempt);
     const before = this.#store.attempts.get(key);
-    if (before) this.#world.fail(`${key} ended as ${before.state} and now as ${attempt.state}`);
+    // A lost attempt that is adopted again ends a second time.
+    const mayEndAgain = before?.state === 'lost' && before.outcome === null;
+    if (before && !mayEndAgain)
+      this.#world.fail(`${key} ended as ${before.state} and now as ${attempt.state}`);
     const run = this.#runs.get(key);
     if (attempt.reason === missingAttemptReason && run?.isAlive) {
       if (run.machine.id === attempt.nodeId)
@@ -271,7 +274,8 @@ export class Oracle {
   retired(machine: Machine, key: AttemptKey): void {
     const task = this.#store.tasks.get(key.taskId);
     if (!task || task.attempt > key.attempt || isTerminal(task.state)) return;
-    if (task.nodeId !== machine.id || this.#store.attempts.has(keyOf(key))) return;
+    const isPlaced = task.state === 'assigned' || task.state === 'running';
+    if (task.nodeId !== machine.id || (!isPlaced && this.#store.attempts.has(keyOf(key)))) return;
     this.#world.fail(`${machine.id} discards ${keyOf(key)} before its result is stored`);
   }
 

@@ -39,6 +39,8 @@ export const watchdogMs = 1000;
 export const detectionMsMax = 20;
 /** Maximum time for a daemon to act after lease expiry. */
 const daemonMsMax = 100;
+/** Allows for rounding in the comparison of times. */
+const graceSlackMs = 1;
 /** Maximum time for the kernel to kill a process. */
 export const killMsMax = 2000;
 
@@ -59,6 +61,8 @@ export class Process {
   #leaseUntilMs: number | null;
   #isDying = false;
   #isSignalled = false;
+  /** Time of the first SIGTERM on the machine's clock. */
+  #termMs = Number.POSITIVE_INFINITY;
   #waitingSignals: Signal[] = [];
 
   /** @param leaseMs Remaining lease time, or Infinity if the process needs no lease. */
@@ -85,6 +89,7 @@ export class Process {
 
   signal(signal: Signal): void {
     if (this.hasEnded) return;
+    this.#checkGracePeriod(signal);
     this.#isSignalled = true;
     if (this.startedMs < 0) {
       this.#waitingSignals.push(signal);
@@ -94,6 +99,15 @@ export class Process {
     if (signal === 'SIGKILL') this.#die('SIGKILL', killMsMax);
     else if (onTerm === 'dies') this.#die(signal, 50);
     else if (onTerm === 'exits') this.#exitSoon(0);
+  }
+
+  /** Only an exclusive attempt may be killed without SIGTERM and a grace period. */
+  #checkGracePeriod(signal: Signal): void {
+    const nowMs = this.machine.clock.now();
+    if (signal === 'SIGTERM') this.#termMs = Math.min(this.#termMs, nowMs);
+    if (signal !== 'SIGKILL' || this.assignment.spec.on_disconnect === 'exclusive') return;
+    if (nowMs - this.#termMs >= this.machine.environment.timing.killGraceMs - graceSlackMs) return;
+    this.#world.fail(`${this.key} is killed without its grace period`);
   }
 
   renewLease(untilMs: number): void {

@@ -7,7 +7,7 @@ import type { Dispatcher } from '../../src/tasks/model/scheduler/dispatcher.ts';
 import type { Batch, Send } from '../../src/tasks/model/scheduler/outbox.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import type { Timing } from '../../src/tasks/model/timing.ts';
-import type { Mirror } from './mirror.ts';
+import { type Mirror, mustWait } from './mirror.ts';
 import { keyOf } from './store.ts';
 import type { World } from './world.ts';
 
@@ -34,6 +34,7 @@ export class Referee {
 
   drained(nowMs: number, batch: Batch, isTickOverdue: boolean): void {
     for (const send of batch.sends) this.#checkAssignment(nowMs, send, isTickOverdue);
+    for (const send of batch.sends) this.#checkStaleCancel(send);
     const tasks = new Map(batch.changed.map((task) => [task.id, task]));
     for (const attempt of batch.attempts) {
       if (attempt.state !== 'lost' || attempt.outcome || this.#lost.has(keyOf(attempt))) continue;
@@ -64,6 +65,17 @@ export class Referee {
       failAssignment(`silent for ${silentMs} ms`);
   }
 
+  /** Checks that a lost attempt is not stopped while it has no successor, unless it is exclusive. */
+  #checkStaleCancel({ nodeId, draft }: Send): void {
+    if (draft.message_type !== 'task_cancel' || !draft.data.stale) return;
+    const { task_id: taskId, attempt } = draft.data;
+    const task = this.#dispatcher.task(taskId);
+    if (task?.attempt !== attempt || task.nodeId !== nodeId) return;
+    if (task.spec.on_disconnect === 'exclusive' || !task.reason?.endsWith('stopped responding'))
+      return;
+    this.#world.fail(`${keyOf({ taskId, attempt })} is stopped although it has no successor`);
+  }
+
   /** Checks that an attempt is not marked lost earlier than its `on_disconnect` policy allows. */
   #checkLoss(attempt: AttemptRecord, tasks: ReadonlyMap<string, TaskRecord>): void {
     const task = tasks.get(attempt.taskId);
@@ -81,7 +93,10 @@ export class Referee {
       return;
     }
     if (sight.wasRemoved) return;
-    if (onDisconnect === 'wait' && task.cancelReason === null) failEarlyLoss('instead of waiting');
+    if (task.cancelReason === null) {
+      if (mustWait(task.spec)) failEarlyLoss('instead of waiting');
+      if (!sight.wasNetworkTrusted) failEarlyLoss('although the controller may be isolated');
+    }
     const wasAway = sight.disconnectedMs >= (replaceMs ?? Number.POSITIVE_INFINITY);
     if (!sight.wasLeaseExpired && !sight.wasDead && !wasAway) {
       failEarlyLoss(

@@ -85,6 +85,8 @@ function runScenario(world: World, seed: number, faults: Faults): Summary {
   };
   const chaos = new Chaos({ environment, store, newMachine });
   const workload = new Workload(world, controller, store);
+  // Even seeds treat the first machine as the controller's own, whose contact proves nothing.
+  if (seed % 2 === 0) controller.ownNodeId = 'n0';
   controller.start();
   for (let count = random.integer(1, 5); count > 0; count--) chaos.join();
   workload.start();

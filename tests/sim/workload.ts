@@ -4,6 +4,7 @@ import { priorityOf } from '../../src/tasks/model/placement/demand.ts';
 import { newTask, type TaskRecord } from '../../src/tasks/model/records.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import type { Controller } from './controller.ts';
+import { mustWait } from './mirror.ts';
 import { commandOf } from './process.ts';
 import type { SimStore } from './store.ts';
 import type { World } from './world.ts';
@@ -53,7 +54,7 @@ export class Workload {
    */
   cancelStuckTasks(goneNodeId: string | null): void {
     for (const { id, spec, nodeId } of this.#store.activeTasks()) {
-      const isWaiting = spec.on_disconnect === 'wait' && nodeId === goneNodeId;
+      const isWaiting = mustWait(spec) && nodeId === goneNodeId;
       if (isWaiting || spec.requirements?.tags?.includes(noTag)) this.#controller.cancel(id);
     }
   }

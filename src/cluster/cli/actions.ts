@@ -45,6 +45,9 @@ export async function restore(cli: Cli, [directory = '']: Arguments): Promise<vo
     await noteStoreVariable(cli);
   }
   await cli.note(
+    `work that was started since then keeps running; list it with: ${commandName()} tasks orphans`,
+  );
+  await cli.note(
     isMoved
       ? `the backup is from another machine; shut that one down permanently, then run: ${commandName()} up --moved`
       : `start the node with: ${commandName()} up`,
@@ -205,6 +208,15 @@ const statusView: View<StatusView> = {
       tone: ({ nodes }) => (nodes.online === nodes.total ? 'ok' : 'warning'),
     },
     { key: 'tasks', value: ({ tasks }) => tasks.running, text: tasksText },
+    {
+      key: 'orphans',
+      value: ({ orphans }) => orphans,
+      text: ({ orphans }) =>
+        orphans > 0
+          ? `${orphans} running without a record; see: ${commandName()} tasks orphans`
+          : 'none',
+      tone: ({ orphans }) => (orphans > 0 ? 'warning' : 'plain'),
+    },
     {
       key: 'alerts',
       value: ({ alerts }) => alerts.firing,

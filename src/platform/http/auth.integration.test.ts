@@ -39,6 +39,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/nodes', 'viewer'],
   ['GET', '/api/v1/members', 'viewer'],
   ['GET', '/api/v1/gpus', 'viewer'],
+  ['GET', '/api/v1/orphans', 'viewer'],
+  ['POST', '/api/v1/orphans/missing/stop', 'admin', {}],
   ['GET', '/api/v1/trends', 'viewer'],
   ['GET', '/api/v1/nodes/first/metrics', 'viewer'],
   ['GET', '/api/v1/network', 'viewer'],

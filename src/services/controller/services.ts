@@ -28,15 +28,18 @@ import type {
   Reconciler,
 } from '../../tasks/controller/reconciler.ts';
 import { describeExit } from '../../tasks/model/outcome.ts';
+import { place } from '../../tasks/model/placement/place.ts';
 import { pinned, pinOf } from '../../tasks/model/placement/selector.ts';
 import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
 import { isPrivatePort, linkedPortName, publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.ts';
+import { mayRunElsewhere } from '../../tasks/model/scheduler/after-attempt.ts';
 import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
 import { serviceLimits } from '../limits.ts';
+import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
 import {
   type GroupMember,
   type ReplicaSlots,
@@ -77,6 +80,8 @@ export class Services implements Reconciler {
    * When to reconcile each service even if its tasks have not changed: monotonic ms by group id.
    */
   readonly #due = new Map<string, number>();
+  /** By group id. */
+  readonly #rebalancers = new Map<string, Rebalancer>();
   #routes: ServiceRoutes | null = null;
   #startedMs = 0;
 
@@ -192,13 +197,18 @@ export class Services implements Reconciler {
       ? placesOf(service, tasks)
       : { here: Array.from({ length: shape.replicas }, (_, index) => String(index + 1)), away: [] };
     const each = service.isEach || isExclusive ? reconcileEach(shape, places, members) : null;
-    const steps = each ?? { ...reconcile(shape, members), startOn: null };
+    const spread = each ? null : this.#rebalance(at, tasks, service, members);
+    const steps = each ?? { ...reconcile(shape, spread?.members ?? members), startOn: null };
     if (steps.failure !== null) {
       const old = rolledBack(service, steps.failure, at.wallMs);
       out.steps.push(this.#services.put(old.name, old));
       return this.#reconcileOne(at, tasks, old, inQueue, out);
     }
-    const reconcileAfterMs = Math.min(steps.reconcileAfterMs, nextReadyInMs(tasks, id, at));
+    const reconcileAfterMs = Math.min(
+      steps.reconcileAfterMs,
+      spread?.checkAfterMs ?? Infinity,
+      nextReadyInMs(tasks, id, at),
+    );
     if (Number.isFinite(reconcileAfterMs)) this.#due.set(id, at.nowMs + reconcileAfterMs);
     if (steps.isSettled && !isProven && shape.replicas > 0) {
       out.steps.push(
@@ -225,14 +235,33 @@ export class Services implements Reconciler {
     for (const taskId of steps.stop) out.stop.push({ taskId, reason });
   }
 
+  /** Marks a replica that should move to an emptier node. Returns null if the service is not spread. */
+  #rebalance(
+    at: Moment,
+    tasks: Dispatcher,
+    service: ServiceRecord,
+    members: readonly GroupMember[],
+  ) {
+    const { id, spec, isProven, isStopped, replicas } = service;
+    if (!isProven || isStopped || replicas < 2 || spec.placement === 'pack') {
+      this.#rebalancers.delete(id);
+      return null;
+    }
+    const rebalancer = this.#rebalancers.get(id) ?? new Rebalancer();
+    this.#rebalancers.set(id, rebalancer);
+    return rebalancer.step(at.nowMs, replicas, members, () => spreadTargetsOf(service, tasks));
+  }
+
   /**
    * Whether the state of the service's replicas is known. Replicas keep running while the
-   * controller restarts. After a restart, this is false until their nodes have reported them or the
-   * reconnect timeout has passed.
+   * controller restarts. After a restart, this is false until each replica has been reported by its
+   * node or needs a substitute, or until the reconnect timeout has passed.
    */
   #hasReplicaReports(at: Moment, tasks: Dispatcher, groupId: string): boolean {
     if (at.nowMs - this.#startedMs >= defaultTiming.reconnectMs) return true;
-    return tasks.membersOf(groupId).every(({ record, isPlaced, readiness }) => {
+    return tasks.membersOf(groupId).every((task) => {
+      if (needsSubstitute(tasks, task)) return true;
+      const { record, isPlaced, readiness } = task;
       const isRegistered = tasks.node(record.nodeId ?? '')?.registration != null;
       const needsReadiness = record.state === 'running' && record.spec.ports !== undefined;
       return !isPlaced || (isRegistered && (!needsReadiness || readiness !== null));
@@ -240,6 +269,7 @@ export class Services implements Reconciler {
   }
 
   #stopReplicas(tasks: Dispatcher, groupId: string, { stop }: ReconcileResult): void {
+    this.#rebalancers.delete(groupId);
     for (const { record } of tasks.membersOf(groupId)) {
       if (record.cancelReason !== null) continue;
       stop.push({ taskId: record.id, reason: 'the service was removed' });
@@ -256,7 +286,7 @@ export class Services implements Reconciler {
     const routes: ServiceRoute[] = [];
     const links: LinkRoute[] = [];
     for (const { id, name, spec, isStopped, replicas: wanted } of services) {
-      const serving = tasks.membersOf(id).filter(({ isServing }) => isServing);
+      const serving = routableReplicas(tasks, id);
       // Look up the port name in each replica's own spec. During a rolling update, that spec can
       // differ from the current spec of the service.
       const replicasAt = (portOf: (replica: TaskSpec) => string | undefined) => {
@@ -359,6 +389,27 @@ function placesOf({ spec, owner }: ServiceRecord, tasks: DispatcherView): Replic
   return { here: here.map(({ id }) => id), away: away.map(({ id }) => id) };
 }
 
+function spreadTargetsOf({ id, spec, owner }: ServiceRecord, tasks: DispatcherView): SpreadTargets {
+  const nodes = openNodesFor(spec, owner, tasks);
+  const [replica] = tasks.membersOf(id);
+  return { eligible: nodes, next: replica ? place(nodes, replica.demand) : null };
+}
+
+/**
+ * Returns the replicas that should receive requests. Unreachable replicas are the last resort,
+ * because gateways may reach a node that the controller cannot.
+ */
+function routableReplicas(tasks: DispatcherView, groupId: string): readonly Readonly<ActiveTask>[] {
+  const serving = tasks.membersOf(groupId).filter(({ isServing }) => isServing);
+  const reachable = serving.filter(({ isUnreachable }) => !isUnreachable);
+  return reachable.length > 0 ? reachable : serving;
+}
+
+function needsSubstitute(tasks: DispatcherView, task: Readonly<ActiveTask>): boolean {
+  const node = task.isUnreachable ? tasks.node(task.record.nodeId ?? '') : undefined;
+  return node !== undefined && mayRunElsewhere(node, task);
+}
+
 function openNodesFor(spec: TaskSpec, owner: string, tasks: DispatcherView) {
   const isOpen = ({ draining, closedReason }: ReturnType<DispatcherView['nodesFor']>[number]) =>
     !draining && closedReason === null;
@@ -403,6 +454,8 @@ export function membersOf(
       state: record.state,
       isReady,
       isStopping: record.cancelReason !== null,
+      isUnreachable: task.isUnreachable,
+      needsSubstitute: needsSubstitute(tasks, task),
       mustMove: isPlaced && node !== undefined && (node.draining || node.closedReason !== null),
       failures,
       reason:
@@ -414,11 +467,19 @@ export function membersOf(
 }
 
 /**
- * Whether a replica counts as ready: it is serving, is not stopping, and has run long enough (see
+ * Whether a replica counts as ready: it is serving, reachable and not stopping, and has run long enough (see
  * `remainingMinReadyMs`).
  */
-function isUsable({ record, isServing }: Readonly<ActiveTask>, wallMs: number): boolean {
-  return isServing && record.cancelReason === null && remainingMinReadyMs(record, wallMs) === 0;
+function isUsable(
+  { record, isServing, isUnreachable }: Readonly<ActiveTask>,
+  wallMs: number,
+): boolean {
+  return (
+    isServing &&
+    !isUnreachable &&
+    record.cancelReason === null &&
+    remainingMinReadyMs(record, wallMs) === 0
+  );
 }
 
 /**

@@ -246,7 +246,7 @@ export function stateOf(
     return { state: 'stopped', reason: ending, ready };
   }
   const present = members.filter(({ generation }) => generation === service.generation);
-  const failing = present.find(({ isReady, failures }) => !isReady && failures > 0);
+  const failing = present.find(isFailing);
   if (failing) return { state: 'failing', reason: failing.reason, ready };
   if (members.length > present.length && !service.isProven) {
     return { state: 'updating', reason: 'the replicas are being replaced', ready };
@@ -279,7 +279,14 @@ export interface GroupMember {
   readonly isReady: boolean;
   /** The replica has been cancelled and is stopping. */
   readonly isStopping: boolean;
-  /** The replica must move, because its node is draining or has been reclaimed by its owner. */
+  /** The replica's node is not responding. The replica is not ready, but may still be running. */
+  readonly isUnreachable?: boolean;
+  /** The replica is unreachable, and another one may run in its place until its node returns. */
+  readonly needsSubstitute?: boolean;
+  /**
+   * The replica must move, because its node is draining, has been reclaimed by its owner, or has
+   * more than its share of the replicas.
+   */
   readonly mustMove: boolean;
   /** Number of recent unexpected exits. */
   readonly failures: number;
@@ -328,9 +335,11 @@ export function reconcile(shape: DesiredState, members: readonly GroupMember[]):
   const live = members.filter(({ isStopping }) => !isStopping);
   if (replicas === 0) return { ...noSteps, stop: idsOf(live), isSettled: members.length === 0 };
   const isCurrent = (member: GroupMember) => member.generation === generation && !member.mustMove;
-  const current = live.filter(isCurrent);
+  // An unreachable replica is neither counted nor stopped. If its node returns, it counts again,
+  // and its younger substitute is the surplus.
+  const current = live.filter((member) => isCurrent(member) && !member.needsSubstitute);
   const old = live.filter((member) => !isCurrent(member));
-  const broken = current.find(({ isReady, failures }) => !isReady && failures > 0);
+  const broken = current.find(isFailing);
   if (isUpdating && broken) return { ...noSteps, failure: broken.reason ?? 'the replica exited' };
 
   const surplus = current
@@ -349,13 +358,14 @@ export function reconcile(shape: DesiredState, members: readonly GroupMember[]):
   // suffer.
   const idle = old.filter((member) => !isReady(member));
   const stop = [...surplus, ...idle, ...serving.slice(0, spare)];
-  const left = live.length - stop.length;
+  const counted = current.length + old.length;
+  const left = counted - stop.length;
   const startLimit = left > current.length - surplus.length ? replicas + 1 - left : replicas;
   return {
     start: Math.max(0, Math.min(replicas - current.length, startLimit)),
     stop: idsOf(stop),
     failure: null,
-    isSettled: live.length === replicas && ready === replicas,
+    isSettled: counted === replicas && ready === replicas,
     reconcileAfterMs:
       unscheduled && serving.length > 0 && !isStuck
         ? unscheduledTimeoutMs - unscheduled.ageMs
@@ -384,8 +394,8 @@ export function reconcileEach(
 ): Omit<Steps, 'start'> & { readonly startOn: readonly string[] } {
   const slotShape = { ...shape, replicas: Math.min(1, shape.replicas) };
   const at = (slot: string | null) => members.filter((member) => member.slot === slot);
-  const isPlaced = ({ slot }: GroupMember) => slot !== null && [...here, ...away].includes(slot);
-  const stray = members.filter((member) => !member.isStopping && !isPlaced(member));
+  const hasSlot = ({ slot }: GroupMember) => slot !== null && [...here, ...away].includes(slot);
+  const stray = members.filter((member) => !member.isStopping && !hasSlot(member));
   const isCurrent = ({ generation }: GroupMember) => generation === shape.generation;
   // An update replaces one slot at a time, and waits for each new replica to become ready. If a new
   // replica stays queued because no node is available for it, the update moves on after a timeout.
@@ -426,6 +436,10 @@ export function reconcileEach(
   };
 }
 
+function isFailing({ isReady, isUnreachable, failures }: GroupMember): boolean {
+  return !isReady && !isUnreachable && failures > 0;
+}
+
 const noSteps: Steps = {
   start: 0,
   stop: [],
@@ -435,9 +449,14 @@ const noSteps: Steps = {
 };
 
 const isReady = (member: GroupMember) => member.isReady;
+const isPlaced = ({ state }: GroupMember) => state === 'assigned' || state === 'running';
 const idsOf = (members: readonly GroupMember[]) => members.map(({ taskId }) => taskId);
 
-/** Orders replicas for scale-down: unready ones first, then the youngest. */
+/** Orders replicas for scale-down: unplaced ones first, then unready ones, then the youngest. */
 function compareForScaleDown(a: GroupMember, b: GroupMember): number {
-  return Number(a.isReady) - Number(b.isReady) || a.ageMs - b.ageMs;
+  return (
+    Number(isPlaced(a)) - Number(isPlaced(b)) ||
+    Number(a.isReady) - Number(b.isReady) ||
+    a.ageMs - b.ageMs
+  );
 }

@@ -210,14 +210,14 @@ const cancelsMax = 32;
  * Runs `work` for each ID, by default in turn. A failure for one ID does not stop the others.
  * @param options `ignored` is an error code that is not reported as a failure.
  */
-async function forEach(
+export async function forEach<Result>(
   ids: Arguments,
-  work: (id: string) => Promise<TaskEnd>,
+  work: (id: string) => Promise<Result>,
   { ignored, concurrency = 1 }: { ignored?: ErrorCode | undefined; concurrency?: number } = {},
-): Promise<{ done: readonly TaskEnd[]; failure: MusterError | undefined }> {
-  const done: TaskEnd[] = [];
+): Promise<{ done: readonly Result[]; failure: MusterError | undefined }> {
+  const done: Result[] = [];
   const failures = new Map<string, MusterError>();
-  const tryOne = async (id: string): Promise<readonly TaskEnd[]> => {
+  const tryOne = async (id: string): Promise<readonly Result[]> => {
     try {
       return [await work(id)];
     } catch (error) {

@@ -177,6 +177,23 @@ function defineChanging(tasks: MusterCommand, run: Run): void {
     .remoteAction(run(async () => (await actions()).deleteTasks));
 
   defineRetry(tasks, run);
+
+  leaf(tasks, 'orphans', 'list running work that the controller has no record of', [
+    ['muster tasks orphans', 'for example, after restoring a backup'],
+  ]).remoteAction(run(async () => (await import('./orphans.ts')).listOrphans));
+
+  leaf(
+    tasks,
+    'stop-orphans [task...]',
+    'stop orphans: SIGTERM, then SIGKILL after the grace period',
+    [
+      ['muster tasks stop-orphans 01hf3k', 'by ID or ID prefix'],
+      ['muster tasks stop-orphans --all', 'all orphans'],
+    ],
+  )
+    .option('--all', 'stop all orphans')
+    .option('-y, --yes', 'skip the confirmation prompt')
+    .remoteAction(run(async () => (await import('./orphans.ts')).stopOrphans));
 }
 
 /** @param shortcut See `defineList`. */

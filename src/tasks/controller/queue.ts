@@ -46,7 +46,8 @@ import {
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
 import { Dispatcher, type DispatcherInput } from '../model/scheduler/dispatcher.ts';
 import type { AccountLimits } from '../model/scheduler/fair-share.ts';
-import type { NodeStatus } from '../model/scheduler/fleet-node.ts';
+import type { FleetNode, NodeStatus } from '../model/scheduler/fleet-node.ts';
+import type { Orphan } from '../model/scheduler/orphans.ts';
 import type { Batch, Send } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
@@ -69,6 +70,11 @@ const commitMessagesMax = 256;
 const presumedDeadHeartbeats = 2;
 
 export type CancelSignal = DataOf<'task_cancel'>['signal'];
+
+export interface NodeOrphan {
+  readonly node: Readonly<FleetNode>;
+  readonly orphan: Readonly<Orphan>;
+}
 
 export interface StoreHealth {
   readonly healthy: boolean;
@@ -121,6 +127,8 @@ export class Queue {
     volumes?: VolumeTracker;
     /** If absent, each owner is a submitter with a separate account. */
     ownerOf?: OwnerOf;
+    /** The id of the node on which the controller runs. */
+    ownNodeId?: string;
     /** This machine's memory, which determines the queue limits. Default: unlimited. */
     memoryBytes?: number;
     /** Receives cluster events. */
@@ -153,7 +161,12 @@ export class Queue {
     // The sequence number is part of the prefix of a task id. Start it at a random value, so that
     // prefixes do not repeat after a restart.
     this.#sequence = deps.random.uint32() % 2 ** 20;
-    this.#dispatcher = new Dispatcher(deps.timing, deps.volumes?.locations, deps.ownerOf);
+    this.#dispatcher = new Dispatcher(
+      deps.timing,
+      deps.volumes?.locations,
+      deps.ownerOf,
+      deps.ownNodeId,
+    );
     this.#reconcilers = deps.reconcilers ?? [];
     this.#capacity = queueCapacityFor(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
     this.#volumes = deps.volumes ?? null;
@@ -280,7 +293,11 @@ export class Queue {
   async attempts(task: TaskRecord): Promise<readonly AttemptRecord[]> {
     const stored = await this.#store.attempts(task.id);
     const last = completingAttempt(task);
-    return last ? [...stored, last] : stored;
+    // An attempt that was adopted again leaves the record of its loss in the store.
+    const isPlaced = task.state === 'assigned' || task.state === 'running';
+    const ended =
+      last || isPlaced ? stored.filter(({ attempt }) => attempt < task.attempt) : stored;
+    return last ? [...ended, last] : ended;
   }
 
   /** The number of tasks in each state. A missing state means 0. */
@@ -420,7 +437,37 @@ export class Queue {
     this.#handleMessages();
     this.links.add(nodeId, session);
     this.#input({ type: 'register', nodeId, session: session.id, data });
+    this.#checkOrphans(nodeId).catch(this.#onError);
     return true;
+  }
+
+  /** Looks up a node's possible orphans in the store, and requests their details from the node. */
+  async #checkOrphans(nodeId: string): Promise<void> {
+    const orphans = () => [...(this.#dispatcher.node(nodeId)?.orphans.values() ?? [])];
+    for (const { ref } of orphans()) {
+      const isStored = (await this.#store.task(ref.task_id)) !== undefined;
+      if (this.#loop.isStopped) return;
+      const hasTaskEnded = isStored && this.#dispatcher.task(ref.task_id) === undefined;
+      this.#input({ type: 'orphan_checked', nodeId, ref, hasTaskEnded });
+    }
+    if (orphans().length === 0) return;
+    // An untrusted or older node rejects the request. Its orphans are listed without details.
+    const listed = await this.links.request(nodeId, 'attempt_list_request', {}).catch(() => null);
+    if (listed) this.#input({ type: 'orphans_described', nodeId, attempts: listed.attempts });
+  }
+
+  /** The attempts that nodes run but that the store has no record of. */
+  orphans(): readonly NodeOrphan[] {
+    return [...this.#dispatcher.nodes()].flatMap((node) =>
+      [...node.orphans.values()].flatMap((orphan) =>
+        orphan.isConfirmed ? [{ node, orphan }] : [],
+      ),
+    );
+  }
+
+  /** Sends SIGTERM to an orphan, which stays listed until its node reports that it has ended. */
+  stopOrphan({ node, orphan }: NodeOrphan): void {
+    this.#input({ type: 'stop_orphan', nodeId: node.id, ref: orphan.ref });
   }
 
   message(nodeId: string, sessionId: number, message: LinkMessage): void {

@@ -102,6 +102,36 @@ test('a stale cancel kills the attempt without reporting a result', () => {
   assert.deepEqual(storing.done(), ['retire t/1']);
 });
 
+test('a superseded attempt gets one SIGTERM and its grace period, unless it is exclusive', () => {
+  const worker = new TestWorker();
+  worker.lease();
+  worker.assign('t', 1, { grace_ms: 20_000 });
+  worker.assign('x', 1, { on_disconnect: 'exclusive' });
+  for (const id of ['t', 'x']) worker.start(id);
+  worker.done();
+  for (const id of ['t', 't', 'x']) worker.cancel(id, 1, 'SIGTERM', true);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1', 'SIGKILL x/1']);
+  worker.fail('x');
+  worker.advance(19_999);
+  assert.deepEqual(worker.done(), ['retire x/1']);
+  worker.advance(1);
+  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+});
+
+test('a volume gets no second user while a superseded attempt is stopping', () => {
+  const worker = new TestWorker();
+  const spec = { volumes: { data: '/data' }, isolation: 'limits' } as const;
+  worker.assign('old', 1, spec);
+  worker.start('old');
+  worker.cancel('old', 1, 'SIGTERM', true);
+  worker.done();
+  worker.assign('new', 1, spec);
+  assert.deepEqual(worker.done(), ['rejected new/1: volume data is still in use on the node']);
+  worker.fail('old');
+  worker.assign('new', 2, spec);
+  assert.deepEqual(worker.done(), ['retire old/1', 'launch new/2']);
+});
+
 test('the late start of a stale attempt is not reported', () => {
   const worker = new TestWorker();
   worker.assign('t');

@@ -87,13 +87,13 @@ test('an assignment older than the current attempt is ignored', () => {
   assert.deepEqual(worker.attempts(), ['t/2 starting']);
 });
 
-test('a newer attempt waits for the older one, which is killed without a result', () => {
+test('a newer attempt waits for the older one, which is stopped without a result', () => {
   const worker = new TestWorker();
   worker.assign('t', 1);
   worker.start('t', 1);
   worker.done();
   worker.assign('t', 2);
-  assert.deepEqual(worker.done(), ['SIGKILL t/1']);
+  assert.deepEqual(worker.done(), ['SIGTERM t/1']);
   assert.deepEqual(worker.attempts(), ['t/2 starting']);
   worker.exit('t', 1);
   assert.deepEqual(worker.done(), []);

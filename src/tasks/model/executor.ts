@@ -9,7 +9,8 @@
  *
  * Invariants: two attempts of one task never run at the same time on this node; an attempt's
  * resources stay reserved until it has ended; an attempt with `on_disconnect: exclusive` is killed
- * when the node's lease expires; an attempt that the controller has superseded reports no result.
+ * when the node's lease expires; an attempt that the controller has superseded reports no result;
+ * two attempts never use one volume at the same time.
  */
 
 import type { CloseAction } from '../../cluster/lending/model/rules.ts';
@@ -317,7 +318,7 @@ export class Executor {
       // Never run two attempts of one task at once, even if the controller has abandoned the older
       // one.
       this.#waiting.set(assignment.taskId, assignment);
-      return this.#abandon(nowMs, older);
+      return this.#abandon(nowMs, older, 'SIGTERM');
     }
     this.#admit(nowMs, assignment);
   }
@@ -418,6 +419,8 @@ export class Executor {
     if (gpus.length < (demand.gpus?.count ?? 0)) return 'too few GPUs were assigned';
     if (this.#gpus.conflictsWith(gpuReservation(assignment, demand)))
       return 'the assigned GPUs are in use';
+    const busyVolume = demand.volumes.find((name) => this.#isVolumeInUse(name));
+    if (busyVolume !== undefined) return `volume ${busyVolume} is still in use on the node`;
     if (!drivers.has(driver)) return `driver ${driver} is not available`;
     if (isolationLevels.size === 0) return 'the node cannot run commands at the moment';
     if (needed && !needed.some((level) => isolationLevels.has(level))) {
@@ -427,6 +430,11 @@ export class Executor {
       return 'the node holds no lease';
     }
     return roleRefusal(policy, demand.role) ?? networkRefusal(policy, isolationLevels, demand);
+  }
+
+  /** The controller does not track the volumes of orphans, or of superseded attempts that are stopping. */
+  #isVolumeInUse(name: string): boolean {
+    return this.#tracked.values().some((one) => mayRun(one) && one.demand.volumes.includes(name));
   }
 
   /**
@@ -591,20 +599,25 @@ export class Executor {
     }
     const tracked = this.#current({ taskId: data.task_id, attempt: data.attempt });
     if (!tracked) return;
-    if (data.stale) return this.#abandon(nowMs, tracked);
+    if (data.stale) return this.#abandon(nowMs, tracked, data.signal);
     this.#keepStopped(tracked);
     if (!mayRun(tracked)) return;
     this.#end(nowMs, tracked, 'cancelled', 'cancelled', data.signal);
   }
 
-  /** Kills an attempt that the controller has superseded, without reporting a result. */
-  #abandon(nowMs: number, tracked: TrackedAttempt): void {
+  /**
+   * Stops an attempt that the controller has superseded, without reporting a result. An `exclusive`
+   * attempt gets no grace period, because its successor may already be running.
+   */
+  #abandon(nowMs: number, tracked: TrackedAttempt, requested: Signal): void {
     tracked.stale = true;
     this.#keepStopped(tracked);
     tracked.acceptAtMs = Number.POSITIVE_INFINITY;
     if (tracked.phase === 'ended') return this.#retire(nowMs, tracked);
-    if (mayRun(tracked))
-      this.#end(nowMs, tracked, 'lost', 'replaced by a newer attempt', 'SIGKILL');
+    const signal = isExclusive(tracked) ? 'SIGKILL' : requested;
+    // Many programs treat a second SIGTERM as a request to skip their cleanup.
+    if (!mayRun(tracked) || (tracked.ending && signal !== 'SIGKILL')) return;
+    this.#end(nowMs, tracked, 'lost', 'replaced by a newer attempt', signal);
   }
 
   #end(

@@ -1,6 +1,6 @@
 /** Control link messages for attempts and their output. */
 import { apiRoles } from '../../accounts/model/roles.ts';
-import { Type } from '../../lib/schema.ts';
+import { Type, type Wire } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import {
   AttemptRef,
@@ -26,6 +26,15 @@ const RetainedFileSelector = {
    */
   packed: Type.Boolean(),
 };
+
+/** What an attempt runs and reserves, according to its node. */
+const AttemptSummary = Type.Object({
+  ...AttemptRef,
+  title: text(256),
+  milli_cpus: SafeCount,
+  memory_bytes: SafeCount,
+});
+export type AttemptSummary = Wire<typeof AttemptSummary>;
 
 /** The messages by type. */
 export const taskMessages = defineMessages({
@@ -105,9 +114,17 @@ export const taskMessages = defineMessages({
     data: {
       ...AttemptRef,
       signal: Type.Enum(['SIGTERM', 'SIGKILL', 'SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2']),
-      /** The attempt has been superseded. The worker kills it immediately and reports no result. */
+      /** The attempt has been superseded. The worker stops it and reports no result. */
       stale: Type.Optional(Type.Boolean()),
     },
+  },
+
+  /** Requests a summary of each attempt on the node. The controller uses it to describe orphans. */
+  attempt_list_request: {
+    data: {},
+    response: Type.Object({
+      attempts: Type.Array(AttemptSummary, { maxItems: taskLimits.attemptsPerNodeMax * 8 }),
+    }),
   },
 
   /** Requests an upload of an attempt's output over HTTPS to `/internal/streams/{stream_id}`. */

@@ -157,3 +157,11 @@ export function causeOf({ state, reason, outcome }: TaskRecord): string | null {
   if (code !== null) return `exit code ${code}`;
   return signal === undefined ? null : `ended by ${signal}`;
 }
+
+/**
+ * Whether the task waits for a new attempt, and the last one ended without a result. If that
+ * attempt's node turns out to have it still, the controller adopts it again.
+ */
+export function isAdoptable({ state, attempt, outcome }: Readonly<TaskRecord>): boolean {
+  return (state === 'queued' || state === 'pending') && attempt > 0 && outcome === null;
+}

@@ -4,7 +4,8 @@
  *
  * A task is `pending`, `queued`, `assigned` or `running` until it ends as `completed`, `failed`,
  * `cancelled` or `timeout`. An attempt starts as `assigned`, and can also end as `rejected`, `lost`
- * or `returned`. Invariant: a terminal state never changes.
+ * or `returned`. Invariant: a terminal state never changes, with one exception: a `lost` attempt
+ * without a successor is adopted again if its node returns with it.
  */
 
 export type TaskState =
@@ -34,10 +35,13 @@ export const taskTransitions: Readonly<
 > = {
   pending: {
     queued: 'the start time or retry backoff has passed, or the dependencies are satisfied',
+    assigned: 'the node of a lost attempt returned, and is still preparing it',
+    running: 'the node of a lost attempt returned, and is still running it',
     cancelled: 'the task was cancelled',
   },
   queued: {
     assigned: 'a node was chosen',
+    running: 'the node of a lost attempt returned, and is still running it',
     cancelled: 'the task was cancelled',
   },
   assigned: {

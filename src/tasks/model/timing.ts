@@ -21,6 +21,18 @@ export interface Timing {
    */
   readonly reconnectMs: number;
   /**
+   * How long a restarted controller waits for a node that gossip does not report alive before it
+   * starts substitutes for the node's replicas.
+   */
+  readonly firstContactMs: number;
+  /**
+   * How long a controller that has no contact with any other node assumes that its own network has
+   * failed, and marks no attempt lost. It covers the restart of a typical switch or router.
+   */
+  readonly isolationMs: number;
+  /** How long a node must stay online before replicas are moved to it. */
+  readonly stableMs: number;
+  /**
    * If a timer fires this late, the controller assumes that it was stalled itself, and does not
    * count that time against the nodes' heartbeat deadlines.
    */
@@ -41,6 +53,9 @@ export const defaultTiming: Timing = {
   silentMs: 15_000,
   exclusiveMarginMs: 10_000,
   reconnectMs: 45_000,
+  firstContactMs: 7000,
+  isolationMs: 120_000,
+  stableMs: 10_000,
   stallMs: 1000,
   stoppingMs: 300_000,
   resendMs: 10_000,

@@ -13,6 +13,7 @@ import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts'
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import type { Assignment } from '../model/assignment.ts';
 import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
+import type { AttemptSummary } from '../model/link-messages.ts';
 import {
   canRestartLocally,
   type Fetched,
@@ -21,8 +22,9 @@ import {
 } from '../model/local-restart.ts';
 import type { AttemptOutcome, Readiness } from '../model/outcome.ts';
 import { noResources } from '../model/placement/candidate.ts';
-import { levelsOf } from '../model/placement/demand.ts';
+import { demandOf, levelsOf } from '../model/placement/demand.ts';
 import { chooseLevel, chooseNetwork, networkDemandOf } from '../model/placement/node-policy.ts';
+import { taskTitle } from '../model/records.ts';
 import { inputOfImage } from '../model/spec.ts';
 import type {
   LogRange,
@@ -193,6 +195,15 @@ export class Worker {
     return attempts.map((attempt) => {
       const { health } = this.#activeAttempts.get(attempt.task_id) ?? {};
       return health?.readiness ? { ...attempt, readiness: health.readiness } : attempt;
+    });
+  }
+
+  /** Handles an `attempt_list_request`. */
+  summaries(): AttemptSummary[] {
+    return [...this.#activeAttempts.values()].map(({ assignment: { taskId, attempt, spec } }) => {
+      const { milliCpus, memoryBytes } = demandOf(spec).resources;
+      const title = taskTitle(spec);
+      return { task_id: taskId, attempt, title, milli_cpus: milliCpus, memory_bytes: memoryBytes };
     });
   }
 

@@ -29,6 +29,7 @@ export interface Registration {
   readonly diskBytes?: number;
   readonly tags?: readonly string[];
   readonly drivers?: readonly string[];
+  readonly features?: readonly string[];
   readonly isolationLevels?: readonly number[];
   readonly attempts?: DataOf<'register'>['attempts'];
 }
@@ -51,6 +52,7 @@ export function registration(overrides: Registration = {}): DataOf<'register'> {
     },
     capabilities: [...(overrides.tags ?? [])],
     drivers: [...(overrides.drivers ?? ['exec'])],
+    ...(overrides.features && { features: [...overrides.features] }),
     isolation_levels: [...(overrides.isolationLevels ?? [0, 1, 2])],
     attempts: overrides.attempts ?? [],
     heartbeat_ms: 5000,

@@ -47,7 +47,10 @@ test('a closed link makes a node suspect, and gossip makes it offline before its
 test('gossip alone does not mark a node offline while its link is active', () => {
   const node = connected();
   node.setGossipVerdict('failed');
-  assert.match(state(node, 1000 + silentMs), /^online/);
+  assert.match(state(node, 7000), /^online/);
+  assert.equal(node.nextChangeMs(7000), 7001);
+  assert.match(state(node, 7001), /^suspect/);
+  assert.match(state(node, 1000 + silentMs), /^suspect/);
   assert.match(state(node, 1001 + silentMs), /^offline: .* silent for 15\.0 s, and gossip reports/);
   assert.equal(gossipLossMs(node), 1001 + silentMs);
 });

@@ -52,14 +52,40 @@ export function livenessOf(facts: LivenessFacts, nowMs: number): Liveness {
   return facts.session === null ? withoutLink(facts, nowMs) : withLink(facts, nowMs);
 }
 
+/**
+ * The silence after which a heartbeat is overdue: 1.2 heartbeat intervals, where `silentMs` is
+ * three.
+ */
+export function overdueMs({ silentMs }: Pick<LivenessFacts, 'silentMs'>): number {
+  return (silentMs * 2) / 5;
+}
+
+function hasFailedInGossip({ gossip }: LivenessFacts): boolean {
+  return gossip === 'failed' || gossip === 'unsure';
+}
+
+/** How long an open link may be silent before its node is suspect. */
+function toleratedSilenceMs(facts: LivenessFacts): number {
+  return hasFailedInGossip(facts) ? overdueMs(facts) : facts.silentMs;
+}
+
+/**
+ * Returns the time from which gossip and one missed heartbeat together suggest that the node has
+ * failed, or Infinity. This is weaker evidence than `gossipLossMs`, and comes sooner.
+ */
+export function gossipSuspicionMs(facts: LivenessFacts): number {
+  if (!hasFailedInGossip(facts)) return Number.POSITIVE_INFINITY;
+  return facts.lastContactMs + overdueMs(facts) + 1;
+}
+
 function withLink(facts: LivenessFacts, nowMs: number): Liveness {
   const { lastContactMs, silentMs, leaseUntilMs, gossip } = facts;
   const isLeaseOver = nowMs >= leaseUntilMs;
-  if (!isLeaseOver && nowMs - lastContactMs <= silentMs) {
+  if (!isLeaseOver && nowMs - lastContactMs <= toleratedSilenceMs(facts)) {
     return { state: 'online', cause: 'control link is open' };
   }
   const silence = `control link silent for ${seconds(nowMs - lastContactMs)}`;
-  if (gossip === 'failed') {
+  if (gossip === 'failed' && nowMs - lastContactMs > silentMs) {
     return { state: 'offline', cause: `${silence}, and gossip reports failure` };
   }
   if (!isLeaseOver) return { state: 'suspect', cause: silence };
@@ -70,7 +96,7 @@ function withoutLink(facts: LivenessFacts, nowMs: number): Liveness {
   const { stopping, gossip, disconnectedMs, leaseUntilMs, expectsLink, isNew } = facts;
   if (stopping || gossip === 'left') return { state: 'left', cause: 'shut down gracefully' };
   const wasConnected = Number.isFinite(disconnectedMs);
-  if (gossip === 'failed' || gossip === 'unsure') {
+  if (hasFailedInGossip(facts)) {
     const after = wasConnected
       ? ` ${seconds(nowMs - disconnectedMs)} after the control link closed`
       : '';
@@ -98,8 +124,9 @@ function afterLeaseExpiry({ gossip, isBeaconReceived }: LivenessFacts, cause: st
 export function nextChangeMs(facts: LivenessFacts, nowMs: number): number {
   const { session, lastContactMs, silentMs, leaseUntilMs, removed } = facts;
   if (removed || nowMs >= leaseUntilMs) return Number.POSITIVE_INFINITY;
-  const silentAt = lastContactMs + silentMs + 1;
-  return session !== null && nowMs < silentAt ? Math.min(silentAt, leaseUntilMs) : leaseUntilMs;
+  if (session === null) return leaseUntilMs;
+  const deadlines = [gossipSuspicionMs(facts), lastContactMs + silentMs + 1, leaseUntilMs];
+  return Math.min(...deadlines.filter((ms) => ms > nowMs));
 }
 
 /**
@@ -111,8 +138,7 @@ export function gossipLossMs(facts: LivenessFacts): number {
   // A closed control link is firm evidence, so `unsure` is enough. A link that is open but silent
   // may be the controller's own fault, so gossip must report `failed`.
   if (session === null) {
-    const isFailed = gossip === 'failed' || gossip === 'unsure';
-    return isFailed ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
+    return hasFailedInGossip(facts) ? Number.NEGATIVE_INFINITY : Number.POSITIVE_INFINITY;
   }
   return gossip === 'failed' ? lastContactMs + silentMs + 1 : Number.POSITIVE_INFINITY;
 }
@@ -161,7 +187,8 @@ export const nodeTransitions: Readonly<
     removed: 'an operator removed the node, or it left the cluster',
   },
   online: {
-    suspect: 'the control link closed, or was silent for three heartbeats',
+    suspect:
+      'the control link closed, or was silent for three heartbeats (one if gossip reports failure)',
     offline: 'the control link was silent for three heartbeats, and gossip reports failure',
     left: 'the node shut down gracefully',
     removed: 'an operator removed the node, or it left the cluster',

@@ -2,7 +2,7 @@
 import { Notifier } from '../../../lib/notifier.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { AttemptOutcome } from '../../model/outcome.ts';
-import type { TaskRecord } from '../../model/records.ts';
+import { isAdoptable, type TaskRecord } from '../../model/records.ts';
 import { isTerminal } from '../../model/states.ts';
 import type { Queue } from '../queue.ts';
 
@@ -79,15 +79,17 @@ export class TaskWatch {
 
   /** Whether the attempt has started, and so may have produced output. */
   hasStarted(attempt: number): boolean {
-    const { attempt: current, state } = this.#task;
-    return attempt < current || (attempt === current && attempt > 0 && state !== 'assigned');
+    const { attempt: current, state, startedAt } = this.#task;
+    const mayYetStart = state === 'assigned' || (isAdoptable(this.#task) && startedAt === null);
+    return attempt < current || (attempt === current && attempt > 0 && !mayYetStart);
   }
 
-  /** How the attempt ended, or undefined if it is running or has not started. */
+  /** How the attempt ended, or undefined if it is running, has not started or may be adopted again. */
   async endOf(attempt: number): Promise<KnownOutcome | undefined> {
     const { state, attempt: current, outcome } = this.#task;
     const isCurrent = attempt === current;
     if (isCurrent && (state === 'assigned' || state === 'running')) return undefined;
+    if (isCurrent && isAdoptable(this.#task)) return undefined;
     if (isCurrent && isTerminal(state)) return { outcome };
     if (attempt > current) return isTerminal(state) ? { outcome: null } : undefined;
     const ended = (await this.#queue.attempts(this.#task)).find(

@@ -22,6 +22,8 @@ export interface NodeSelector {
    *   skipped.
    */
   missing(node: Candidate, hasRegistered?: boolean): string | undefined;
+  /** Whether the selector requires this node by its name or id, so that no other node matches. */
+  names(node: Pick<Candidate, 'id' | 'name'>): boolean;
   /** Filters the GPUs that the task may use. Null allows any GPU. */
   readonly gpu: ((gpu: LentGpu) => boolean) | null;
 }
@@ -160,7 +162,11 @@ function parseWhere(text: string): NodeSelector {
       usesOnlyNamesAndLabels: false,
     });
   }
+  const names = parseTerms(text).flatMap(({ field, isNegated, value }) =>
+    field === null && !isNegated ? [value] : [],
+  );
   return {
+    names: ({ id, name }) => names.includes(id) || names.includes(name),
     problem: tests.length + gpuTests.length === 0 ? (problem ?? 'the selector is empty') : problem,
     missing: (node, hasRegistered = true) =>
       tests.find(

@@ -51,6 +51,8 @@ export class ActiveTask implements ReadyTask {
   readiness: Readiness | null = null;
   /** How often the node restarted the current attempt while it had no controller. */
   restarts = 0;
+  /** Whether the node of the current attempt is not responding. The attempt may still be running. */
+  isUnreachable = false;
   /** Description of how the previous attempt ended, or null if this controller has not seen one. */
   previousAttemptEnd: string | null = null;
   /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */

@@ -19,7 +19,7 @@ import type { Moment, Timing } from '../timing.ts';
 import { ActiveTask, type OwnerOf, slotLength, slotsOf } from './active-task.ts';
 import { type AttemptEnd, afterAttempt, backOffMsMax } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
-import type { SuspectedCrash } from './fleet-node.ts';
+import type { FleetNode, SuspectedCrash } from './fleet-node.ts';
 import type { Batch, Outbox } from './outbox.ts';
 import { type Decisions, ReadyQueue } from './ready-queue.ts';
 
@@ -242,6 +242,25 @@ export class ActiveTasks {
     task.restarts = 0;
   }
 
+  /** Makes a lost attempt the current one again. The task must satisfy `isAdoptable`. */
+  readopted(at: Moment, task: ActiveTask): void {
+    const { record } = task;
+    this.#transition(at.wallMs, task, record.startedAt === null ? 'assigned' : 'running', null);
+    this.#ready.markRemoved(task);
+    record.notBefore = null;
+    record.losses = Math.max(0, record.losses - 1);
+    task.suspectedCrashes = [];
+  }
+
+  /** Records whether the attempt's node is responding, and shows that in the task's status text. */
+  setUnreachable(task: ActiveTask, node: Readonly<FleetNode>, isUnreachable: boolean): void {
+    if (task.isUnreachable === isUnreachable) return;
+    task.isUnreachable = isUnreachable;
+    const usual = node.pauseReason ?? task.readiness?.reason ?? null;
+    this.#setReason(task, isUnreachable ? `node ${node.name} is not responding` : usual);
+    if (task.record.group !== null) this.#changedGroups.add(task.record.group.id);
+  }
+
   /**
    * Stores a node's status text for a task: what the task is waiting for before it can start, or
    * its progress once it runs.
@@ -300,6 +319,7 @@ export class ActiveTasks {
     }
     const endedAt = outcome ? endOf(record, outcome, at) : at.wallMs;
     record.outcome = outcome;
+    task.isUnreachable = false;
     // After a long stable run, earlier failures should not affect the backoff.
     if (endedAt - (record.startedAt ?? endedAt) >= lossCountResetMs) {
       record.losses = 0;

@@ -2,11 +2,12 @@
  * The retry policy: what happens to a task after an attempt ends, and when an attempt counts as
  * lost.
  */
-import { gossipLossMs } from '../../../cluster/nodes/model/liveness.ts';
+import { gossipLossMs, gossipSuspicionMs } from '../../../cluster/nodes/model/liveness.ts';
 import { taskLimits } from '../../limits.ts';
 import type { TaskRecord } from '../records.ts';
 import type { AttemptState } from '../states.ts';
 import type { Timing } from '../timing.ts';
+import type { ActiveTask } from './active-task.ts';
 import type { FleetNode } from './fleet-node.ts';
 
 /** States in which an attempt can end. */
@@ -115,16 +116,53 @@ function backOffMs(firstMs: number, timesBefore: number, timing: Timing): number
   return Math.min(firstMs * 2 ** timesBefore, timing.retryDelayMaxMs);
 }
 
+type PlacedTask = Pick<ActiveTask, 'record' | 'demand'>;
+
+/**
+ * Whether the task waits for its node, however long the node is absent. A task that uses a volume
+ * or names its node cannot run anywhere else, so marking its attempt lost would only destroy work.
+ */
+function waitsForNode(node: Readonly<FleetNode>, { record, demand }: PlacedTask): boolean {
+  if (record.spec.on_disconnect === 'wait') return true;
+  return demand.volumes.length > 0 || demand.where?.names(node) === true;
+}
+
+/** Whether a copy of the task may run on another node while this attempt might still be running. */
+export function mayRunElsewhere(node: Readonly<FleetNode>, task: PlacedTask): boolean {
+  return task.record.spec.on_disconnect !== 'exclusive' && !waitsForNode(node, task);
+}
+
 /**
  * Returns the monotonic time at which an attempt counts as lost if its node stays silent. Infinity
  * means never, and -Infinity means that it is already lost. The spec's `on_disconnect` selects the
  * policy.
  */
-export function lossMs(node: Readonly<FleetNode>, record: TaskRecord, timing: Timing): number {
+export function lossMs(node: Readonly<FleetNode>, task: PlacedTask, timing: Timing): number {
+  const { record } = task;
   const onDisconnect = record.spec.on_disconnect ?? 'reschedule';
   if (onDisconnect === 'exclusive') return node.leaseUntilMs + timing.exclusiveMarginMs;
   if (node.removed) return Number.NEGATIVE_INFINITY;
-  if (onDisconnect === 'wait' && record.cancelReason === null) return Number.POSITIVE_INFINITY;
+  if (waitsForNode(node, task) && record.cancelReason === null) return Number.POSITIVE_INFINITY;
+  return absenceMs(node, record, timing);
+}
+
+/**
+ * Returns the monotonic time from which an attempt counts as unreachable if its node stays silent.
+ * An unreachable attempt is not stopped, so weaker evidence suffices than for `lossMs`.
+ */
+export function unreachableMs(
+  node: Readonly<FleetNode>,
+  record: TaskRecord,
+  timing: Timing,
+): number {
+  const latestMs = absenceMs(node, record, timing);
+  if (node.session !== null) return Math.min(latestMs, gossipSuspicionMs(node));
+  const isExpected = node.hasRegistered || node.gossip === 'alive';
+  return isExpected ? latestMs : Math.min(latestMs, node.lastContactMs + timing.firstContactMs);
+}
+
+/** Returns the time from which a silent node counts as absent. */
+function absenceMs(node: Readonly<FleetNode>, record: TaskRecord, timing: Timing): number {
   const silenceDeadlineMs = Math.min(node.leaseUntilMs, gossipLossMs(node));
   if (node.session !== null) return silenceDeadlineMs;
   if (node.stopping) {

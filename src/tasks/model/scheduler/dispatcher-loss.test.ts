@@ -31,7 +31,8 @@ test('reschedule: an attempt on a silent node with an open link is replaced afte
   const { cluster, id, where } = running();
   cluster.advanceWith(['b'], 30_000);
   assert.deepEqual(where(), ['assigned', 'b']);
-  assert.ok(cluster.sent().includes(`a: stale SIGKILL ${id}/1`));
+  cluster.heartbeat('a');
+  assert.ok(cluster.sent().includes(`a: stale SIGTERM ${id}/1`));
 });
 
 test('a node that sends a heartbeat in time keeps its attempts', () => {

@@ -46,11 +46,11 @@ test('the current attempt is lost when its node reports a different attempt of t
   cluster.register('a');
   cluster.sent();
   cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
-  assert.deepEqual(cluster.sent(), [`a: stale SIGKILL ${id}/1`]);
+  assert.deepEqual(cluster.sent(), [`a: stale SIGTERM ${id}/1`]);
   assert.deepEqual([cluster.state(id), cluster.attempts.length], ['pending', 2]);
 });
 
-test('unknown attempts in a registration are cancelled as stale', () => {
+test('an unknown attempt in a registration is discarded only if it has ended', () => {
   const { cluster } = running();
   const attempts = [
     { task_id: 'unknown', attempt: 1, state: 'running' },
@@ -58,14 +58,14 @@ test('unknown attempts in a registration are cancelled as stale', () => {
   ] as const;
   cluster.register('a', { attempts: [...attempts] });
   const sent = cluster.sent();
-  assert.ok(sent.includes('a: stale SIGKILL unknown/1'));
-  assert.ok(sent.includes('a: stale SIGKILL finished/3'));
+  assert.ok(!sent.some((line) => line.includes('unknown/1')));
+  assert.ok(sent.includes('a: stale SIGTERM finished/3'));
 });
 
 test('an attempt reported by the wrong node is cancelled there and continues on its own node', () => {
   const { cluster, id } = running();
   cluster.join('b', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
-  assert.deepEqual(cluster.sent(), [`b: stale SIGKILL ${id}/1`]);
+  assert.deepEqual(cluster.sent(), [`b: stale SIGTERM ${id}/1`]);
   assert.deepEqual([cluster.state(id), cluster.task(id).nodeId], ['running', 'a']);
 });
 
@@ -138,7 +138,7 @@ test('a report about a stale attempt triggers a stale cancel', () => {
   cluster.register('a');
   cluster.sent();
   cluster.receiveFrom('a', { message_type: 'task_accepted', data: { task_id: id, attempt: 1 } });
-  assert.deepEqual(cluster.sent(), [`a: stale SIGKILL ${id}/1`]);
+  assert.deepEqual(cluster.sent(), [`a: stale SIGTERM ${id}/1`]);
 });
 
 test('progress without a start, and messages that workers do not send, change nothing', () => {

@@ -15,7 +15,8 @@ test('a restarted controller waits 45 s for its workers before it marks attempts
   for (const spec of [{}, { replace_after_ms: 1000 }]) {
     const { cluster, where } = runningOn(['a'], spec);
     cluster.restart(3_600_000);
-    cluster.advance(44_999);
+    cluster.join('witness', { cpus: 0 });
+    cluster.advanceWith(['witness'], 44_999);
     assert.deepEqual(where(), ['running', 1]);
     cluster.advance(1);
     assert.deepEqual(where(), ['queued', 1]);

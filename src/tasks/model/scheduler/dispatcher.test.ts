@@ -138,7 +138,7 @@ test('a result for an older attempt or from another node is ignored', () => {
     data: { task_id: id, attempt: 2, started_at: 1 },
   });
   assert.equal(cluster.state(id), 'assigned');
-  assert.ok(cluster.sent().includes(`${other}: stale SIGKILL ${id}/2`));
+  assert.ok(cluster.sent().includes(`${other}: stale SIGTERM ${id}/2`));
 });
 
 test('a failed attempt is retried with exponential backoff up to max_retries', () => {

@@ -7,6 +7,7 @@
  * change it. Only messages from a node's newest control link are accepted. Resources are reserved
  * from the assignment until the attempt ends. If a node stops responding, an attempt with
  * `on_disconnect: exclusive` is replaced only after the node's lease has expired.
+ * A lost attempt is adopted again if its node returns with it before a successor is assigned.
  * If a task requires a trusted node, reports about it from an untrusted node are ignored.
  */
 
@@ -16,22 +17,24 @@ import type {
   LinkMessage,
   OutgoingMessage,
 } from '../../../platform/link/model/messages.ts';
+import type { AttemptSummary } from '../link-messages.ts';
 import type { AttemptOutcome } from '../outcome.ts';
 import { type Demand, demandOf } from '../placement/demand.ts';
 import type { Explanation } from '../placement/explanation.ts';
 import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
 import { isTrustedFor } from '../placement/trust.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
-import type { TaskRecord } from '../records.ts';
+import { isAdoptable, type TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { TaskState } from '../states.ts';
 import { defaultTiming, type Moment, type Timing } from '../timing.ts';
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
 import { ActiveTasks } from './active-tasks.ts';
-import { type AttemptEnd, lossMs } from './after-attempt.ts';
+import { type AttemptEnd, lossMs, mayRunElsewhere, unreachableMs } from './after-attempt.ts';
 import { type AccountLimits, Shares } from './fair-share.ts';
 import { Fleet } from './fleet.ts';
 import type { FleetNode, Member } from './fleet-node.ts';
+import type { ReportedAttempt } from './orphans.ts';
 import {
   ackDraft,
   assignDraft,
@@ -41,6 +44,7 @@ import {
   type Send,
   type Signal,
 } from './outbox.ts';
+import { PeerContact } from './peer-contact.ts';
 import { Reservation } from './reservation.ts';
 import { whyWaiting } from './wait-reason.ts';
 
@@ -95,6 +99,19 @@ export type DispatcherInput =
   | { readonly type: 'limits'; readonly limits: ReadonlyMap<string, AccountLimits> }
   /** The controller stalled for `ms` and received nothing. Pass this before any other input. */
   | { readonly type: 'stalled'; readonly ms: number }
+  /** The result of looking up a possible orphan in the store. See orphans.ts. */
+  | {
+      readonly type: 'orphan_checked';
+      readonly nodeId: string;
+      readonly ref: AttemptRef;
+      readonly hasTaskEnded: boolean;
+    }
+  | {
+      readonly type: 'orphans_described';
+      readonly nodeId: string;
+      readonly attempts: readonly AttemptSummary[];
+    }
+  | { readonly type: 'stop_orphan'; readonly nodeId: string; readonly ref: AttemptRef }
   /** A timer fired. See `wakeAt`. */
   | { readonly type: 'tick' };
 
@@ -112,12 +129,16 @@ export class Dispatcher {
   readonly #shares = new Shares();
   readonly #reservation: Reservation;
   readonly #ownerOf: OwnerOf;
+  readonly #peers: PeerContact;
 
+  /** @param ownNodeId The id of the node on which the controller runs. */
   constructor(
     timing: Timing = defaultTiming,
     volumes = new VolumeLocations(),
     ownerOf = separateOwner,
+    ownNodeId: string | null = null,
   ) {
+    this.#peers = new PeerContact(timing, ownNodeId);
     this.#timing = timing;
     this.#ownerOf = ownerOf;
     this.#tasks = new ActiveTasks(timing, this.#outbox, ownerOf);
@@ -133,6 +154,7 @@ export class Dispatcher {
    */
   restore(at: Moment, members: readonly Member[], tasks: readonly TaskRecord[]): void {
     for (const member of members) this.#fleet.add(at, member, false);
+    this.#peers.start(at.nowMs);
     for (const record of tasks) {
       const task = this.#tasks.restore(at, record);
       if (task.isPlaced) this.#restorePlaced(at, task);
@@ -151,6 +173,7 @@ export class Dispatcher {
       this.#fleet.sweepBefore(at.nowMs);
     }
     this.#hold(node, task, null);
+    this.#fleet.sweepBefore(at.nowMs + this.#timing.firstContactMs);
   }
 
   get activeCount(): number {
@@ -284,7 +307,12 @@ export class Dispatcher {
         this.#shares.limits = input.limits;
         this.#isPlacementDue = true;
         return;
+      case 'orphan_checked':
+      case 'orphans_described':
+      case 'stop_orphan':
+        return this.#updateOrphans(input);
       case 'stalled':
+        this.#peers.extend(input.ms);
         return this.#fleet.extendDeadlines(input.ms);
       case 'tick':
         return this.#tick(at);
@@ -388,6 +416,8 @@ export class Dispatcher {
 
   #assign(at: Moment, task: ActiveTask, node: FleetNode): void {
     this.#tasks.assigned(at, task, node.id);
+    // After a restore, the node may be running this very attempt already.
+    node.orphans.delete(task.ref);
     this.#hold(node, task, at.nowMs);
     this.#fleet.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
@@ -434,6 +464,8 @@ export class Dispatcher {
     const node = this.#fleet.get(nodeId);
     if (!node) return;
     node.removed = true;
+    node.orphans.replace([]);
+    node.lostOnLink.clear();
     node.session = null;
     node.online = false;
     this.#sweep(at);
@@ -462,11 +494,15 @@ export class Dispatcher {
       } else if (task.record.cancelReason !== null) {
         this.#send(node, cancelDraft(task.ref, 'SIGTERM'));
       }
+      // The machine may have restarted the process, so its old health check result is void.
+      if (task.isUnreachable && !isSameBoot) task.readiness = null;
     }
+    const unknown: ReportedAttempt[] = [];
     for (const attempt of data.attempts) {
-      const task = this.#current(nodeId, attempt);
+      const task = this.#current(nodeId, attempt) ?? this.#readopt(at, node, attempt);
       if (!task) {
-        this.#send(node, cancelDraft(attempt, 'SIGKILL', true));
+        if (this.#mayBeOrphan(attempt)) unknown.push(attempt);
+        else this.#stopStale(node, attempt);
         continue;
       }
       node.tasks.set(task.id, null);
@@ -477,7 +513,85 @@ export class Dispatcher {
       if (attempt.state === 'running') this.#started(at, task);
       if (attempt.readiness) this.#tasks.observed(task, attempt.readiness);
     }
+    node.orphans.replace(unknown);
     this.#updatePauseReasons(node);
+    this.#afterContact(at, node, false);
+    this.#isPlacementDue = true;
+  }
+
+  /** Makes a lost attempt current again if it has no successor. Returns its task in that case. */
+  #readopt(
+    at: Moment,
+    node: FleetNode,
+    reported: AttemptRef & Partial<ReportedAttempt>,
+  ): ActiveTask | undefined {
+    const task = this.#tasks.get(reported.task_id);
+    if (!task || !isAdoptable(task.record)) return undefined;
+    const { nodeId, attempt, spec } = task.record;
+    if (nodeId !== node.id || attempt !== reported.attempt) return undefined;
+    // An `exclusive` attempt must not outlive its lease, but the result of one that ended is valid.
+    const isFenced = spec.on_disconnect === 'exclusive' && reported.state !== 'ended';
+    if (isFenced || !isTrustedFor(node, spec)) return undefined;
+    this.#tasks.readopted(at, task);
+    this.#hold(node, task, null);
+    return task;
+  }
+
+  /** Adopts or stops the attempts that were marked lost while the node's link was silent. */
+  #resumeLink(at: Moment, node: FleetNode): void {
+    for (const [taskId, { attempt, sentMs, gpus }] of node.lostOnLink) {
+      const ref = { task_id: taskId, attempt };
+      const task = this.#readopt(at, node, ref);
+      if (!task) {
+        this.#stopStale(node, ref);
+        continue;
+      }
+      node.tasks.set(taskId, sentMs);
+      node.holdGpus(taskId, task.demand, gpus);
+    }
+    node.lostOnLink.clear();
+    this.#fleet.sweepBefore(at.nowMs);
+  }
+
+  /** Re-evaluates the deadlines that a heartbeat or registration may have changed. */
+  #afterContact(at: Moment, node: FleetNode, wasOnline: boolean): void {
+    if (this.#peers.record(at.nowMs, node)) this.#sweep(at);
+    else if (!wasOnline) this.#sweepNode(at, node);
+  }
+
+  #stopStale(node: FleetNode, ref: AttemptRef): void {
+    this.#send(node, cancelDraft(ref, 'SIGTERM', true));
+  }
+
+  /** Whether the attempt still runs, and the unfinished tasks do not show that it is superseded. */
+  #mayBeOrphan({ task_id: taskId, attempt, state }: ReportedAttempt): boolean {
+    const record = this.task(taskId);
+    if (state === 'ended') return false;
+    if (!record) return true;
+    // The task runs again from its restored state, so an `exclusive` attempt cannot stay.
+    return attempt > record.attempt && record.spec.on_disconnect !== 'exclusive';
+  }
+
+  #updateOrphans(input: Extract<DispatcherInput, { type: `${string}orphan${string}` }>): void {
+    const node = this.#fleet.get(input.nodeId);
+    if (!node) return;
+    if (input.type === 'orphans_described') {
+      for (const summary of input.attempts) node.orphans.describe(summary);
+      return;
+    }
+    const orphan = node.orphans.get(input.ref);
+    if (!orphan) return;
+    if (input.type === 'stop_orphan') {
+      orphan.isStopping = true;
+      this.#send(node, cancelDraft(input.ref, 'SIGTERM'));
+    } else if (input.hasTaskEnded) {
+      this.#forgetOrphan(node, input.ref);
+      this.#stopStale(node, input.ref);
+    } else orphan.isConfirmed = true;
+  }
+
+  #forgetOrphan(node: FleetNode, ref: AttemptRef): void {
+    node.orphans.delete(ref);
     this.#isPlacementDue = true;
   }
 
@@ -494,12 +608,16 @@ export class Dispatcher {
   #message(at: Moment, nodeId: string, session: number, message: LinkMessage): void {
     const node = this.#fleet.get(nodeId);
     if (!node || node.session !== session) return;
+    if (node.lostOnLink.size > 0) this.#resumeLink(at, node);
     switch (message.message_type) {
-      case 'heartbeat':
+      case 'heartbeat': {
+        const wasOnline = node.online;
         if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
         if (message.data.status === 'stopping') node.stopping = true;
         this.#fleet.markSeen(at, node);
+        this.#afterContact(at, node, wasOnline);
         return this.#renewLease(node, message.message_id);
+      }
       case 'metrics':
         if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
         return;
@@ -550,7 +668,8 @@ export class Dispatcher {
     message: Extract<LinkMessage, { message_type: 'task_accepted' | 'task_progress' }>,
   ): void {
     const task = this.#current(node.id, message.data);
-    if (!task) return this.#send(node, cancelDraft(message.data, 'SIGKILL', true));
+    if (!task)
+      return node.orphans.get(message.data) ? undefined : this.#stopStale(node, message.data);
     node.tasks.set(task.id, null);
     if (message.message_type !== 'task_progress') return;
     const { started_at: startedAt, readiness, message: progressText } = message.data;
@@ -574,6 +693,7 @@ export class Dispatcher {
     node.wasLastAttemptLost = data.status === 'lost';
     const task = this.#current(node.id, data);
     if (task) this.#endAttempt(at, task, data.status, data.result.reason ?? null, data.result);
+    else this.#forgetOrphan(node, data);
     // Acknowledge stale and duplicate results too, so that the node can discard them.
     this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));
   }
@@ -605,9 +725,7 @@ export class Dispatcher {
   #disconnect(at: Moment, nodeId: string, session: number): void {
     const node = this.#fleet.get(nodeId);
     if (!node || node.session !== session) return;
-    node.session = null;
-    node.online = false;
-    node.disconnectedMs = at.nowMs;
+    node.disconnect(at.nowMs);
     this.#sweep(at);
   }
 
@@ -630,9 +748,13 @@ export class Dispatcher {
     this.#fleet.beginSweep();
     for (const node of this.#fleet.values()) {
       this.#fleet.observe(at, node);
-      for (const [taskId, sentMs] of node.tasks) this.#sweepTask(at, node, taskId, sentMs);
+      this.#sweepNode(at, node);
       if (node.removed && node.tasks.size === 0) this.#fleet.delete(node);
     }
+  }
+
+  #sweepNode(at: Moment, node: FleetNode): void {
+    for (const [taskId, sentMs] of node.tasks) this.#sweepTask(at, node, taskId, sentMs);
   }
 
   /**
@@ -649,19 +771,37 @@ export class Dispatcher {
     this.#endAttempt(at, task, 'lost', `node ${node.name} is no longer trusted`, null);
   }
 
+  #markLost(at: Moment, node: FleetNode, task: ActiveTask, sentMs: number | null): void {
+    const { attempt, spec, cancelReason } = task.record;
+    // A cancellation would wait in the silent link, and stop the attempt when the network returns.
+    if (spec.on_disconnect === 'exclusive' || cancelReason !== null)
+      this.#stopStale(node, task.ref);
+    else if (node.session !== null) {
+      node.lostOnLink.set(task.id, { attempt, sentMs, gpus: node.gpus.reservations.of(task.id) });
+    }
+    const reason = node.removed
+      ? `node ${node.name} was removed from the cluster`
+      : `node ${node.name} stopped responding`;
+    this.#endAttempt(at, task, 'lost', reason, null);
+  }
+
+  /** Like `lossMs`, but later while the controller's own network may be the cause of the silence. */
+  #lossMs(at: Moment, node: FleetNode, task: ActiveTask): number {
+    const lostAtMs = lossMs(node, task, this.#timing);
+    if (lostAtMs > at.nowMs || node.removed || task.record.cancelReason !== null) return lostAtMs;
+    return mayRunElsewhere(node, task) ? this.#peers.holdUntilMs(node) : lostAtMs;
+  }
+
   #sweepTask(at: Moment, node: FleetNode, taskId: string, sentMs: number | null): void {
     const task = this.#tasks.get(taskId);
     if (!task) return;
     if (!isTrustedFor(node, task.record.spec)) return this.#evict(at, node, task);
-    const lostAtMs = lossMs(node, task.record, this.#timing);
-    if (lostAtMs <= at.nowMs) {
-      this.#send(node, cancelDraft(task.ref, 'SIGKILL', true));
-      const reason = node.removed
-        ? `node ${node.name} was removed from the cluster`
-        : `node ${node.name} stopped responding`;
-      return this.#endAttempt(at, task, 'lost', reason, null);
-    }
+    const lostAtMs = this.#lossMs(at, node, task);
+    if (lostAtMs <= at.nowMs) return this.#markLost(at, node, task, sentMs);
     this.#fleet.sweepBefore(lostAtMs);
+    const unreachableAtMs = unreachableMs(node, task.record, this.#timing);
+    this.#tasks.setUnreachable(task, node, unreachableAtMs <= at.nowMs);
+    if (!task.isUnreachable) this.#fleet.sweepBefore(unreachableAtMs);
     if (sentMs === null || node.session === null) return;
     const resendMs = sentMs + this.#timing.resendMs;
     if (resendMs > at.nowMs) return this.#fleet.sweepBefore(resendMs);

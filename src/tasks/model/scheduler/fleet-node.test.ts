@@ -3,7 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newRecord, registration } from '../../testing/cluster.ts';
 import { demandOf } from '../placement/demand.ts';
+import type { TaskSpec } from '../spec.ts';
 import { defaultTiming } from '../timing.ts';
+import { ActiveTask } from './active-task.ts';
 import { lossMs } from './after-attempt.ts';
 import { FleetNode } from './fleet-node.ts';
 
@@ -83,13 +85,15 @@ test('resources are reserved on hold, and a second release has no effect', () =>
   assert.equal(fresh.attemptCount, 0);
 });
 
+const taskOf = (spec: Partial<TaskSpec>) => new ActiveTask(newRecord('t', spec), true);
+
 test('an attempt on a node that was never seen is lost after the reconnect time', () => {
   const fresh = node();
   const times = (['reschedule', 'exclusive', 'wait'] as const).map((onDisconnect) =>
-    lossMs(fresh, newRecord('t', { on_disconnect: onDisconnect }), defaultTiming),
+    lossMs(fresh, taskOf({ on_disconnect: onDisconnect }), defaultTiming),
   );
   assert.deepEqual(times, [46_000, 56_000, Number.POSITIVE_INFINITY]);
-  const impatient = newRecord('t', { replace_after_ms: 1000 });
+  const impatient = taskOf({ replace_after_ms: 1000 });
   assert.equal(lossMs(fresh, impatient, defaultTiming), 46_000);
 });
 
@@ -97,17 +101,17 @@ test('an attempt on a removed node is lost already, an exclusive one after its l
   const fresh = connected();
   fresh.removed = true;
   for (const onDisconnect of ['reschedule', 'wait'] as const) {
-    const record = newRecord('t', { on_disconnect: onDisconnect });
+    const record = taskOf({ on_disconnect: onDisconnect });
     assert.equal(lossMs(fresh, record, defaultTiming), Number.NEGATIVE_INFINITY);
   }
-  const exclusive = newRecord('t', { on_disconnect: 'exclusive' });
+  const exclusive = taskOf({ on_disconnect: 'exclusive' });
   assert.equal(lossMs(fresh, exclusive, defaultTiming), 41_000);
 });
 
 test('a clean shutdown extends the loss deadline past replace_after and the lease', () => {
   const fresh = connected();
   fresh.stopping = true;
-  const record = newRecord('t', { replace_after_ms: 1000 });
+  const record = taskOf({ replace_after_ms: 1000 });
   assert.equal(lossMs(fresh, record, defaultTiming), 31_000);
   fresh.session = null;
   fresh.disconnectedMs = 2000;

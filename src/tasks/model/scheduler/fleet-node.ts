@@ -28,6 +28,7 @@ import type { Resources } from '../placement/resources.ts';
 import { freeMemory } from '../placement/rules.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
 import type { Timing } from '../timing.ts';
+import { NodeOrphans } from './orphans.ts';
 
 /** The controller's current view of a node: its record, what it has reported and what it runs. */
 export interface NodeStatus {
@@ -99,6 +100,19 @@ export interface NodeProfile {
  * machine.
  */
 const crashWindowMs = 10_000;
+
+/** A node's outages count as repeated if it stays online for less than this time between them. */
+const flapWindowMs = 3_600_000;
+/** Limits how often the wait for a node to become stable doubles. */
+const stableDoublingsMax = 6;
+
+/** An attempt that was marked lost while its node's link was open. */
+interface LostAttempt {
+  readonly attempt: number;
+  /** The attempt's value in `FleetNode.tasks`. */
+  readonly sentMs: number | null;
+  readonly gpus: readonly string[];
+}
 
 /** Records that a node stopped responding right after a task started on it. */
 export interface SuspectedCrash {
@@ -195,6 +209,14 @@ export class FleetNode implements RankedNode, LivenessFacts {
   silentMs: number;
   /** When the last link closed, or Infinity if none has closed since this controller started. */
   disconnectedMs = Number.POSITIVE_INFINITY;
+  /**
+   * Whether the last link closed while it was active. The node then closed the link itself, which
+   * shows that the network works.
+   */
+  wasActiveAtClose = false;
+  /** When the node will have been online for long enough that replicas may be moved to it. */
+  stableAtMs = Number.NEGATIVE_INFINITY;
+  #recentOutages = 0;
   /** Whether the node announced a clean shutdown and is expected to return. */
   stopping = false;
   expectsLink = true;
@@ -209,6 +231,13 @@ export class FleetNode implements RankedNode, LivenessFacts {
    * once the node has accepted it.
    */
   readonly tasks = new Map<string, number | null>();
+  /**
+   * The attempts that were marked lost while the current link was silent, by task id. If the link
+   * becomes active again, the node does not register again, so this list takes the place of its
+   * report.
+   */
+  readonly lostOnLink = new Map<string, LostAttempt>();
+  readonly orphans: NodeOrphans = new NodeOrphans(this);
   readonly groups = new Map<string, number>();
   /** Caches used on this node since the controller started, least recently used first. */
   readonly caches = new Set<string>();
@@ -321,6 +350,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
     const isNewStart = this.registration !== null && this.registration.boot !== data.boot;
     if (isNewStart && !this.stopping) this.#lastSeenBeforeCrashMs = this.lastContactMs;
     this.stopping = false;
+    this.wasActiveAtClose = false;
+    this.lostOnLink.clear();
     this.registration = data;
     this.wasLastAttemptLost = false;
     const scale = Math.max(1, data.heartbeat_ms / timing.heartbeatMs);
@@ -407,6 +438,26 @@ export class FleetNode implements RankedNode, LivenessFacts {
     if (count !== this.gpus.count) this.resized();
     if (mayFitNow || count !== this.gpus.count) this.changed();
     return mayFitNow;
+  }
+
+  /** Records that the control link has closed. */
+  disconnect(nowMs: number): void {
+    this.session = null;
+    this.online = false;
+    this.disconnectedMs = nowMs;
+    this.wasActiveAtClose = nowMs - this.lastContactMs <= this.silentMs;
+    this.lostOnLink.clear();
+  }
+
+  /**
+   * Sets `stableAtMs` when the node comes online. The wait doubles with each repeated outage, so
+   * that replicas are not moved again and again to a node that keeps failing.
+   */
+  recordOnline(nowMs: number, { stableMs }: Timing): void {
+    if (nowMs - this.stableAtMs > flapWindowMs) this.#recentOutages = 0;
+    const doublings = Math.min(this.#recentOutages, stableDoublingsMax);
+    this.stableAtMs = nowMs + stableMs * 2 ** doublings;
+    if (this.publishedState === 'offline') this.#recentOutages += 1;
   }
 
   markSeen(nowMs: number, wallMs: number): void {

@@ -112,7 +112,10 @@ export class Fleet {
     const { state, cause } = liveness;
     const wasOnline = node.online;
     node.online = state === 'online' && node.session !== null && !node.stopping;
-    if (node.online && !wasOnline) this.#onNodeOnline();
+    if (node.online && !wasOnline) {
+      node.recordOnline(at.nowMs, this.#timing);
+      this.#onNodeOnline();
+    }
     this.sweepBefore(node.nextChangeMs(at.nowMs));
     if (state === node.publishedState) return;
     const { id: nodeId, name, publishedState: from } = node;

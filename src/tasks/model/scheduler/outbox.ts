@@ -173,7 +173,7 @@ export function assignDraft(
 
 /**
  * Builds a `task_cancel` message. `stale` means that the controller has given up on the attempt, so
- * the node must kill it immediately and report no result.
+ * the node must stop it and report no result.
  */
 export function cancelDraft(
   { task_id, attempt }: AttemptRef,
