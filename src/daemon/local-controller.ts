@@ -9,6 +9,7 @@ import type { PromotionView } from '../cluster/controllers/api.ts';
 import {
   type ControllerSet,
   controllerSetOf,
+  includesNode,
   isNewer,
   promotedSet,
   withControllerSet,
@@ -72,6 +73,7 @@ export class LocalController {
   constructor(deps: LocalControllerDeps) {
     this.#deps = deps;
     this.#store = deps.store;
+    this.#noteServedSet();
   }
 
   /** Null unless this node is the leader. */
@@ -172,6 +174,13 @@ export class LocalController {
     return controllerSetOf(this.#deps.context.membership());
   }
 
+  /** Remembers the current set if it lists this node, and returns whether it does. */
+  #noteServedSet(): boolean {
+    const isListed = includesNode(this.#knownSet(), this.#deps.context.identity.nodeId);
+    if (isListed) this.#servedSet = this.#knownSet();
+    return isListed;
+  }
+
   async #adoptSet(set: ControllerSet): Promise<void> {
     await this.#deps.context.changeMembership((current) => withControllerSet(current, set));
     this.onSetChanged();
@@ -201,7 +210,7 @@ export class LocalController {
     if (!context.membership().node.roles.includes('controller')) {
       if (this.#store || (await readAuthorityFiles(home)).length > 0) await this.#giveUpRole();
     } else if (this.#role) {
-      this.#servedSet = this.#knownSet();
+      this.#noteServedSet();
       await this.#role.onSetChanged();
     } else {
       await this.#chooseLinkPort();
@@ -218,7 +227,8 @@ export class LocalController {
     // Load the controller's code now, so that a failover does not wait for it.
     await importController();
     this.#store ??= await openStore();
-    this.#servedSet = this.#knownSet();
+    // The set may have changed meanwhile. The check that this triggered then gives up the role.
+    if (!this.#noteServedSet()) return;
     const settings = Object.entries(config).filter(([key]) => leaderSettings.test(key));
     this.#role = new ControllerRole({
       home,

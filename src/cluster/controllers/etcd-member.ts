@@ -212,7 +212,9 @@ export class EtcdMember {
     });
     await once(child, 'exit').finally(() => child.stdin.destroy());
     this.#child = null;
-    return this.#supervisor === null ? 0 : this.#exited(reason);
+    return this.#supervisor === null
+      ? 0
+      : this.#exited(reason || 'it was killed, or removed from its cluster');
   }
 
   #exited(reason: string): number {

@@ -1,7 +1,8 @@
-/** Copies the CA keys and the secrets key between controllers. They are never in the store. */
+/** Copies the CA keys, the secrets key and the build key between controllers. They are never in the store. */
 import { createHash, X509Certificate } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { localBuildKeyPath } from '../../install/signing-keys.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
 import { secretsDirectory } from '../backup.ts';
 import {
@@ -14,13 +15,16 @@ export interface ControllerKeys {
   readonly authorities: Awaited<ReturnType<typeof readAuthorityFiles>>;
   /** Empty if this machine has none. */
   readonly secretsKey: string;
+  /** The key that signs the executables which the cluster builds. Empty if there is none. */
+  readonly buildKey: string;
 }
 
 const secretsKeyPath = (home: string) => join(home, secretsDirectory, 'key');
 
 export async function readKeys(home: string): Promise<ControllerKeys> {
   const secretsKey = (await readPrivateFile(secretsKeyPath(home))) ?? '';
-  return { authorities: await readAuthorityFiles(home), secretsKey };
+  const buildKey = (await readPrivateFile(localBuildKeyPath(home))) ?? '';
+  return { authorities: await readAuthorityFiles(home), secretsKey, buildKey };
 }
 
 export function digestOf(value: unknown): string {
@@ -33,7 +37,7 @@ export function digestOf(value: unknown): string {
  */
 export async function addKeys(
   home: string,
-  { authorities, secretsKey }: ControllerKeys,
+  { authorities, secretsKey, buildKey }: ControllerKeys,
 ): Promise<void> {
   const own = await readKeys(home);
   if (own.secretsKey !== secretsKey) {
@@ -41,6 +45,8 @@ export async function addKeys(
     await writePrivateFile(secretsKeyPath(home), secretsKey);
     await syncPath(home);
   }
+  if (own.buildKey !== buildKey && buildKey !== '')
+    await writePrivateFile(localBuildKeyPath(home), buildKey);
   for (const files of authorities) {
     if (!/^[\w-]+$/.test(files.name)) throw new Error('invalid name of a CA file');
     if (!own.authorities.some((each) => digestOf(each) === digestOf(files)))
