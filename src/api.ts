@@ -16,7 +16,7 @@ import { nodes } from './cluster/nodes/api.ts';
 import { ca } from './cluster/pki/api.ts';
 import { host, state } from './daemon/api.ts';
 import { certificates } from './gateway/api.ts';
-import { programs } from './install/api.ts';
+import { programs, upgrades } from './install/api.ts';
 import { memory } from './memory/api.ts';
 import { alerts } from './observability/alerts/api.ts';
 import { events } from './observability/events/api.ts';
@@ -59,6 +59,7 @@ export const apiResources = {
   sessions,
   state,
   tasks,
+  upgrades,
   users,
   volumes,
 };

@@ -8,6 +8,7 @@ import { lendingMessages } from './cluster/lending/model/link-messages.ts';
 import { pkiMessages } from './cluster/pki/model/link-messages.ts';
 import { imageMessages } from './drivers/images/model/link-messages.ts';
 import { gatewayMessages } from './gateway/model/link-messages.ts';
+import { upgradeMessages } from './install/model/link-messages.ts';
 import { memoryMessages } from './memory/model/link-messages.ts';
 import { nodeLogMessages } from './observability/logs/model/link-messages.ts';
 import { coreMessages } from './platform/link/model/core-messages.ts';
@@ -32,5 +33,6 @@ export const messageGroups = [
   secretMessages,
   taskMessages,
   terminalMessages,
+  upgradeMessages,
   volumeMessages,
 ] as const;

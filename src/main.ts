@@ -23,6 +23,11 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
     await buildAsProcess(process.argv.slice(3), process.env);
   },
   __store: async () => (await import('./cluster/store-migration/main.ts')).runStoreCopy(),
+  __upgrade: async () => {
+    const { runUpgrade } = await import('./daemon/upgrade/main.ts');
+    // oxlint-disable-next-line eslint/no-restricted-properties -- a step may leave child processes running
+    process.exit(await runUpgrade(process.argv.slice(3)));
+  },
   __gateway: async () => (await import('./gateway/main.ts')).runGateway(process.argv[3] ?? ''),
   __memory: async () => {
     const { runMemory } = await import('./memory/main.ts');

@@ -75,6 +75,28 @@ export async function dropPrivileges(
   return process.execve(command[0], command, env);
 }
 
+/**
+ * Repeats root's part of the start for a daemon that has stopped its node after an upgrade, and that
+ * restarts as soon as its privileged process exits.
+ */
+export async function prepareRestart(
+  daemonPid: number,
+  daemonArguments: readonly string[],
+): Promise<void> {
+  const home = ownHome();
+  const config = await readConfig(home, readArguments(daemonArguments));
+  const program = await publicProgram();
+  const unlock = await lockDataDirectory(home);
+  try {
+    await divideDataDirectory(home, storePath(textOf(config, 'store'), home));
+  } finally {
+    // Unlock before the next step, which makes the daemon start and take the lock.
+    await unlock();
+  }
+  const privileged = [...program, '__privileged', String(daemonPid), ...daemonArguments];
+  await replacePrivilegedProcess(home, privileged, createSystemClock());
+}
+
 function hasLowPort(config: Config): boolean {
   const names = ['https', 'link', 'gossip', 'beacon', 'agent_rpc'] as const;
   const ports = names.map((name) => Number(config[`ports.${name}`].text));

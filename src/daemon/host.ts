@@ -5,8 +5,10 @@
 
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { Readable } from 'node:stream';
 import type { HostAccounts } from '../accounts/ports.ts';
 import type { ApprovedLendingRules } from '../cluster/inventory/ports.ts';
+import { remoteUpgradeObstacle, runUpgradeStep } from '../install/remote-upgrade.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
@@ -36,6 +38,13 @@ export interface Host {
   removeRegions(this: void): Promise<void>;
   /** Pins an image name to its digest, with the registry login of the user that started the node. */
   nameByDigest(name: string): Promise<string | null>;
+  readonly upgrades: {
+    /** Returns why this node cannot be upgraded remotely, or null. */
+    obstacle(): Promise<string | null>;
+    install(executable: Readable): Promise<void>;
+    /** Call this after the node has stopped, and before the new executable starts. Never rejects. */
+    prepareRestart(): Promise<void>;
+  };
   workloads(log: Log): Promise<Workloads>;
   accounts(log: Log): Promise<HostAccounts>;
   close(): void;
@@ -69,6 +78,12 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     },
     removeRegions: () => connection.call('server.removeRegions', {}),
     nameByDigest: (name) => connection.call('node.nameByDigest', { name }),
+    upgrades: {
+      obstacle: () => connection.call('upgrade.obstacle', {}),
+      install: async (body) => await (await connection.channel()).call('upgrade.install', { body }),
+      // The call fails when it succeeds, because it ends the privileged process that serves it.
+      prepareRestart: () => connection.callLast('upgrade.restart', {}).catch(() => {}),
+    },
     async workloads(log) {
       connection.useLog(log);
       const { remoteWorkloads } = await import('../privileged/client/remote-workloads.ts');
@@ -114,6 +129,11 @@ async function localHost(home: string, { flags, configPath }: DaemonArguments): 
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
     nameByDigest: async (name) =>
       (await import('../drivers/images/registry-client.ts')).nameByDigest(name, clock),
+    upgrades: {
+      obstacle: async () => remoteUpgradeObstacle(textOf(config, 'upgrade.remote')),
+      install: (executable) => runUpgradeStep(['install'], executable),
+      prepareRestart: async () => {},
+    },
     async workloads(log) {
       const { createWorkloads } = await import('../privileged/workloads.ts');
       return createWorkloads({ home, attemptsDirectory, config, clock, log });

@@ -1,4 +1,5 @@
 /** The daemon's entry point. */
+
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -14,6 +15,7 @@ import { type DaemonArguments, ownHome, readArguments } from './config.ts';
 import { type Host, openHost } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
 import { startNode } from './start.ts';
+import { restartInPlace } from './upgrade/upgrader.ts';
 
 /**
  * Runs a node until a signal or a request on its local socket stops it. Resolves with the exit
@@ -67,6 +69,10 @@ async function run(
   });
   const keepMemory = returnIdleMemory(createSystemClock());
   await node.stopped.finally(keepMemory);
+  if (node.isRestarting) {
+    log.flush();
+    await restartInPlace(host, args);
+  }
   forceExitAfterShutdown(log);
   return exitCode;
 }

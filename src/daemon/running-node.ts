@@ -25,6 +25,7 @@ import type { ControllerHandle } from './node/modules.ts';
 import { Node } from './node/node.ts';
 import { runShutdownSteps } from './node/shutdown.ts';
 import { createForwardingServer } from './routes/forwarding-server.ts';
+import { createUpgrader } from './upgrade/upgrader.ts';
 
 interface RunningNodeDeps extends Omit<LocalControllerDeps, 'later'> {
   readonly unlock: () => Promise<void>;
@@ -38,6 +39,7 @@ export class RunningNode {
   readonly #local: LocalController;
   #api: { readonly server: ApiServer; readonly options: ApiServerOptions } | null = null;
   #stopping: Promise<void> | null = null;
+  #isRestarting = false;
 
   constructor(deps: RunningNodeDeps) {
     const { home, context } = deps;
@@ -60,6 +62,10 @@ export class RunningNode {
       checkController: (requirements) => local.check(requirements),
       backup: (directory) => local.backup(directory),
       promote: (isDryRun) => local.promote(isDryRun),
+      upgrader: createUpgrader(deps.host, () => {
+        this.#isRestarting = this.#stopping === null;
+        void this.stop();
+      }),
       stopDaemon: () => void this.stop(),
     });
   }
@@ -67,6 +73,11 @@ export class RunningNode {
   /** Resolves when the node has stopped for any reason. */
   get stopped(): Promise<void> {
     return this.#stopped.promise;
+  }
+
+  /** Whether the node was stopped in order to run a newly installed executable. */
+  get isRestarting(): boolean {
+    return this.#isRestarting;
   }
 
   /** A warning for the owner about weak task isolation on this node, or null. */

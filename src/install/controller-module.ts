@@ -1,18 +1,44 @@
-/** Controller module that serves Muster executables to joining and upgrading nodes. */
+/** Controller module that serves Muster executables, and starts remote upgrades. */
 
 import type { ExecutableFiles } from '../lib/ports/process.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import { programs as programEndpoints } from './api.ts';
+import type { Links } from '../platform/link/controller/links.ts';
+import { programs as programEndpoints, upgrades as upgradeEndpoints } from './api.ts';
 import { ExecutableOperations } from './controller.ts';
 
 export interface InstallAdapters {
   readonly programs: ExecutableFiles;
 }
 
-export function installModule({ programs, clock }: ControllerContext & InstallAdapters) {
+interface InstallDeps {
+  later(): {
+    readonly links: Links;
+    /** Throws NOT_FOUND. */
+    nodeIdOf(nameOrId: string): string;
+  };
+}
+
+export function installModule(
+  { programs, clock, store }: ControllerContext & InstallAdapters,
+  { later }: InstallDeps,
+) {
   const operations = new ExecutableOperations(programs, clock);
+  const statusOf = (nameOrId: string) =>
+    later().links.request(later().nodeIdOf(nameOrId), 'upgrade_status_request', {});
   const module: ControllerModule = {
-    addEndpoints: (endpoints) => endpoints.add(programEndpoints, operations.endpoints),
+    addEndpoints: (endpoints) =>
+      endpoints.add(programEndpoints, operations.endpoints).add(upgradeEndpoints, {
+        show: ({ id }) => statusOf(id),
+        async start({ id }, { commit }) {
+          const status = await statusOf(id);
+          if (status.state === 'skipped' || status.platform === null) return status;
+          const file = await operations.waitForFile(status.platform);
+          if (file === null) return { ...status, state: 'idle' as const, reason: null };
+          await commit.commit(store, []);
+          const { links, nodeIdOf } = later();
+          return await links.request(nodeIdOf(id), 'upgrade_request', { sha256: file.sha256 });
+        },
+      }),
   };
   return { ...module, operations };
 }

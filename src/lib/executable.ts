@@ -33,3 +33,6 @@ export function pinnedKeyPath(executable: string): string {
 export function executableFileName(platform: Platform): string {
   return `muster-${platform}`;
 }
+
+/** Holds world-readable copies of Muster for nodes whose own copy only root can read. */
+export const executableCopiesDirectory = '/var/lib/muster-executables';

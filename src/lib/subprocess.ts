@@ -17,6 +17,7 @@ export type Subprocess =
   | '__scan'
   | '__program'
   | '__store'
+  | '__upgrade'
   | '__gateway'
   | '__memory';
 

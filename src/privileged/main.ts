@@ -27,7 +27,8 @@ const idleCheckMs = 250;
 const reconnectMs = 5000;
 
 /** @param argv The daemon's pid, followed by its flags. */
-export async function runPrivileged([daemonPid, ...flags]: readonly string[]): Promise<void> {
+export async function runPrivileged(argv: readonly string[]): Promise<void> {
+  const [daemonPid, ...flags] = argv;
   const clock = createSystemClock();
   const home = ownHome();
   const args = readArguments(flags);
@@ -50,7 +51,7 @@ export async function runPrivileged([daemonPid, ...flags]: readonly string[]): P
     // Accept only one daemon at a time, because two drivers must never manage the same attempts. A
     // rejected daemon retries.
     if (session !== undefined || stopping.signal.aborted) return void socket.destroy();
-    session = startSession(socket, { ...settings, servers });
+    session = startSession(socket, { ...settings, servers, daemonArguments: argv });
     void servers.forgetCrashes();
     void session.ended.then(() => {
       session = undefined;

@@ -128,6 +128,13 @@ export const privilegedOperations = {
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),
 
+  // Remote upgrades
+  'upgrade.obstacle': operation(Nothing).returns<string | null>(),
+  /** Installs the executable in the body, if it is signed with the pinned key and is not older. */
+  'upgrade.install': operationWithBody(Nothing).returns<void>(),
+  /** Replaces the privileged process with the executable that was just installed. */
+  'upgrade.restart': operation(Nothing).returns<void>(),
+
   // `UnprivilegedServers`
   'server.start': operation(fields({ kind: Type.Enum(['gw', 'mem', 'gpu']) })).returns<number>(),
   'server.wake': operation(fields({ pid: Count })).returns<void>(),

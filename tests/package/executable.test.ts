@@ -3,8 +3,9 @@
  */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
-import { createHash, generateKeyPairSync } from 'node:crypto';
+import { createHash, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import {
+  chmodSync,
   copyFileSync,
   cpSync,
   existsSync,
@@ -21,13 +22,18 @@ import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { signExecutable, verifyExecutable } from '../../src/install/signed-file.ts';
-import { localBuildPublicKey, publicKeyOf } from '../../src/install/signing-keys.ts';
+import {
+  localBuildKeyPath,
+  localBuildPublicKey,
+  publicKeyOf,
+  readSigningKey,
+} from '../../src/install/signing-keys.ts';
 import { forgeries, writeRelease } from '../../src/install/testing/releases.ts';
 import { checksumTrailerBytes } from '../../src/lib/executable.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';
 import { version as ownVersion } from '../../src/lib/version.ts';
 import { builtExecutable } from '../support/muster-program.ts';
-import { timeoutMs } from '../support/until.ts';
+import { timeoutMs, until } from '../support/until.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-one-file-'));
@@ -238,6 +244,58 @@ describe('the single executable', () => {
       );
     } finally {
       await clone('down');
+    }
+  });
+
+  test('upgrade --all upgrades nodes in place, skips one that opted out and stops at a failure', async () => {
+    const env = { ...process.env, ...noEngines, MUSTER_HOME: join(directory, 'all-home') };
+    const clone = (...args: string[]) =>
+      execute(process.execPath, [newerSources, ...args], { env });
+    // A node that root starts runs from a copy unless other users can read the executable.
+    const publicDirectory = mkdtempSync(join(tmpdir(), 'muster-upgrade-'));
+    chmodSync(publicDirectory, 0o755);
+    const stops = [() => clone('down', '--kill-tasks')];
+    try {
+      await clone('up', '--detach', '--bind', first, '--name', 'leader');
+      const clusterKey = await readSigningKey(localBuildKeyPath(env.MUSTER_HOME));
+      const addNode = async (name: string, host: number, key: KeyObject, more = {}) => {
+        const path = join(publicDirectory, name, 'muster');
+        mkdirSync(dirname(path));
+        copyFileSync(program, path);
+        await signExecutable(path, { platform: 'linux-x64', version: ownVersion }, key);
+        const { code } = JSON.parse((await clone('nodes', 'invite', '--format', 'json')).stdout);
+        const home = join(publicDirectory, name, 'home');
+        const run = (...args: string[]) =>
+          execute(path, args, { env: { ...env, ...more, MUSTER_HOME: home } });
+        stops.unshift(() => run('down', '--kill-tasks'));
+        await run('join', code, '--detach', '--name', name, '--bind', `127.0.78.${host}`);
+        return { daemonPid: () => readFileSync(join(home, 'muster.pid'), 'utf8') };
+      };
+      const upgraded = await addNode('a-upgraded', 11, clusterKey);
+      await addNode('b-opted-out', 12, clusterKey, { MUSTER_UPGRADE_REMOTE: 'off' });
+      await addNode('c-other-key', 13, releaseKey);
+      const sleep = ['run', '--detach', '--on', 'a-upgraded', '--', 'sleep', '1000'];
+      const id = (await clone(...sleep)).stdout.trim();
+      const task = async () =>
+        JSON.parse((await clone('tasks', 'show', id, '--format', 'json')).stdout);
+      await until('the task is running', async () => (await task()).state === 'running');
+      const pidBefore = upgraded.daemonPid();
+
+      const { code, stdout } = await clone('upgrade', '--all', '--format', 'csv').then(
+        () => assert.fail('the command ignored a failure'),
+        (error: { code: number; stdout: string }) => error,
+      );
+      assert.equal(code, 1);
+      assert.match(stdout, /^a-upgraded,upgraded,99\.0\.0/m);
+      assert.match(stdout, /^b-opted-out,skipped,.*upgrade\.remote/m);
+      assert.match(stdout, /^c-other-key,failed,.*untrusted key/m);
+      assert.equal(upgraded.daemonPid(), pidBefore);
+      const { state, attempt } = await task();
+      assert.deepEqual({ state, attempt }, { state: 'running', attempt: 1 });
+      assert.equal((await clone('run', '--on', 'a-upgraded', '--', 'echo', 'hi')).stdout, 'hi\n');
+    } finally {
+      for (const stop of stops) await stop().catch(() => {});
+      rmSync(publicDirectory, { recursive: true, force: true });
     }
   });
 

@@ -36,7 +36,7 @@ import {
 
 /** Adds the hand-written routes of enrolment. */
 export function addEnrolmentRoutes(
-  { api, failedSignins }: RouteContext,
+  { app, api, failedSignins }: RouteContext,
   { join }: ReturnType<typeof enrolmentModule>,
   programs: ExecutableOperations,
   auditInvalidCode: (source: string) => void,
@@ -55,6 +55,18 @@ export function addEnrolmentRoutes(
     routesForMembers(scope, programs);
     routesForInvited(scope, join, guardCode);
   });
+  app.get(
+    '/internal/executables/:platform',
+    {
+      schema: {
+        ...routeMetadata('internal', 'Download the executable for a remote upgrade', 'node'),
+        params: PlatformParams,
+        response: contentResponses('The executable', octetStreamType),
+      },
+    },
+    async ({ params: { platform } }, reply) =>
+      sendFile(reply, await programs.file(platform), executableFileName(platform)),
+  );
 }
 
 /** Runs work that checks a join code or its id, and throttles and audits failures. */

@@ -91,8 +91,11 @@ function defineProgram(program: MusterCommand, run: Run): void {
   leaf(program, 'upgrade [file]', 'upgrade this node to the cluster’s version', [
     ['sudo muster upgrade', 'for a single-binary installation; tasks keep running'],
     ['sudo muster upgrade ./muster-linux-x64', 'upgrade from a file, as on the controller'],
+    ['muster upgrade --all', 'upgrade the other nodes to the controller’s version'],
   ])
+    .option('--all', 'upgrade all other nodes, one at a time; stop at the first failure')
     .option('--older', 'allow a downgrade')
+    .option('--no-restart', 'do not restart the systemd service')
     .action(run(async () => (await import('../../install/cli/upgrade.ts')).upgrade));
 
   const keys = group(program, 'signing-key', 'show or change the key that verifies upgrades');

@@ -12,6 +12,7 @@ import {
 } from '../../cluster/enrolment/controller-module.ts';
 import { type GossipAdapters, gossipModule } from '../../cluster/gossip/controller-module.ts';
 import { inventoryModule } from '../../cluster/inventory/controller-module.ts';
+import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { type NodesAdapters, nodesModule } from '../../cluster/nodes/controller-module.ts';
 import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-module.ts';
 import { type GatewayAdapters, gatewayModule } from '../../gateway/controller-module.ts';
@@ -74,7 +75,9 @@ export function createControllerModules(
 ) {
   const eventLog = eventsModule(context);
   const { events } = eventLog;
-  const install = installModule(context);
+  const install = installModule(context, {
+    later: () => ({ links: queue.links, nodeIdOf: (nameOrId) => findNode(queue, nameOrId).id }),
+  });
   const pki = pkiModule(context, {
     authority,
     events,

@@ -12,6 +12,9 @@ import { identityModule } from '../../cluster/identity/node-module.ts';
 import type { LocalControllerHandle } from '../../cluster/identity/ports.ts';
 import type { Certifier } from '../../cluster/pki/node.ts';
 import { pkiModule } from '../../cluster/pki/node-module.ts';
+import { upgradeModule } from '../../install/node-module.ts';
+import type { Upgrader } from '../../install/ports.ts';
+import { MusterError } from '../../lib/errors.ts';
 import { startInOrder, stopInReverse } from '../../lib/lifecycle.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
@@ -41,6 +44,7 @@ export interface NodeModulesDeps {
   onControllersChanged(): void;
   /** Checks that this node can become a controller, and returns the addresses that it would use. */
   checkController(requirements: ControllerRequirements): Promise<ControllerAddress>;
+  readonly upgrader: Upgrader;
   stopDaemon(): void;
 }
 
@@ -99,6 +103,13 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
     onControllersChanged: deps.onControllersChanged,
     stopDaemon,
   });
+  const upgrade = upgradeModule(context, {
+    upgrader: deps.upgrader,
+    async download(platform) {
+      if (!worker) throw new MusterError('UNAVAILABLE', 'this node has no control link');
+      return await worker.controllerClient.client.openExecutable(platform);
+    },
+  });
   const workerRole: NodeModule = {
     async start() {
       if (!context.membership().node.roles.includes('worker')) return;
@@ -130,6 +141,7 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
     gossip,
     discovery,
     leader,
+    upgrade,
     // `identity` starts before `worker`, so that a controller that finds itself to be a clone of
     // another machine stops before it runs any task.
     identity,

@@ -1,4 +1,5 @@
 /** Handler for `muster upgrade`, which replaces a single-file executable with a signed one. */
+
 import { execFile } from 'node:child_process';
 import { createReadStream } from 'node:fs';
 import { mkdir, open, readdir, readFile, realpath, rename, rm, stat } from 'node:fs/promises';
@@ -17,6 +18,7 @@ import { isSingleExecutable } from '../../lib/subprocess.ts';
 import { version } from '../../lib/version.ts';
 import type { ExecutableView } from '../api.ts';
 import { restartService } from './system-service.ts';
+import { upgradeAll } from './upgrade-all.ts';
 
 /** Timeout for `--version`. Even the slowest machines need only a few seconds. */
 const versionMsMax = 60_000;
@@ -34,13 +36,32 @@ export async function installedExecutable(): Promise<string> {
   return await realpath(process.execPath);
 }
 
-/**
- * Replaces this executable with the cluster's version or a file, and restarts the systemd service.
- */
+interface UpgradeOptions {
+  readonly all?: boolean;
+  readonly older?: boolean;
+  readonly restart?: boolean;
+}
+
 export async function upgrade(
   cli: Cli,
   [path]: readonly string[],
-  { older: mayBeOlder }: { readonly older?: boolean },
+  options: UpgradeOptions,
+): Promise<number> {
+  if (!options.all) return await upgradeThisNode(cli, path, options).then(() => 0);
+  if (path === undefined && !options.older && options.restart !== false)
+    return await upgradeAll(cli);
+  throw new MusterError('INVALID_ARGUMENT', '--all takes no file and no other option', {
+    suggestion: 'first run `sudo muster upgrade FILE` on a controller, then: muster upgrade --all',
+  });
+}
+
+/**
+ * Replaces this executable with the cluster's version or a file, and restarts the systemd service.
+ */
+async function upgradeThisNode(
+  cli: Cli,
+  path: string | undefined,
+  { older: mayBeOlder, restart = true }: UpgradeOptions,
 ): Promise<void> {
   const executable = await installedExecutable();
   const { readPinnedKey, verifyExecutable, hashOfFile } = await cli.daemonCode.commands();
@@ -63,7 +84,7 @@ export async function upgrade(
     replace(cli, executable, { candidate, verify, signal }),
   );
   await cli.note(`upgraded ${executable} from Muster ${version} to ${installed}`);
-  if (await restartService(cli)) return cli.note('restarted the local node');
+  if (restart && (await restartService(cli))) return cli.note('restarted the local node');
   await cli.note(
     `a running node keeps the old version until restarted: ${commandName()} down && ${commandName()} up -d`,
   );

@@ -178,6 +178,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', `/internal/tasks/${missing}/stdin?attempt=1`, 'node'],
   ['GET', `/internal/tasks/${missing}/image?attempt=1`, 'node'],
   ['POST', '/api/v1/node/promote', 'local', {}],
+  ['GET', '/api/v1/nodes/nothing/upgrade', 'viewer'],
+  ['POST', '/api/v1/nodes/nothing/upgrade', 'admin', {}],
   ['GET', '/api/v1/controllers', 'viewer'],
   ['POST', '/api/v1/controllers', 'admin', { nodes: ['nothing'] }],
   ['DELETE', '/api/v1/controllers/nothing', 'admin'],

@@ -126,6 +126,10 @@ export class HttpsControllerFiles implements ControllerClient {
     return await dialWebSocket(url, target.nodeId, credentials(), clock);
   }
 
+  openExecutable(platform: string): Promise<Readable> {
+    return this.#call('GET', `/internal/executables/${platform}`);
+  }
+
   /** Removes this node from the cluster permanently. */
   async leave(): Promise<void> {
     await this.#drain('POST', '/internal/leave');

@@ -92,6 +92,13 @@ export class PrivilegedConnection {
     }
   }
 
+  /** Calls an operation, and does not reconnect afterwards. */
+  async callLast<Which extends Name>(name: Which, input: Input<Which>): Promise<Output<Which>> {
+    const channel = await this.channel();
+    this.#isClosed = true;
+    return await channel.call(name, input);
+  }
+
   close(): void {
     this.#isClosed = true;
     this.channel().then(

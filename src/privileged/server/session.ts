@@ -14,10 +14,13 @@ import { fileHandlers } from './file-handlers.ts';
 import { hostHandlers } from './host-handlers.ts';
 import type { SessionContext } from './session-context.ts';
 import { terminalHandlers } from './terminal-handlers.ts';
+import { upgradeHandlers } from './upgrade-handlers.ts';
 
 export interface SessionSettings extends Omit<WorkloadSettings, 'log'> {
   readonly configFile: ConfigSources['file'];
   readonly servers: UnprivilegedServers;
+  /** The daemon's pid, followed by its flags. */
+  readonly daemonArguments: readonly string[];
 }
 
 export interface Session {
@@ -58,6 +61,7 @@ export function startSession(socket: Socket, settings: SessionSettings): Session
     ...driverHandlers(context),
     ...fileHandlers(context),
     ...terminalHandlers(context),
+    ...upgradeHandlers(context, settings.daemonArguments),
   });
   const ended = daemon.closed.then(async () => {
     await workloads.driver.stop().catch(() => {});

@@ -21,12 +21,10 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
-import type { Platform } from '../../lib/executable.ts';
+import { executableCopiesDirectory, type Platform } from '../../lib/executable.ts';
 import { isSingleExecutable, programArguments, subprocessArguments } from '../../lib/subprocess.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
-
-const copiesDirectory = '/var/lib/muster-executables';
 
 /**
  * Copies that were selected within this time are not deleted, because a node may be about to run
@@ -50,7 +48,7 @@ export async function publicProgram(): Promise<readonly [string, ...string[]]> {
     files.every(([, { mode }]) => (mode & 0o004) !== 0) &&
     roots.every((root) => findPrivateDirectory(root) === undefined);
   if (isPublic) return [runtime, ...programArguments(import.meta.url)];
-  const path = join(copiesDirectory, fingerprintOf(files), 'muster');
+  const path = join(executableCopiesDirectory, fingerprintOf(files), 'muster');
   if (!statSync(path, { throwIfNoEntry: false })) await createCopy(path);
   // Marks the copy as recently used. This fails on a read-only disk, where nothing is deleted either.
   const now = new Date(createSystemClock().wallNow());
@@ -89,7 +87,8 @@ async function createCopy(path: string): Promise<void> {
   try {
     await removeUnusedCopies(startingMsMax);
     await mkdir(dirname(path), { recursive: true });
-    for (const directory of [copiesDirectory, dirname(path)]) await chmod(directory, 0o755);
+    for (const directory of [executableCopiesDirectory, dirname(path)])
+      await chmod(directory, 0o755);
     if (isSingleExecutable(import.meta.url)) await copyFile('/proc/self/exe', temporary);
     else {
       const args = [...subprocessArguments('__program', import.meta.url), ownPlatform(), temporary];
@@ -100,12 +99,16 @@ async function createCopy(path: string): Promise<void> {
     await link(temporary, path).catch(() => stat(path));
   } catch (error) {
     const output = error instanceof Error && 'stdout' in error ? String(error.stdout) : '';
-    throw new MusterError('UNAVAILABLE', `cannot create a copy of Muster in ${copiesDirectory}`, {
-      details: `only root can read this installation; ${output || String(error)}`,
-      suggestion:
-        'free 400 MB of disk space, or move Muster to a directory that all users can read',
-      cause: error,
-    });
+    throw new MusterError(
+      'UNAVAILABLE',
+      `cannot create a copy of Muster in ${executableCopiesDirectory}`,
+      {
+        details: `only root can read this installation; ${output || String(error)}`,
+        suggestion:
+          'free 400 MB of disk space, or move Muster to a directory that all users can read',
+        cause: error,
+      },
+    );
   } finally {
     await rm(temporary, { force: true });
   }
@@ -123,14 +126,16 @@ function ownPlatform(): Platform {
  * @param unusedMsMin Keeps copies that were selected more recently, because a node may be about to run them.
  */
 export async function removeUnusedCopies(unusedMsMin = 0): Promise<void> {
-  for (const name of await readdir(copiesDirectory).catch(() => [])) {
-    const found = await stat(join(copiesDirectory, name)).catch(() => undefined);
+  for (const name of await readdir(executableCopiesDirectory).catch(() => [])) {
+    const found = await stat(join(executableCopiesDirectory, name)).catch(() => undefined);
     if (found === undefined || createSystemClock().wallNow() - found.mtimeMs < unusedMsMin)
       continue;
     // Delete a copy only if it can be opened for writing. That fails with ETXTBSY while the copy
     // runs, and with ENOENT while it is being built.
-    const file = await open(join(copiesDirectory, name, 'muster'), 'r+').catch(() => undefined);
+    const file = await open(join(executableCopiesDirectory, name, 'muster'), 'r+').catch(
+      () => undefined,
+    );
     await file?.close();
-    if (file) await rm(join(copiesDirectory, name), { recursive: true, force: true });
+    if (file) await rm(join(executableCopiesDirectory, name), { recursive: true, force: true });
   }
 }

@@ -44,6 +44,8 @@ export interface ControllerTarget {
 export interface ControllerClient extends ControllerFiles {
   /** Responds to a `terminal_request` or a `connection_request`. */
   openChannel(kind: 'terminals' | 'connections', id: string): Promise<Channel>;
+  /** Streams the controller's Muster executable for a platform. */
+  openExecutable(platform: string): Promise<Readable>;
   /** Permanently removes this node from the cluster. */
   leave(): Promise<void>;
   stop(): Promise<void>;

@@ -335,6 +335,13 @@ const table = [
       'accounts and groups that sign in with the viewer role; an account that matches several roles gets the highest',
   },
   {
+    key: 'upgrade.remote',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'on',
+    description:
+      'whether cluster admins can upgrade this node with `muster upgrade --all`; the node always verifies the signature',
+  },
+  {
     key: 'worker.shell',
     kind: { oneOf: ['on', 'off'] },
     default: 'off',

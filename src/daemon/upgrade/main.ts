@@ -1,0 +1,56 @@
+/**
+ * The subprocess that performs the steps of a remote upgrade with the permissions of the machine's
+ * owner. It reports an error on stderr.
+ *
+ * - `install` reads an executable from stdin, and passes it to `muster upgrade`, which verifies it.
+ * - `restart PID FLAGS...` runs in the new executable, as root. It prepares the data directory and
+ *   replaces the privileged process for the stopped daemon with this pid, which then restarts itself.
+ */
+import { spawnSync } from 'node:child_process';
+import { createWriteStream } from 'node:fs';
+import { mkdir, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { pipeline } from 'node:stream/promises';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { executableBytesMax } from '../../lib/executable.ts';
+import { prepareRestart } from '../drop-privileges.ts';
+
+/** Resolves with the exit code. */
+export async function runUpgrade([step, pid, ...flags]: readonly string[]): Promise<number> {
+  try {
+    if (step === 'install') return await install();
+    await prepareRestart(Number(pid), flags);
+    return 0;
+  } catch (error) {
+    const { message, details } = toMusterError(error);
+    process.stderr.write(`${[message, details].filter(Boolean).join(': ')}\n`);
+    return 1;
+  }
+}
+
+async function install(): Promise<number> {
+  const executable = process.execPath;
+  // `muster upgrade` deletes directories with this name if their process has been killed.
+  const directory = `${executable}.new-${process.pid}`;
+  await mkdir(directory, { mode: 0o700 });
+  try {
+    const file = join(directory, 'download');
+    await pipeline(process.stdin, limitSize, createWriteStream(file, { mode: 0o600 }));
+    const { status } = spawnSync(executable, ['upgrade', '--no-restart', file], {
+      stdio: 'inherit',
+    });
+    return status ?? 1;
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+async function* limitSize(chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
+  let sizeBytes = 0;
+  for await (const chunk of chunks) {
+    sizeBytes += chunk.length;
+    if (sizeBytes > executableBytesMax)
+      throw new MusterError('PAYLOAD_TOO_LARGE', 'the executable is too large');
+    yield chunk;
+  }
+}

@@ -1,0 +1,36 @@
+/** Connects remote upgrades to the host, and restarts the daemon in place. */
+import type { Upgrader } from '../../install/ports.ts';
+import { installedPath } from '../../install/remote-upgrade.ts';
+import { platforms } from '../../lib/executable.ts';
+import type { DaemonArguments } from '../config.ts';
+import type { Host } from '../host.ts';
+
+export function createUpgrader(host: Host, restart: () => void): Upgrader {
+  return {
+    obstacle: () => host.upgrades.obstacle(),
+    async platform() {
+      const current = await (await import('../../install/runtimes.ts')).currentPlatform();
+      return platforms.find((platform) => platform === current) ?? null;
+    },
+    runningHash: async () =>
+      (await import('../../install/signed-file.ts')).hashOf('/proc/self/exe'),
+    install: (executable) => host.upgrades.install(executable),
+    restart,
+  };
+}
+
+/**
+ * Replaces this process, whose node has stopped, with the installed executable. The pid stays the
+ * same, so this works under any service manager and in a terminal.
+ */
+export async function restartInPlace(
+  host: Host,
+  { flags, configPath }: DaemonArguments,
+): Promise<never> {
+  await host.upgrades.prepareRestart();
+  // Flags that apply to one start only, such as `--join`, are left out.
+  const given = Object.entries({ ...flags, '--config': configPath ?? undefined });
+  const args = given.flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]));
+  if (process.execve === undefined) throw new Error('the runtime has no execve');
+  return process.execve(installedPath, [installedPath, '__daemon', ...args], { ...process.env });
+}
