@@ -283,7 +283,8 @@ describe('the single executable', () => {
 
       const { code, stdout } = await clone('upgrade', '--all', '--format', 'csv').then(
         () => assert.fail('the command ignored a failure'),
-        (error: { code: number; stdout: string }) => error,
+        // `execFile` adds these fields to its errors.
+        (error: unknown) => error as { code: number; stdout: string },
       );
       assert.equal(code, 1);
       assert.match(stdout, /^a-upgraded,upgraded,99\.0\.0/m);

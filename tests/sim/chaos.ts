@@ -26,7 +26,7 @@ export class Chaos {
   readonly #verdicts = new Map<string, GossipVerdict>();
 
   constructor(deps: {
-    environment: SimEnvironment;
+    environment: SimEnvironment & { readonly controller: Controller };
     store: SimStore;
     newMachine: (index: number) => Machine;
   }) {

@@ -44,6 +44,10 @@ export class Controller {
   isDiskFull = false;
   /** The node on the controller's machine, if there is one. Set it before `start`. */
   ownNodeId: string | null = null;
+  /** With several controllers: whether this one believes that it holds the leader lease. */
+  holdsLease = () => true;
+  /** With several controllers: whether the store would accept a commit from this one. */
+  mayCommit = () => true;
   readonly #world: World;
   readonly #oracle: Oracle;
   readonly #store: SimStore;
@@ -127,7 +131,8 @@ export class Controller {
       else link.closeByController();
     }
     const batch = this.#committing;
-    if (batch && !this.isDiskFull && this.#world.random.chance(0.5)) this.#apply(batch);
+    if (batch && !this.isDiskFull && this.mayCommit() && this.#world.random.chance(0.5))
+      this.#apply(batch);
     this.#committing = null;
     this.#release = () => {};
     this.#instance = null;
@@ -210,7 +215,8 @@ export class Controller {
     const nodeId = session.machine.id;
     if (message.message_type === 'register') {
       const isLate = session.id < (instance.dispatcher.node(nodeId)?.lastSession ?? 0);
-      if (isLate || !this.#store.members.has(nodeId)) return session.closeByController();
+      if (isLate || !this.holdsLease() || !this.#store.members.has(nodeId))
+        return session.closeByController();
       const older = instance.sessions.get(nodeId);
       instance.sessions.set(nodeId, session);
       if (older && older !== session) older.closeByController();
@@ -315,7 +321,7 @@ export class Controller {
       : random.logarithmic(1, Math.max(2, this.faults.commitMs));
     instance.host.after(commitMs, () => {
       this.#committing = null;
-      if (this.isDiskFull || random.chance(this.faults.commitFails)) {
+      if (this.isDiskFull || !this.mayCommit() || random.chance(this.faults.commitFails)) {
         return this.#onCommitFailed(instance, batch, waiters);
       }
       this.#apply(batch);
@@ -369,7 +375,8 @@ export class Controller {
     for (const send of sends) {
       const session = instance.sessions.get(send.nodeId);
       if (session?.id !== send.session || !instance.dispatcher.isCurrent(send)) continue;
-      session.toWorker(send.draft);
+      if (this.holdsLease()) session.toWorker(send.draft);
+      else session.closeByController();
     }
   }
 }

@@ -22,7 +22,7 @@ export interface Directory {
 export interface SimEnvironment {
   readonly world: World;
   readonly oracle: Oracle;
-  readonly controller: Controller;
+  readonly controller: Pick<Controller, 'accept'>;
   readonly timing: Timing;
   faults: Faults;
 }

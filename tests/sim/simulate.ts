@@ -6,7 +6,7 @@ import { defaultTiming, type Timing } from '../../src/tasks/model/timing.ts';
 import { Chaos } from './chaos.ts';
 import { Controller } from './controller.ts';
 import { type Faults, randomFaults } from './faults.ts';
-import { Machine, type SimEnvironment } from './machine.ts';
+import { Machine } from './machine.ts';
 import { Oracle } from './oracle.ts';
 import { SimStore } from './store.ts';
 import { Workload } from './workload.ts';
@@ -76,7 +76,7 @@ function runScenario(world: World, seed: number, faults: Faults): Summary {
   const store = new SimStore(world);
   const oracle = new Oracle(world, store);
   const controller = new Controller({ world, oracle, store, timing, faults });
-  const environment: SimEnvironment = { world, oracle, controller, timing, faults };
+  const environment = { world, oracle, controller, timing, faults };
   const newMachine = (index: number) => {
     const milliCpus = index === 0 ? 4000 : random.pick([500, 1000, 2000, 8000]);
     const memoryBytes = index === 0 ? 2 ** 32 : random.pick([1, 2, 8]) * 2 ** 30;

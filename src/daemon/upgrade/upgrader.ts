@@ -32,5 +32,6 @@ export async function restartInPlace(
   const given = Object.entries({ ...flags, '--config': configPath ?? undefined });
   const args = given.flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]));
   if (process.execve === undefined) throw new Error('the runtime has no execve');
+  // oxlint-disable-next-line eslint/no-restricted-properties -- the new daemon reads its settings there
   return process.execve(installedPath, [installedPath, '__daemon', ...args], { ...process.env });
 }
