@@ -23,21 +23,24 @@ const rounds = 7;
  * No-op tasks per second through the store and the control link. Each task is submitted, claimed
  * and completed, and every step is durable. First measures an upper bound (the same steps in a
  * minimal program), then alternates with a tuned graphile-worker on PostgreSQL, and with
- * Muster's own PostgreSQL store.
+ * Muster's own PostgreSQL and etcd stores.
  */
 export async function run(): Promise<void> {
   console.log(`bare SQLite, TLS and JSON lines: ${Math.round(await bare())} jobs/s`);
   const ratios: number[] = [];
   const storeRatios: number[] = [];
+  const etcdRatios: number[] = [];
   for (let round = 0; round < rounds; round++) {
     const peer = await graphile();
     const { tasksPerSecond, delayMs } = await measureNoop(warmUpCount, count);
     const withPostgres = await onPostgres();
+    const { tasksPerSecond: withEtcd } = await measureNoop(warmUpCount, count, 'etcd');
+    etcdRatios.push(withEtcd / tasksPerSecond);
     ratios.push(tasksPerSecond / peer);
     storeRatios.push(withPostgres / tasksPerSecond);
     console.log(
       `no-op tasks/s: ${Math.round(tasksPerSecond)}, event-loop delay p99 ${delayMs.toFixed(1)} ms; ` +
-        `on PostgreSQL: ${Math.round(withPostgres)}; graphile-worker: ${peer}`,
+        `on PostgreSQL: ${Math.round(withPostgres)}; on etcd: ${Math.round(withEtcd)}; graphile-worker: ${peer}`,
     );
   }
   console.log(`${spread(ratios)} of graphile-worker, median of ${rounds} rounds`);
@@ -48,6 +51,8 @@ export async function run(): Promise<void> {
   record('No-op task throughput on PostgreSQL, relative to SQLite', median(storeRatios), '×', {
     min: 0.7,
   });
+  console.log(`etcd journal: ${spread(etcdRatios)} of SQLite`);
+  record('No-op task throughput on etcd, relative to SQLite', median(etcdRatios), '×', { min: 0.6 });
 }
 
 async function onPostgres(): Promise<number> {

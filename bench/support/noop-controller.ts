@@ -18,6 +18,7 @@ import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
 import { Queue } from '../../src/tasks/controller/queue.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { createThrowawayAuthority } from '../../tests/support/throwaway-authority.ts';
+import { replicateThroughEtcd } from './etcd-store.ts';
 
 /** Number of tasks per submit call. */
 const batchSize = 100;
@@ -33,7 +34,7 @@ export interface NoopFigures {
 /**
  * Runs no-op tasks through a new controller (queue, store, link server) and a
  * worker. Each runs in a separate process with the same JavaScriptCore settings as a daemon.
- * @param setting `sqlite`, or the URL of an empty PostgreSQL database.
+ * @param setting `sqlite`, `etcd`, or the URL of an empty PostgreSQL database.
  */
 export async function measureNoop(
   warmUpCount: number,
@@ -101,9 +102,10 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
 }
 
 async function openWritable(setting: string, directory: string): Promise<Store> {
-  if (setting === 'sqlite') {
+  if (setting === 'sqlite' || setting === 'etcd') {
     const store = createSqliteStore({ path: join(directory, 'store.sqlite') });
     await store.open();
+    if (setting === 'etcd') await replicateThroughEtcd(store, directory);
     return store;
   }
   const store = createPostgresStore({

@@ -41,8 +41,8 @@ describe('a node under attack from unauthenticated clients and hostile members',
         .client()
         .then((client) => client.request('POST /keys', { name: 'attacker', role: 'operator' }))
     ).key;
-    member = await credentialsOf(worker);
-    removedMember = await credentialsOf(removed);
+    member = worker.tlsCredentials();
+    removedMember = removed.tlsCredentials();
     await worker.powerOff();
     await removed.powerOff();
     await controller.expect('nodes', 'remove', 'removed', '--yes');
@@ -295,17 +295,6 @@ describe('the CLI with hostile arguments', () => {
     assert.equal(await node.expect('run', '--', 'echo', 'well'), 'well\n');
   });
 });
-
-/** Reads a node's certificate and private key, as an attacker who stole them would. */
-async function credentialsOf(node: MusterNode) {
-  const read = (file: string) => readFile(join(node.home, 'identity', file), 'utf8');
-  const membership = JSON.parse(await read('membership.json'));
-  return {
-    nodeId: String(membership.node.id),
-    key: await read('tls.key'),
-    cert: String(membership.certificate_pem),
-  };
-}
 
 /** Creates a certificate for the same node ID, issued by the CA of another cluster. */
 async function forged(nodeId: string): Promise<SecureContextOptions> {

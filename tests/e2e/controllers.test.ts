@@ -4,6 +4,9 @@ import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { ControllerStateView } from '../../src/cluster/controllers/api.ts';
+import { peerProtocols } from '../../src/cluster/controllers/model/peer-protocols.ts';
+import { encodeFrameHead } from '../../src/lib/rpc/frames.ts';
+import { Tunnel } from './support/tunnel.ts';
 import { until } from '../support/until.ts';
 import { controllersOf, untilLeader, untilRedundant } from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
@@ -42,6 +45,27 @@ describe('three controllers', () => {
       all.map(({ name }) => [name, true]),
     );
     assert.equal(list.filter(({ leader }) => leader).length, 1);
+  });
+
+  test("a worker's certificate opens neither the controllers' RPC nor etcd", async () => {
+    const [target = worker, controller = worker] = all;
+    const tunnel = await Tunnel.open(worker.machine, bed.lan.addressOf(target.machine), 7443);
+    const requests = {
+      [peerProtocols.rpc]: encodeFrameHead({ type: 'call', id: 1, name: 'snapshot', value: {} }, 0),
+      [peerProtocols.etcd]: 'GET /members HTTP/1.1\r\nHost: etcd\r\n\r\n',
+    };
+    const responds = async (protocol: string, credentials: object) => {
+      const socket = await tunnel.connect({ ...credentials, ALPNProtocols: [protocol] });
+      socket.write(requests[protocol as keyof typeof requests]);
+      const { promise, resolve } = Promise.withResolvers<boolean>();
+      socket.once('data', () => resolve(true)).once('close', () => resolve(false));
+      return await promise.finally(() => void socket.destroy());
+    };
+    for (const protocol of Object.keys(requests)) {
+      assert.equal(await responds(protocol, controller.tlsCredentials()), true, protocol);
+      assert.equal(await responds(protocol, worker.tlsCredentials()), false, protocol);
+      assert.equal(await responds(protocol, {}), false, protocol);
+    }
   });
 
   test('another controller takes over when the leader loses power', async (context) => {

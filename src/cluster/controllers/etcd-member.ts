@@ -60,8 +60,10 @@ export interface MemberRecord {
   readonly journalId: string;
   /** The generation of the controller set at that time. */
   readonly generation: number;
-  /** The names of the members at that time. With only this member, it creates the etcd cluster. */
+  /** The names of the members at that time. */
   readonly members: readonly string[];
+  /** True if the member creates the etcd cluster, instead of joining it. */
+  readonly isFounder?: boolean;
 }
 
 export interface EtcdMemberDeps {
@@ -224,7 +226,7 @@ export class EtcdMember {
     return restartMs;
   }
 
-  #flags({ journalId, members }: MemberRecord): readonly string[] {
+  #flags({ journalId, members, isFounder }: MemberRecord): readonly string[] {
     const name = memberNameOf(this.#deps.nodeId);
     // An election must end well within the lease, or the loss of any member would end the lease.
     const electionMs = Math.round(this.#deps.leaseMs / 4);
@@ -236,7 +238,7 @@ export class EtcdMember {
       'listen-client-urls': peerUrlOf('client'),
       'advertise-client-urls': peerUrlOf('client'),
       'initial-cluster': members.map((each) => `${each}=${peerUrlOf(each)}`).join(','),
-      'initial-cluster-state': members.length === 1 ? 'new' : 'existing',
+      'initial-cluster-state': isFounder ? 'new' : 'existing',
       'initial-cluster-token': journalId,
       'election-timeout': electionMs,
       'heartbeat-interval': Math.floor(electionMs / 5),

@@ -238,6 +238,13 @@ export class MusterNode {
     return this.#client;
   }
 
+  /** Reads the node's certificate and private key, as an attacker who stole them would. */
+  tlsCredentials(): { readonly nodeId: string; readonly key: string; readonly cert: string } {
+    const read = (file: string) => readFileSync(join(this.home, 'identity', file), 'utf8');
+    const membership = JSON.parse(read('membership.json'));
+    return { nodeId: membership.node.id, key: read('tls.key'), cert: membership.certificate_pem };
+  }
+
   /** Returns the last lines of the daemon's log. */
   log(lines = 40): string {
     if (!existsSync(this.logPath)) return '(no log)';
