@@ -52,7 +52,9 @@ export async function run(): Promise<void> {
     min: 0.7,
   });
   console.log(`etcd journal: ${spread(etcdRatios)} of SQLite`);
-  record('No-op task throughput on etcd, relative to SQLite', median(etcdRatios), '×', { min: 0.6 });
+  record('No-op task throughput on etcd, relative to SQLite', median(etcdRatios), '×', {
+    min: 0.6,
+  });
 }
 
 async function onPostgres(): Promise<number> {

@@ -28,7 +28,12 @@ export async function replicateThroughEtcd(store: Replica, directory: string): P
     const home = join(directory, nodeId);
     return new EtcdMember({ home, nodeId, leaseMs: 3000, searchPath, clock, log, dial });
   });
-  const record = { journalId: 'bench', generation: 0, members: nodeIds.map(memberNameOf), isFounder: true };
+  const record = {
+    journalId: 'bench',
+    generation: 0,
+    members: nodeIds.map(memberNameOf),
+    isFounder: true,
+  };
   for (const [at, member] of members.entries()) {
     await member.relayTo(nodeIds.toSpliced(at, 1));
     await member.create(record);
@@ -36,6 +41,9 @@ export async function replicateThroughEtcd(store: Replica, directory: string): P
   const [leader] = members;
   if (!leader) throw new Error('there are no members');
   const journal = new EtcdJournal(leader.client, clock);
-  await until('etcd grants the lease', async () => (await journal.acquire('one', 3_600_000)) ?? false);
+  await until(
+    'etcd grants the lease',
+    async () => (await journal.acquire('one', 3_600_000)) ?? false,
+  );
   new JournalReplica(store, journal).begin(record.journalId);
 }

@@ -6,11 +6,11 @@ import { describe, test } from 'node:test';
 import type { ControllerStateView } from '../../src/cluster/controllers/api.ts';
 import { peerProtocols } from '../../src/cluster/controllers/model/peer-protocols.ts';
 import { encodeFrameHead } from '../../src/lib/rpc/frames.ts';
-import { Tunnel } from './support/tunnel.ts';
 import { until } from '../support/until.ts';
 import { controllersOf, untilLeader, untilRedundant } from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
+import { Tunnel } from './support/tunnel.ts';
 
 const echoSecret = ['run', '--secret', 'WORD', '--', 'sh', '-c', 'echo "$WORD"'];
 

@@ -81,7 +81,12 @@ export class EtcdReplication {
     const { nodeId, leaseMs, clock } = this.#deps;
     const journalId = randomUUID();
     const endMs = clock.now() + startMsMax;
-    await this.member.create({ journalId, generation, members: [memberNameOf(nodeId)], isFounder: true });
+    await this.member.create({
+      journalId,
+      generation,
+      members: [memberNameOf(nodeId)],
+      isFounder: true,
+    });
     while (clock.now() < endMs && this.member.problem === null) {
       await pause(clock, startCheckMs);
       const sentMs = clock.now();

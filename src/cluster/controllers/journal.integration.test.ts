@@ -110,7 +110,12 @@ describe('replicas of one journal', { skip }, () => {
     const log = { debug() {}, info() {}, warn() {}, error() {} };
     const dial = () => Promise.reject(new Error('there are no other members'));
     member = new EtcdMember({ home, nodeId: 'one', leaseMs: 2000, searchPath, clock, log, dial });
-    await member.create({ journalId: 'test', generation: 0, members: [memberNameOf('one')], isFounder: true });
+    await member.create({
+      journalId: 'test',
+      generation: 0,
+      members: [memberNameOf('one')],
+      isFounder: true,
+    });
     [leader, follower] = [await openController(), await openController()];
     await until(
       'etcd grants the lease',
