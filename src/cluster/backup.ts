@@ -52,12 +52,14 @@ type Manifest = Static<typeof Manifest>;
 /**
  * Writes a backup of a running controller to a new directory, with mode 0700 because it holds the
  * CA key. Rejects with CONFLICT if the directory is not empty, or with STORAGE_FULL.
+ * @param collectFiles Brings the task files of other controllers into the data directory.
  */
 export async function createBackup(
   home: string,
   store: Store,
   directory: string,
   clock: Clock,
+  collectFiles: () => Promise<void> = async () => {},
 ): Promise<readonly string[]> {
   assertEmpty(directory, await readdir(directory).catch(() => []));
   const partial = `${directory}.partial`;
@@ -72,6 +74,8 @@ export async function createBackup(
     await copyIfExists(join(home, authorityDirectory), join(partial, authorityDirectory));
     await store.backup(join(partial, storeFileName));
     verifyBackup(join(partial, storeFileName));
+    // Files are stored before the commits that refer to them, so collect them after the store.
+    await collectFiles();
     for (const name of [...copiedDirectories, ...copiedFiles])
       await copyIfExists(join(home, name), join(partial, name));
     const files = await finishBackup(partial, clock.wallNow());
@@ -113,7 +117,9 @@ async function copyIfExists(from: string, to: string): Promise<void> {
   const found = await stat(from).catch(() => undefined);
   if (!found) return;
   await mkdir(dirname(to), { recursive: true, mode: 0o700 });
-  await cp(from, to, { recursive: true, preserveTimestamps: true, dereference: true });
+  // Files that are still being received can disappear during the copy.
+  const filter = (path: string) => !path.endsWith('/blobs/incoming');
+  await cp(from, to, { recursive: true, preserveTimestamps: true, dereference: true, filter });
 }
 
 async function buildManifest(directory: string, wallNow: number): Promise<Manifest> {

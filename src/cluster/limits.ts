@@ -9,6 +9,16 @@ export const clusterLimits = {
   /** Controllers in the cluster. At most five of them vote. */
   controllersMax: 7,
   /**
+   * Disk space that a controller leaves free when it copies task files from another controller (5% of
+   * the disk if that is less).
+   */
+  fileCopiesKeepFreeBytes: 256 << 20,
+  /**
+   * Deletions of task files that are remembered for a controller that is down. Older files return
+   * with that controller, and expire again later.
+   */
+  fileTombstonesMax: 50_000,
+  /**
    * Directories that a node's owner can share with tasks. A longer list is rejected with HTTP 400.
    */
   sharedDirectoriesMax: 64,

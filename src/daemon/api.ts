@@ -12,7 +12,10 @@ import {
   refTo,
 } from '../platform/http/api/endpoint.ts';
 
-export const Backup = named('Backup', Type.Object({ directory: Type.String(), files: Texts }));
+export const Backup = named(
+  'Backup',
+  Type.Object({ directory: Type.String(), files: Texts, warnings: Type.Optional(Texts) }),
+);
 export type BackupView = Wire<typeof Backup>;
 
 export const Shutdown = namedObject('Shutdown', {

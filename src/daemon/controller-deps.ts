@@ -10,7 +10,6 @@ import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
 import { lookUpHost } from '../gateway/mdns-lookup.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
-import { limits } from '../lib/limits.ts';
 import type { CommandLine } from '../lib/ports/process.ts';
 import { NodeProcess } from '../lib/system/current-process.ts';
 import { version } from '../lib/version.ts';
@@ -21,7 +20,6 @@ import { TlsListener } from '../platform/link/tls/listener.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import { openSecretBox } from '../services/secrets/secret-box.ts';
 import { fileRetentionPolicy } from '../tasks/controller/retention.ts';
-import { FileBlobs } from '../tasks/files/blob-store.ts';
 import type { ControllerDeps } from './controller/controller.ts';
 import type { Host } from './host.ts';
 
@@ -49,7 +47,7 @@ export async function openControllerDeps(
 ): Promise<OpenControllerDeps> {
   const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
   const { env } = process;
-  const blobs = new FileBlobs(join(home, 'blobs'), clock, limits.blobsKeepFreeBytes);
+  const blobs = role.newBlobs();
   const programs = new ExecutableBuildCache({ home, clock, env, signer: await runningSigner() });
   const ownProcess = new NodeProcess();
   const authorities = new AuthorityStore(home, clock, localAddresses.domain);
@@ -104,13 +102,14 @@ export async function openControllerDeps(
     gossipKeys: () => gossipKeys(config, membership()),
     isGossipKeyPinned: isKeyPinned(config),
   };
-  await blobs.start();
   await programs.start();
+  await blobs.start();
   return {
     controllerDeps,
     listener: () => listener,
     async release() {
       ownProcess.stop();
+      await blobs.repair.stop();
       await programs.stop();
     },
   };

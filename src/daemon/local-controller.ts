@@ -3,7 +3,7 @@
  * changes, and opens the controller whenever the role requires it.
  */
 import type { X509Certificate } from 'node:crypto';
-import { resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import type { TLSSocket } from 'node:tls';
 import type { PromotionView } from '../cluster/controllers/api.ts';
 import {
@@ -21,6 +21,7 @@ import type { ControllerAddress } from '../cluster/enrolment/model/join-messages
 import { readAuthorityFiles } from '../cluster/identity/authority-files.ts';
 import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { limits } from '../lib/limits.ts';
 import { Mutex } from '../lib/mutex.ts';
 import { type Repeater, repeat } from '../lib/repeat.ts';
 import { version } from '../lib/version.ts';
@@ -28,6 +29,7 @@ import { leaderLeaseMs, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions, ServedApp } from '../platform/http/server.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
+import { FileBlobs } from '../tasks/files/blob-store.ts';
 import type { BackupView } from './api.ts';
 import type { Controller } from './controller/controller.ts';
 import type { OpenControllerDeps } from './controller-deps.ts';
@@ -129,10 +131,14 @@ export class LocalController {
     if (!this.#store) throw notController();
     const { createBackup } = await import('../cluster/backup.ts');
     const target = resolve(directory);
-    return {
-      directory: target,
-      files: await createBackup(home, this.#store, target, context.clock),
-    };
+    const warnings: string[] = [];
+    const files = await createBackup(home, this.#store, target, context.clock, async () => {
+      for (const name of (await this.#role?.collectFiles()) ?? [])
+        warnings.push(
+          `controller ${name} is unreachable; the backup lacks any task files that only it holds`,
+        );
+    });
+    return { directory: target, files, warnings };
   }
 
   /** Checks that this node can become a controller, and returns the addresses that it would use. */
@@ -155,6 +161,7 @@ export class LocalController {
       if (!this.#role) throw notController();
       const plan = await this.#role.checkPromotion();
       if (isDryRun) return { ...plan, is_promoted: false };
+      await this.#role.collectFiles();
       const set = promotedSet(
         this.#knownSet(),
         controllerAddressOf(context),
@@ -230,8 +237,11 @@ export class LocalController {
     // The set may have changed meanwhile. The check that this triggered then gives up the role.
     if (!this.#noteServedSet()) return;
     const settings = Object.entries(config).filter(([key]) => leaderSettings.test(key));
+    const blobs = new FileBlobs(join(home, 'blobs'), context.clock, limits.blobsKeepFreeBytes);
+    await blobs.start();
     this.#role = new ControllerRole({
       home,
+      blobs,
       nodeId: context.identity.nodeId,
       store: this.#store,
       searchPath,

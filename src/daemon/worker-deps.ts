@@ -48,7 +48,14 @@ export async function createWorkerDeps(
     gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
     dial: createTlsDialer(credentials),
-    controllerServer: (target) => new HttpsControllerFiles({ clock, credentials, target, cache }),
+    controllerServer: (target) =>
+      new HttpsControllerFiles({
+        clock,
+        credentials,
+        target,
+        cache,
+        hasSeveralControllers: () => context.membership().controllers.length > 1,
+      }),
     async queryTimeServer(server, signal) {
       const { queryTimeServer } = await import('../cluster/inventory/probes/sntp-client.ts');
       return queryTimeServer({ host: server }, { clock, random, signal });

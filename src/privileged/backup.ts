@@ -53,7 +53,7 @@ export async function backUpAsRoot(
     const files = await finishBackup(partial, createSystemClock().wallNow());
     await rename(partial, directory);
     await syncPath(dirname(directory));
-    return { directory, files };
+    return { ...created, directory, files };
   } catch (error) {
     await rm(partial, { recursive: true, force: true }).catch(() => {});
     throw toMusterError(error);

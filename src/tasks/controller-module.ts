@@ -141,12 +141,20 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
   function neededFiles(): ReadonlySet<string> {
     const { services, groups, schedules } = taskCreators;
     const forFutureTasks = [services, groups, schedules].flatMap((one) => one.neededFiles());
-    return queue.neededFiles().union(new Set(forFutureTasks));
+    return queue.neededFiles().union(new Set([...forFutureTasks, ...stdin.neededFiles()]));
   }
 
   const { accountBytesMax } = fileRetention;
   const uploads = new Uploads({ blobs, clock, accountBytesMax, neededFiles });
-  const stdin = new StdinSpool(stdinDirectory, queue, clock, uploads);
+  const stdin: StdinSpool = new StdinSpool({
+    directory: stdinDirectory,
+    queue,
+    clock,
+    disk: uploads,
+    store,
+    blobs,
+    releaseFile: (sha256) => retention.release([sha256]),
+  });
   const retention = new Retention({
     store,
     blobs,

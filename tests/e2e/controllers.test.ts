@@ -1,7 +1,9 @@
 /** End-to-end tests of several controllers on etcd: adding, failover, transfer, removal and promotion. */
 import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { describe, test } from 'node:test';
 import type { ControllerStateView } from '../../src/cluster/controllers/api.ts';
 import { peerProtocols } from '../../src/cluster/controllers/model/peer-protocols.ts';
@@ -17,6 +19,24 @@ const echoSecret = ['run', '--secret', 'WORD', '--', 'sh', '-c', 'echo "$WORD"']
 async function setSecret(node: MusterNode, value: string): Promise<void> {
   const { exitCode, stderr } = await node.muster(['secrets', 'set', 'WORD'], { stdin: value });
   assert.equal(exitCode, 0, stderr);
+}
+
+/** Submits a task that prints its input file and its stdin, and that waits for a node named `late`. */
+async function submitWithFiles(node: MusterNode, input: string): Promise<string> {
+  const client = await node.client();
+  const [bytes, sha256] = [Buffer.from(input), createHash('sha256').update(input).digest('hex')];
+  await client.putBlob(sha256, bytes.length, Readable.from([bytes]));
+  const [id = ''] = await client.submitTasks([
+    {
+      command: ['cat', 'input', '-'],
+      inputs: [{ path: 'input', sha256, size_bytes: bytes.length }],
+      stdin: 'stream',
+      queue_if_unsatisfiable: true,
+      requirements: { node: 'late' },
+    },
+  ]);
+  await client.sendStdin(id, Readable.from([Buffer.from('stdin')]));
+  return id;
 }
 
 const runsEtcd = ({ machine }: MusterNode) =>
@@ -71,6 +91,7 @@ describe('three controllers', () => {
   test('another controller takes over when the leader loses power', async (context) => {
     const leader = await untilLeader(worker, all);
     await setSecret(leader, 'second');
+    const taskId = await submitWithFiles(worker, 'input and ');
     await bed.lan.cut(leader.machine);
     const startMs = performance.now();
     await leader.powerOff();
@@ -78,6 +99,12 @@ describe('three controllers', () => {
     context.diagnostic(`failover took ${Math.round(performance.now() - startMs)} ms`);
     assert.equal(await successor.expect(...echoSecret), 'second\n');
     assert.match(await worker.expect('events', '--kind', 'cluster'), /took over from/);
+    await successor.expect('nodes', 'rename', 'worker', 'late');
+    await successor.untilTask(taskId, 'the task completes', ({ state }) => state === 'completed');
+    assert.equal(await successor.expect('tasks', 'logs', taskId), 'input and stdin');
+    await successor.expect('nodes', 'rename', 'late', 'worker');
+    const backup = await successor.muster(['backup', join(successor.home, '..', 'backup')]);
+    assert.match(backup.stderr, new RegExp(`controller ${leader.name} is unreachable`));
 
     // The old leader misses a CA rotation, and must receive the new key when it returns.
     await successor.expect('ca', 'regen', '--yes');

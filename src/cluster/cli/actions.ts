@@ -1,4 +1,5 @@
 /** Handlers for `status`, `network`, `backup`, `restore`, `store` and `config`. */
+
 import { resolve } from 'node:path';
 import { type Cli, commandName, listing, showing } from '../../cli/cli.ts';
 import type { Tone } from '../../cli/output.ts';
@@ -6,6 +7,7 @@ import { columnsOf, type View, viewOf } from '../../cli/render/column.ts';
 import type { BackupView } from '../../daemon/api.ts';
 import type { MigratedStore } from '../../daemon/model/store-migration.ts';
 import { formatDuration } from '../../lib/duration.ts';
+import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { StatusView } from '../api.ts';
 import type { NetworkView, UnknownPeerView } from '../discovery/api.ts';
@@ -17,15 +19,18 @@ type Arguments = readonly string[];
 const backupView = viewOf<BackupView>('directory', {
   directory: {},
   files: { value: ({ files }) => files.length },
+  warnings: [],
 });
 
 export async function backup(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const client = await cli.localClient();
   const create = (target: string) => client.backup(target);
-  if (process.getuid?.() !== 0)
-    return await cli.showOne(backupView, await create(resolve(directory)));
-  const { backUpAsRoot } = await cli.daemonCode.commands();
-  await cli.showOne(backupView, await backUpAsRoot(cli.home, resolve(directory), create));
+  const created =
+    process.getuid?.() === 0
+      ? await (await cli.daemonCode.commands()).backUpAsRoot(cli.home, resolve(directory), create)
+      : await create(resolve(directory));
+  await cli.showOne(backupView, created);
+  for (const warning of created.warnings ?? []) await cli.note(printable(warning));
 }
 
 export async function restore(cli: Cli, [directory = '']: Arguments): Promise<void> {

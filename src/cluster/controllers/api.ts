@@ -28,6 +28,11 @@ export const Controllers = namedObject('Controllers', {
     description:
       'whether the cluster would recover automatically from the loss of any one controller',
   }),
+  single_copy_files: nullable({
+    ...Count,
+    description:
+      'number of task files that are still waiting for a second copy; null while they are being counted',
+  }),
   warnings: Texts,
 });
 export type ControllersView = Wire<typeof Controllers>;
@@ -81,6 +86,11 @@ export const Promotion = namedObject('Promotion', {
     ...Texts,
     description: 'names of reachable controllers whose copy of the state is newer',
   },
+  missing_files: nullable({
+    ...Count,
+    description:
+      'number of task files that this controller lacked at its last contact with the leader; null if unknown',
+  }),
   is_promoted: Type.Boolean({ description: 'false for a dry run' }),
 });
 export type PromotionView = Wire<typeof Promotion>;

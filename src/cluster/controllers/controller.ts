@@ -90,7 +90,12 @@ export class Controllers {
       ...leadership.statusOf(each.node_id),
       address: each,
     }));
-    return describeControllers(leadership.engine(), address().node_id, statuses);
+    return describeControllers(
+      leadership.engine(),
+      address().node_id,
+      statuses,
+      leadership.fileStatus(),
+    );
   }
 
   /** Rejects with NOT_FOUND, CONFLICT, or the reason why a node cannot be a controller. */

@@ -27,6 +27,10 @@ export class Followers {
     for (const id of this.#latest.keys()) if (!nodeIds.includes(id)) this.#latest.delete(id);
   }
 
+  isOnline(nodeId: string): boolean {
+    return this.#ageMs(nodeId) < onlineMs;
+  }
+
   /** @param own The leader's own keys and settings. */
   statusOf(nodeId: string, own: Pick<Report, 'keysDigest' | 'settings'>): ControllerStatus {
     const { report = null } = this.#latest.get(nodeId) ?? {};
@@ -34,7 +38,7 @@ export class Followers {
       report !== null && report.settings[key] !== own.settings[key];
     return {
       isVoter: this.#etcd?.isVoter(nodeId) ?? true,
-      isOnline: this.#ageMs(nodeId) < onlineMs,
+      isOnline: this.isOnline(nodeId),
       lagEntries: this.#etcd?.lagOf(report) ?? null,
       hasKeys: report?.keysDigest === own.keysDigest,
       address: report?.address ?? null,

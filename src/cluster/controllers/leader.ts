@@ -33,6 +33,8 @@ export interface LeaderDeps {
   readonly etcd: EtcdReplication | null;
   readonly followers: Followers;
   knownSet(): ControllerSet;
+  /** The number of task files that a follower lacks, or null if that is unknown. */
+  missingFiles(nodeId: string): number | null;
   /** Called when this is the only controller again, and the only member of etcd. */
   endJournal(): Promise<void>;
 }
@@ -93,7 +95,13 @@ export class Leader {
     const keys = await readKeys(home);
     this.#keysDigest = digestOf(keys);
     const hasKeys = report.keysDigest === this.#keysDigest;
-    return { generation: knownSet().generation, keys: hasKeys ? null : keys, journal };
+    const missingFiles = this.#deps.missingFiles(nodeId);
+    return {
+      generation: knownSet().generation,
+      keys: hasKeys ? null : keys,
+      journal,
+      missingFiles,
+    };
   }
 
   statusOf(nodeId: string): ControllerStatus {

@@ -2,7 +2,7 @@
  * The RPC operations between controllers. Outputs are not validated, because controllers trust each
  * other: each of them holds the CA key.
  */
-import { operation, type WithBody } from '../../lib/rpc/operations.ts';
+import { operation, operationWithBody, type WithBody } from '../../lib/rpc/operations.ts';
 import { Count, nullable, Type, type Wire } from '../../lib/schema.ts';
 import type { JournalPosition } from '../../platform/store/ports.ts';
 import { ControllerAddress } from '../enrolment/model/join-messages.ts';
@@ -35,6 +35,8 @@ export interface LeaderUpdate {
   readonly keys: ControllerKeys | null;
   /** Null if the store is in PostgreSQL. */
   readonly journal: JournalUpdate | null;
+  /** The number of task files that the follower lacks, or null if that is unknown. */
+  readonly missingFiles: number | null;
 }
 
 export interface PollResponse {
@@ -47,7 +49,27 @@ export interface PollResponse {
 /** The longest time for which a poll waits for news. */
 export const pollWaitMs = 1000;
 
+const Hash = Type.String({ pattern: '^[0-9a-f]{64}$' });
+const ByHash = Type.Object({ sha256: Hash });
+
+/** The operations on a controller's own copies of the task files. Times are in wall-clock ms. */
+export const fileOperations = {
+  ping: operation(Type.Object({})).returns<null>(),
+  /** Returns the size, or null if the file is missing. Counts as a use of the file. */
+  statFile: operation(ByHash).returns<number | null>(),
+  getFile: operation(ByHash).returns<(WithBody & { sizeBytes: number; usedAt: number }) | null>(),
+  /** Returns when the file is verified and durable. A spare copy is one beyond the second. */
+  putFile: operationWithBody(
+    Type.Object({ sha256: Hash, usedAt: Type.Number(), isSpare: Type.Boolean() }),
+  ).returns<null>(),
+  /** The body is a JSON array of `ListedFile`. */
+  listFiles: operation(Type.Object({})).returns<WithBody>(),
+  deleteFiles: operation(Type.Object({ hashes: Type.Array(Hash) })).returns<null>(),
+};
+export type FileOperations = typeof fileOperations;
+
 export const peerOperations = {
+  ...fileOperations,
   /** Every controller polls every other one continuously. */
   poll: operation(Report).returns<PollResponse>(),
   /** Returns a copy of the leader's SQLite file. */

@@ -1,7 +1,7 @@
 /** The interface between the leader's controller module and the replication on its machine. */
 import type { ControllerSet } from './model/controller-set.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
-import type { ControllerStatus, StoreEngine } from './model/overview.ts';
+import type { ControllerStatus, FileStatus, StoreEngine } from './model/overview.ts';
 
 export interface Leadership {
   engine(): StoreEngine;
@@ -10,6 +10,7 @@ export interface Leadership {
   /** Stores the set in this node's membership. */
   adoptSet(set: ControllerSet): Promise<void>;
   statusOf(nodeId: string): ControllerStatus;
+  fileStatus(): FileStatus;
   /** Rejects with UNSATISFIABLE if this machine lacks etcd, or its disk is too slow. */
   requirements(): Promise<ControllerRequirements>;
   /** Starts replication if necessary, and then runs `commit`, which adds controllers. */

@@ -21,18 +21,28 @@ import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import { notLeaderError } from '../../platform/store/journal/etcd-journal.ts';
 import type { LeaderLease, SharedStore } from '../../platform/store/ports.ts';
 import type { Replica } from '../../platform/store/sqlite/store.ts';
+import type { LocalBlobs } from '../../tasks/ports/blobs.ts';
 import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
 import type { ClusterRecord } from '../identity/model/node-record.ts';
 import { Election } from './election.ts';
 import { EtcdReplication } from './etcd-replication.ts';
+import { collectFiles } from './files/collect.ts';
+import { fileHandlers, PeerFiles } from './files/peer-files.ts';
+import { ReplicatedBlobs, type ReplicatedBlobsDeps } from './files/replicated-blobs.ts';
 import { Followers } from './followers.ts';
 import { addKeys, digestOf, readKeys, removeOldAuthorities } from './key-files.ts';
 import { Leader } from './leader.ts';
 import { type ControllerSet, isNewer } from './model/controller-set.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
-import { type ControllerStatus, leaderStatus, type StoreEngine } from './model/overview.ts';
+import {
+  type ControllerStatus,
+  type FileStatus,
+  leaderStatus,
+  type StoreEngine,
+} from './model/overview.ts';
 import { peerProtocols } from './model/peer-protocols.ts';
 import {
+  type FileOperations,
   type LeaderUpdate,
   type PollResponse,
   peerOperations,
@@ -61,6 +71,8 @@ export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adop
   readonly nodeId: string;
   /** Must be open. The caller closes it. */
   readonly store: Replica | SharedStore;
+  /** This node's copies of the task files. Must be started. */
+  readonly blobs: LocalBlobs;
   readonly leaseMs: number;
   /** The daemon's PATH, on which etcd is looked up. */
   readonly searchPath: string;
@@ -86,6 +98,9 @@ export class ControllerRole implements Leadership {
   /** Serialises the updates from leaders. Two may respond during a change of leader. */
   readonly #updates = new Mutex(Number.POSITIVE_INFINITY, notLeaderError);
   readonly #leadershipChanged = new Notifier();
+  readonly #files: ReplicatedBlobsDeps;
+  /** The blob store of the controller that was opened last. */
+  #blobs: ReplicatedBlobs | null = null;
   #election: Election | null = null;
   #leader: Leader | null = null;
   #isOpen = false;
@@ -94,6 +109,8 @@ export class ControllerRole implements Leadership {
   #leaderContact: { readonly peerId: string; readonly atMs: number } | null = null;
   /** When this replica last matched the leader's, in wall-clock ms. */
   #inSyncAt: number | null = null;
+  /** The number of task files that this node lacks, according to the leader's last update. */
+  #missingFiles: number | null = null;
   #followProblem: string | null = null;
 
   constructor(deps: RoleDeps) {
@@ -109,6 +126,22 @@ export class ControllerRole implements Leadership {
       this.#lease = this.#etcd.replica;
     }
     this.#followers = new Followers(clock, this.#etcd);
+    const connect = async (nodeId: string) => {
+      const socket = await this.peers.dial(nodeId, peerProtocols.rpc);
+      return new RpcChannel<FileOperations>({
+        input: socket,
+        output: socket,
+        peer: 'the other controller',
+      });
+    };
+    this.#files = {
+      ...deps,
+      local: deps.blobs,
+      peerFiles: new PeerFiles({ local: deps.blobs, clock, connect }),
+      isFailoverAutomatic: this.#etcd === null,
+      otherIds: () => this.#others().map(({ node_id: id }) => id),
+      isOnline: (nodeId) => this.#followers.isOnline(nodeId),
+    };
     this.#settings = Object.fromEntries(
       Object.entries(settings).map(([key, value]) => [key, digestOf(value)]),
     );
@@ -153,6 +186,7 @@ export class ControllerRole implements Leadership {
     const ids = this.#isStopped ? [] : this.#others().map(({ node_id: id }) => id);
     this.peers.closeFormerControllers();
     this.#followers.forgetAllExcept(ids);
+    this.#blobs?.repair.wake();
     await this.#etcd?.member.relayTo(ids);
     for (const [id, poller] of this.#pollers) {
       if (ids.includes(id)) continue;
@@ -194,6 +228,25 @@ export class ControllerRole implements Leadership {
     return { ...leaderStatus, lagEntries: this.engine() === 'etcd' ? 0 : null };
   }
 
+  fileStatus(): FileStatus {
+    if (this.#blobs === null) throw notLeaderError();
+    return this.#blobs.repair.status();
+  }
+
+  /** Returns the blob store for a controller that is opening. The caller starts it and stops its repair. */
+  newBlobs(): ReplicatedBlobs {
+    this.#blobs = new ReplicatedBlobs(this.#files);
+    return this.#blobs;
+  }
+
+  /** Fetches the task files that this node lacks. Resolves with the names of the unreachable controllers. */
+  async collectFiles(): Promise<readonly string[]> {
+    const ids = await collectFiles(this.#files);
+    return this.#others()
+      .filter(({ node_id: id }) => ids.includes(id))
+      .map(nameOf);
+  }
+
   requirements(): Promise<ControllerRequirements> {
     return checkMachine(this.#deps, this.#etcd === null);
   }
@@ -214,8 +267,11 @@ export class ControllerRole implements Leadership {
     await commit().finally(() => leader.start());
   }
 
-  shrink(nodeId: string, commit: () => Promise<void>): Promise<void> {
-    return this.#requireLeader().shrink(nodeId, commit);
+  async shrink(nodeId: string, commit: () => Promise<void>): Promise<void> {
+    // The controller deletes its files when it is removed, and may hold the only copy of some.
+    if (this.#followers.isOnline(nodeId))
+      await collectFiles({ ...this.#files, otherIds: () => [nodeId] });
+    await this.#requireLeader().shrink(nodeId, commit);
   }
 
   async transferTo(nodeId: string): Promise<void> {
@@ -251,11 +307,11 @@ export class ControllerRole implements Leadership {
       const { position } = this.#followers.follower(id).report ?? {};
       return position?.journalId === own?.journalId && (position?.seq ?? 0) > (own?.seq ?? 0);
     };
-    const nameOf = ({ name, node_id: id }: ControllerAddress) => name ?? id;
     return {
       dropped_controllers: this.#others().map(nameOf),
       newer_controllers: this.#others().filter(isAhead).map(nameOf),
       last_contact: isoTimeOrNull(this.#inSyncAt),
+      missing_files: this.#missingFiles,
     };
   }
 
@@ -294,6 +350,7 @@ export class ControllerRole implements Leadership {
       settings: this.#settings,
       etcd: this.#etcd,
       followers: this.#followers,
+      missingFiles: (nodeId) => this.#blobs?.repair.missingCount(nodeId) ?? null,
       endJournal: async () => {
         await this.#etcd?.replica.end();
         const election = this.#election;
@@ -331,6 +388,10 @@ export class ControllerRole implements Leadership {
 
   #serve(peerId: string, socket: TLSSocket): RpcChannel<Record<string, never>> {
     const dispatch = dispatchTo(peerOperations, {
+      ...fileHandlers(
+        this.#deps.blobs,
+        () => !this.#leader && this.#leaderContact?.peerId === peerId,
+      ),
       poll: (report) => this.#respond(peerId, report),
       snapshot: async () => {
         if (!this.#etcd || !this.#isOpen) throw notLeaderError();
@@ -397,12 +458,13 @@ export class ControllerRole implements Leadership {
   /** Applies a leader's update. Resolves with the delay before the next poll. */
   async #follow(
     report: Report,
-    { generation, keys, journal }: LeaderUpdate,
+    { generation, keys, journal, missingFiles }: LeaderUpdate,
     snapshot: () => Promise<Readable>,
   ): Promise<number> {
     const { home, store, clock, log } = this.#deps;
     if (this.#isStopped || this.#leader || generation !== this.knownSet().generation)
       return pollWaitMs;
+    this.#missingFiles = missingFiles;
     try {
       if (keys) await addKeys(home, keys);
       if (journal) await this.#etcd?.follow(report.position, journal, { generation, snapshot });
@@ -423,6 +485,10 @@ export class ControllerRole implements Leadership {
       return applyRetryMs;
     }
   }
+}
+
+function nameOf({ name, node_id: id }: ControllerAddress): string {
+  return name ?? id;
 }
 
 function promotionUnnecessary(details: string): MusterError {

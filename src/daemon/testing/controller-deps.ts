@@ -112,6 +112,7 @@ function singleController(address: ControllerAddress): Leadership {
     knownSet: () => ({ generation: 0, revision: 0, controllers: [address] }),
     adoptSet: async () => {},
     statusOf: () => leaderStatus,
+    fileStatus: () => ({ singleCopies: 0, problems: new Map() }),
     requirements: unsupported,
     grow: unsupported,
     shrink: unsupported,

@@ -1,10 +1,18 @@
-/** Tests the timeouts of bulk transfers to a controller. */
+/** Tests the timeouts and retries of bulk transfers to a controller. */
 import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
 import { once } from 'node:events';
+import { readdirSync } from 'node:fs';
+import { mkdtemp, readFile, rm } from 'node:fs/promises';
+import type { RequestListener } from 'node:http';
+import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { test } from 'node:test';
 import { createThrowawayAuthority } from '../../../tests/support/throwaway-authority.ts';
+import { until } from '../../../tests/support/until.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { FileBlobs } from '../../tasks/files/blob-store.ts';
 import { HttpsControllerFiles } from './controller-client.ts';
@@ -33,4 +41,48 @@ test('requests time out when the controller accepts the connection and then stal
   await assert.rejects(files.openStdin('task', 1), timedOut);
   await assert.rejects(files.sendOutput('stream', Readable.from(['output']), 0), timedOut);
   await assert.rejects(files.sendOutput('stream', new PassThrough(), 0), timedOut);
+});
+
+test('transfers with a replaced leader are repeated on the new one at once', async (t) => {
+  const authority = await createThrowawayAuthority();
+  const [upload, download] = [Buffer.from('output'), Buffer.from('input')];
+  async function serve(respond: RequestListener) {
+    const { nodeId, credentials } = await authority.certify('controller');
+    const server = createHttpsServer(
+      { key: credentials.keyPem, cert: credentials.certificatePem },
+      respond,
+    );
+    t.after(() => server.close().closeAllConnections());
+    await once(server.listen(0, '127.0.0.1'), 'listening');
+    return { nodeId, host: '127.0.0.1', port: (server.address() as AddressInfo).port };
+  }
+  let isUploading = false;
+  let target = await serve(({ method }, response) => {
+    if (method === 'HEAD') response.writeHead(404).end();
+    else if (method === 'GET') response.writeHead(200, { 'content-length': 5 }).write('in');
+    else isUploading = true;
+  });
+  const successor = await serve((request, response) => {
+    response.statusCode = request.method === 'HEAD' ? 404 : 200;
+    request.resume().on('end', () => response.end(download));
+  });
+  const root = await mkdtemp(join(tmpdir(), 'controller-client-'));
+  t.after(() => rm(root, { recursive: true }));
+  const { credentials } = await authority.certify('worker');
+  const clock = createSystemClock();
+  const cache = new FileBlobs(root, clock);
+  await cache.start();
+  const options = { clock, cache, credentials: () => credentials, responseTimeoutMs: 3_600_000 };
+  const files = new HttpsControllerFiles({ ...options, target: () => target });
+  t.after(() => files.stop());
+  const fetching = files.fetchBlob(createHash('sha256').update(download).digest('hex'), 5);
+  const storing = files.storeFile(async () => Readable.from([upload]), 6, 'task');
+  await until(
+    'both transfers hang',
+    () => isUploading && readdirSync(join(root, 'incoming')).length > 0,
+  );
+  target = successor;
+  files.onConnected();
+  assert.deepEqual(await readFile(await fetching), download);
+  assert.equal(await storing, createHash('sha256').update(upload).digest('hex'));
 });

@@ -13,6 +13,7 @@ import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/
 import { imageHeaders } from '../../drivers/images/model/reference.ts';
 import type { SentImage } from '../../drivers/ports.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
+import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel } from '../../lib/ports/network.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
@@ -31,11 +32,16 @@ interface ControllerFilesOptions {
   readonly target: () => ControllerTarget | null;
   /** The cache of input files, shared by all tasks on this node. */
   readonly cache: Blobs & { pathOf(sha256: string): string };
+  /** Default: false. */
+  readonly hasSeveralControllers?: () => boolean;
   /** How long to wait for a stalled controller. Default: 30 s. */
   readonly responseTimeoutMs?: number;
 }
 
 const defaultResponseTimeoutMs = 30_000;
+/** With several controllers, a download is retried for this long, which covers a failover. */
+const failoverMsMax = 30_000;
+const retryMs = 2000;
 
 /**
  * Transfers bulk data to and from the controller over HTTPS, authenticated by this node's
@@ -43,6 +49,10 @@ const defaultResponseTimeoutMs = 30_000;
  */
 export class HttpsControllerFiles implements ControllerClient {
   readonly #options: ControllerFilesOptions;
+  /** The requests in progress, with the node id of their controller. */
+  readonly #calls = new Map<ClientRequest, string>();
+  readonly #changed = new Notifier();
+  #isStopped = false;
   #cachedAgent: { readonly key: string; readonly agent: Agent } | null = null;
 
   constructor(options: ControllerFilesOptions) {
@@ -53,7 +63,18 @@ export class HttpsControllerFiles implements ControllerClient {
     return this.#options.responseTimeoutMs ?? defaultResponseTimeoutMs;
   }
 
+  /** A leader that has lost power closes no connections, so its transfers would hang. */
+  onConnected(): void {
+    const leaderId = this.#options.target()?.nodeId;
+    for (const [call, nodeId] of this.#calls)
+      if (nodeId !== leaderId)
+        call.destroy(new MusterError('UNAVAILABLE', 'the controller is no longer the leader'));
+    this.#changed.notify();
+  }
+
   async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#changed.notify();
     this.#cachedAgent?.agent.destroy();
     this.#cachedAgent = null;
   }
@@ -61,8 +82,14 @@ export class HttpsControllerFiles implements ControllerClient {
   async fetchBlob(sha256: string, sizeBytes: number): Promise<string> {
     const { cache } = this.#options;
     if ((await cache.stat(sha256)) === undefined) {
-      const body = await this.#call('GET', `/api/v1/blobs/${sha256}`);
-      await cache.put(sha256, body, sizeBytes);
+      const download = async () => {
+        const body = await this.#call('GET', `/api/v1/blobs/${sha256}`);
+        await cache.put(sha256, body, sizeBytes);
+      };
+      await this.#acrossFailover(
+        download,
+        this.#options.hasSeveralControllers?.() ? failoverMsMax : 0,
+      );
     }
     return cache.pathOf(sha256);
   }
@@ -84,14 +111,17 @@ export class HttpsControllerFiles implements ControllerClient {
       'content-length': String(sizeBytes),
       'content-type': 'application/octet-stream',
     };
-    const exists = await this.#has(sha256);
-    if (exists) return sha256;
-    const body = await read();
-    try {
-      await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, body, headers);
-    } finally {
-      body.destroy();
-    }
+    const upload = async () => {
+      if (await this.#has(sha256)) return;
+      const body = await read();
+      try {
+        await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, body, headers);
+      } finally {
+        body.destroy();
+      }
+    };
+    // The caller retries for as long as there is no leader.
+    await this.#acrossFailover(upload, 0);
     return sha256;
   }
 
@@ -135,6 +165,30 @@ export class HttpsControllerFiles implements ControllerClient {
     await this.#drain('POST', '/internal/leave');
   }
 
+  /**
+   * Runs a transfer, and repeats it at once if it fails after the leader has changed.
+   * @param waitMsMax How long to keep retrying while the leader is unreachable.
+   */
+  async #acrossFailover(transfer: () => Promise<void>, waitMsMax: number): Promise<void> {
+    const { clock, target } = this.#options;
+    let endMs: number | undefined;
+    for (;;) {
+      const triedId = target()?.nodeId;
+      try {
+        return await transfer();
+      } catch (error) {
+        const { code } = toMusterError(error);
+        if (this.#isStopped || (code !== 'UNAVAILABLE' && code !== 'TIMEOUT')) throw error;
+        if ((target()?.nodeId ?? triedId) !== triedId) continue;
+        endMs ??= clock.now() + waitMsMax;
+        if (clock.now() >= endMs) throw error;
+      }
+      const cancel = clock.after(retryMs, () => this.#changed.notify());
+      await this.#changed.next();
+      cancel();
+    }
+  }
+
   async #has(sha256: string): Promise<boolean> {
     try {
       await this.#drain('HEAD', `/api/v1/blobs/${sha256}`);
@@ -168,6 +222,8 @@ export class HttpsControllerFiles implements ControllerClient {
     const { host, port } = target;
     try {
       const call = request({ method, host, port, path, headers, agent: this.#agent(target) });
+      this.#calls.set(call, target.nodeId);
+      call.once('close', () => this.#calls.delete(call));
       const responded = awaitResponse(call, this.#responseTimeoutMs);
       // Send the headers now: the controller is waiting for them, and the body may be slow to
       // start.

@@ -114,6 +114,6 @@ export function controllerClientModule(
   apiTarget: () => ControllerTarget | null,
 ) {
   const client = controllerServer(apiTarget);
-  const module: NodeModule = { stop: () => client.stop() };
+  const module: NodeModule = { stop: () => client.stop(), onConnected: () => client.onConnected() };
   return { ...module, client };
 }

@@ -1,25 +1,33 @@
 /**
  * Spools streamed stdin on the controller's disk, between the submitter and the node.
  *
- * States of a spool: `awaited` (no sender yet), `open` (receiving), `complete` (EOF is durable),
+ * States of a spool: `awaited` (no sender yet), `open` (receiving), `complete` (EOF was received),
  * `broken` (interrupted; the task is cancelled) and `ended` (the task has finished; the files are
  * deleted).
  *
  * Invariants: a spool has at most one sender. It returns from `open` to `awaited` only if no byte
- * was stored. Readers see EOF only in `complete`.
+ * was stored. Readers see EOF only in `complete`. The store has a record of the stream before its
+ * first byte is read, and the sender's EOF is acknowledged only when that record names a blob.
  */
-import { type FileHandle, mkdir, open, readdir, rm, stat, writeFile } from 'node:fs/promises';
+import { createHash } from 'node:crypto';
+import { createReadStream } from 'node:fs';
+import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { pipeline } from 'node:stream/promises';
+import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { isTaskId } from '../../lib/ids.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { Store } from '../../platform/store/ports.ts';
 import { taskLimits } from '../limits.ts';
 import { isTerminal } from '../model/states.ts';
+import type { Blobs } from '../ports/blobs.ts';
 import type { Queue } from './queue.ts';
 import type { Sender, Uploads } from './uploads.ts';
 
+const collection = 'stdin';
+/** Earlier versions kept no record in the store, and marked EOF with an empty file. */
 const endSuffix = '.end';
 const readBytesMax = 64 << 10;
 /** Bytes received between checks of free disk space. */
@@ -27,6 +35,11 @@ const uncheckedBytesMax = 1 << 20;
 
 /** The state of a spool; see the file header. */
 type Phase = 'awaited' | 'open' | 'complete' | 'broken' | 'ended';
+
+/** The stored record of a stream that has started. `sha256` is null until it is complete. */
+interface StdinRecord {
+  readonly sha256: string | null;
+}
 
 interface Spool {
   readonly taskId: string;
@@ -36,47 +49,68 @@ interface Spool {
   /** The highest offset that any reader has reached. */
   consumedBytes: number;
   readonly changes: Notifier;
+  /** Whether the store has a record of the stream. */
+  isRecorded: boolean;
+  /** The blob with the complete stream, once it is stored. It replaces the file. */
+  sha256: string | null;
+  /** Settles when the sender's request has stopped changing the file, the blob and the record. */
+  writing: Promise<unknown>;
 }
 
 /** Space accounting for the disk that holds the spool directory. */
 export type SpoolDisk = Pick<Uploads, 'isDiskLow' | 'charge' | 'release'>;
 
+export interface StdinDeps {
+  /** The absolute path of the spool directory. */
+  readonly directory: string;
+  readonly queue: Queue;
+  readonly clock: Clock;
+  readonly disk: SpoolDisk;
+  readonly store: Pick<Store, 'documents' | 'commit'>;
+  readonly blobs: Pick<Blobs, 'put' | 'get'>;
+  /** Called with the blob of a task that has finished. */
+  releaseFile(sha256: string): void;
+}
+
 /**
- * Keeps each task's stdin in `<directory>/<task id>` until the task finishes, because a retry reads
- * it again from the start. An empty `<task id>.end` file marks EOF.
+ * Keeps each task's stdin until the task finishes, because a retry reads it again from the start. A
+ * stream is received into `<directory>/<task id>`, and becomes a blob at EOF, so that it survives a
+ * change of leader like an input file.
  */
 export class StdinSpool {
-  readonly #directory: string;
-  readonly #queue: Queue;
-  readonly #clock: Clock;
-  readonly #disk: SpoolDisk;
+  readonly #deps: StdinDeps;
   readonly #spools = new Map<string, Spool>();
   #isStopped = false;
 
-  constructor(directory: string, queue: Queue, clock: Clock, disk: SpoolDisk) {
-    this.#directory = directory;
-    this.#queue = queue;
-    this.#clock = clock;
-    this.#disk = disk;
+  constructor(deps: StdinDeps) {
+    this.#deps = deps;
   }
 
   /**
-   * Restores spools after a restart. A partly received stream cannot be completed, so its task is
-   * cancelled. A stream that had not started is awaited again.
+   * Restores spools after a restart or a failover. A partly received stream cannot be completed, so
+   * its task is cancelled. A stream that had not started is awaited again.
    */
   async start(): Promise<void> {
+    const { directory, store } = this.#deps;
     this.#isStopped = false;
-    await mkdir(this.#directory, { recursive: true, mode: 0o700 });
-    const files = new Set(await readdir(this.#directory));
-    for (const file of files) {
-      const taskId = file.replace(endSuffix, '');
-      const spool = isTaskId(taskId) ? await this.#spool(taskId) : undefined;
-      if (spool === undefined || spool.phase === 'ended') {
-        await rm(join(this.#directory, file), { force: true });
-      } else if (file === taskId) {
-        await this.#restore(spool, files.has(taskId + endSuffix));
-      }
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    const files = await readdir(directory);
+    await this.#recordOldFiles(files);
+    for (const file of files) await rm(join(directory, file), { force: true });
+    for (const { id, body } of await store.documents(collection)) {
+      // Only this class writes the collection.
+      const { sha256 } = body as StdinRecord;
+      const spool = await this.#spool(id);
+      Object.assign(spool, { sha256, isRecorded: true });
+      if (spool.phase === 'ended') await this.#discard(spool);
+      else spool.phase = sha256 === null ? 'broken' : 'complete';
+      if (spool.phase === 'broken') await this.#cancel(spool, 'the controller restarted');
     }
+  }
+
+  /** The blobs that hold the stdin of unfinished tasks. */
+  neededFiles(): readonly string[] {
+    return [...this.#spools.values()].flatMap(({ sha256 }) => sha256 ?? []);
   }
 
   /** Interrupts all readers and writers. */
@@ -103,7 +137,9 @@ export class StdinSpool {
     }
     spool.phase = 'open';
     try {
-      await this.#receive(spool, content, sender);
+      const receiving = this.#receive(spool, content, sender);
+      spool.writing = succeeds(receiving);
+      await receiving;
       return spool.sizeBytes;
     } catch (error) {
       const failure = toMusterError(error);
@@ -128,8 +164,10 @@ export class StdinSpool {
       for (;;) {
         const changed = spool.changes.next();
         this.#checkReadable(spool, signal);
+        if (file === undefined && spool.sha256 !== null)
+          return yield* this.#readBlob(spool, spool.sha256, signal);
         if (offset < spool.sizeBytes) {
-          file ??= await open(join(this.#directory, taskId), 'r');
+          file ??= await open(this.#pathOf(spool), 'r');
           const chunk = await readAt(file, offset, spool.sizeBytes);
           offset += chunk.length;
           yield chunk;
@@ -148,7 +186,7 @@ export class StdinSpool {
 
   /** Waits for a change, and enforces the timeout for a sender to connect. */
   async #waitForChange(spool: Spool, changed: Promise<void>): Promise<void> {
-    const cancelTimeout = this.#clock.after(taskLimits.stdinSenderTimeoutMs, () =>
+    const cancelTimeout = this.#deps.clock.after(taskLimits.stdinSenderTimeoutMs, () =>
       this.#onSenderTimeout(spool),
     );
     try {
@@ -158,49 +196,88 @@ export class StdinSpool {
     }
   }
 
-  async #restore(spool: Spool, isComplete: boolean): Promise<void> {
-    spool.sizeBytes = (await stat(join(this.#directory, spool.taskId))).size;
-    if (spool.sizeBytes === 0 && !isComplete) return;
-    spool.phase = isComplete ? 'complete' : 'broken';
-    if (!isComplete) await this.#cancel(spool, 'the controller restarted');
+  /** Adds the records for the files of an earlier version. */
+  async #recordOldFiles(files: readonly string[]): Promise<void> {
+    const recorded = new Set((await this.#deps.store.documents(collection)).map(({ id }) => id));
+    for (const taskId of files.filter((file) => isTaskId(file) && !recorded.has(file))) {
+      const spool = await this.#spool(taskId);
+      if (spool.phase === 'ended') continue;
+      const path = this.#pathOf(spool);
+      if (files.includes(taskId + endSuffix)) {
+        const hash = createHash('sha256');
+        await pipeline(createReadStream(path), hash);
+        await this.#storeBlob(spool, hash.digest('hex'));
+      } else if ((await stat(path)).size > 0) await this.#record(spool, { sha256: null });
+    }
+  }
+
+  #pathOf({ taskId }: Spool): string {
+    return join(this.#deps.directory, taskId);
+  }
+
+  async #record(spool: Spool, body: StdinRecord): Promise<void> {
+    spool.isRecorded = true;
+    await this.#deps.store.commit([{ kind: 'document.put', collection, id: spool.taskId, body }]);
   }
 
   async #receive(spool: Spool, content: Readable, sender: Sender): Promise<void> {
-    const path = join(this.#directory, spool.taskId);
-    const file = await open(path, 'w', 0o600);
+    const { disk } = this.#deps;
+    const hash = createHash('sha256');
+    await using file = await open(this.#pathOf(spool), 'w', 0o600);
     let uncheckedBytes = uncheckedBytesMax;
-    try {
-      const chunks = content.iterator();
-      for (;;) {
-        const chunk = await this.#nextChunk(spool, chunks);
-        if (chunk === undefined) break;
-        if (spool.sizeBytes + chunk.length > taskLimits.blobBytesMax) throw tooLarge();
-        uncheckedBytes += chunk.length;
-        if (uncheckedBytes > uncheckedBytesMax) {
-          uncheckedBytes = 0;
-          if (this.#disk.isDiskLow) throw diskFull();
-        }
-        this.#disk.charge(sender, spool.taskId, chunk.length);
-        await file.writeFile(chunk);
-        spool.sizeBytes += chunk.length;
-        spool.changes.notify();
-        await this.#waitForReaders(spool);
+    const chunks = content.iterator();
+    for (;;) {
+      const chunk = await this.#nextChunk(spool, chunks);
+      if (chunk === undefined) break;
+      if (spool.sizeBytes + chunk.length > taskLimits.blobBytesMax) throw tooLarge();
+      uncheckedBytes += chunk.length;
+      if (uncheckedBytes > uncheckedBytesMax) {
+        uncheckedBytes = 0;
+        if (disk.isDiskLow) throw diskFull();
       }
-      await file.sync();
-      await writeFile(path + endSuffix, '', { mode: 0o600 });
-      await this.#syncDirectory();
-    } finally {
-      await file.close();
-      if (spool.phase === 'ended') await this.#removeFiles(spool);
+      disk.charge(sender, spool.taskId, chunk.length);
+      if (!spool.isRecorded) await this.#record(spool, { sha256: null });
+      await file.writeFile(chunk);
+      hash.update(chunk);
+      spool.sizeBytes += chunk.length;
+      spool.changes.notify();
+      await this.#waitForReaders(spool);
     }
-    if (spool.phase === 'open') spool.phase = 'complete';
+    if (spool.phase !== 'open') return;
+    // The task need not wait for the blob. It has the whole stream, whatever happens next.
+    spool.phase = 'complete';
     spool.changes.notify();
+    await this.#storeBlob(spool, hash.digest('hex'));
   }
 
-  /** A new file's directory entry is durable only after the directory is synced. */
-  async #syncDirectory(): Promise<void> {
-    await using directory = await open(this.#directory, 'r');
-    await directory.sync();
+  async #storeBlob(spool: Spool, sha256: string): Promise<void> {
+    const content = createReadStream(this.#pathOf(spool));
+    await this.#deps.blobs
+      .put(sha256, content, taskLimits.blobBytesMax)
+      .finally(() => content.destroy());
+    spool.sha256 = sha256;
+    await this.#record(spool, { sha256 });
+    await rm(this.#pathOf(spool), { force: true });
+  }
+
+  async *#readBlob(
+    spool: Spool,
+    sha256: string,
+    signal: AbortSignal,
+  ): AsyncGenerator<Buffer, void> {
+    const content = await this.#deps.blobs.get(sha256);
+    if (content === undefined) {
+      await this.#onStreamFailure(
+        spool,
+        new MusterError('NOT_FOUND', 'its stored copy is missing'),
+      );
+      throw cutOff();
+    }
+    // A stream without an encoding yields buffers.
+    for await (const chunk of content.stream as AsyncIterable<Buffer>) {
+      this.#checkReadable(spool, signal);
+      yield chunk;
+    }
   }
 
   /**
@@ -256,15 +333,15 @@ export class StdinSpool {
    * may be stopping.
    */
   async #cancel(spool: Spool, reason: string): Promise<void> {
-    await this.#queue.cancel(spool.taskId, `stdin was cut off: ${reason}`).catch(() => undefined);
+    await this.#deps.queue
+      .cancel(spool.taskId, `stdin was cut off: ${reason}`)
+      .catch(() => undefined);
   }
 
   #checkReadable(spool: Spool, signal: AbortSignal): void {
     if (spool.phase === 'ended') throw taskEnded();
     if (signal.aborted || this.#isStopped) throw stopping();
-    if (spool.phase === 'broken') {
-      throw new MusterError('UNAVAILABLE', 'the stdin of this task was cut off');
-    }
+    if (spool.phase === 'broken') throw cutOff();
   }
 
   /** The task's spool, created on first use. Its phase is `ended` if the task has finished. */
@@ -277,12 +354,15 @@ export class StdinSpool {
       sizeBytes: 0,
       consumedBytes: 0,
       changes: new Notifier(),
+      isRecorded: false,
+      sha256: null,
+      writing: Promise.resolve(),
     };
     this.#spools.set(taskId, spool);
-    const unwatch = this.#queue.watch(taskId, (task) => {
+    const unwatch = this.#deps.queue.watch(taskId, (task) => {
       if (isTerminal(task.state)) this.#drop(spool, unwatch);
     });
-    const task = await this.#queue.task(taskId);
+    const task = await this.#deps.queue.task(taskId);
     if (task === undefined || isTerminal(task.state)) this.#drop(spool, unwatch);
     return spool;
   }
@@ -292,17 +372,23 @@ export class StdinSpool {
     spool.phase = 'ended';
     spool.changes.notify();
     this.#spools.delete(spool.taskId);
-    void this.#removeFiles(spool);
+    void this.#discard(spool);
   }
 
-  /** Never rejects. Files that cannot be removed now are removed at the next start. */
-  async #removeFiles(spool: Spool): Promise<void> {
-    const path = join(this.#directory, spool.taskId);
-    for (const file of [path, path + endSuffix]) {
-      await rm(file, { force: true }).catch(() => undefined);
-    }
-    this.#disk.release([spool.taskId]);
+  /** Never rejects. Whatever cannot be removed now is removed at the next start. */
+  async #discard(spool: Spool): Promise<void> {
+    const { store, disk } = this.#deps;
+    await spool.writing;
+    await succeeds(rm(this.#pathOf(spool), { force: true }));
+    disk.release([spool.taskId]);
+    if (!spool.isRecorded || this.#isStopped) return;
+    await succeeds(store.commit([{ kind: 'document.delete', collection, id: spool.taskId }]));
+    if (spool.sha256 !== null) this.#deps.releaseFile(spool.sha256);
   }
+}
+
+function cutOff(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the stdin of this task was cut off');
 }
 
 async function readAt(file: FileHandle, offset: number, end: number): Promise<Buffer> {

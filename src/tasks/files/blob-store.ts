@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { BlobContent, BlobInfo, BlobStored, Blobs, BlobUsage } from '../ports/blobs.ts';
+import type { BlobContent, BlobInfo, BlobStored, BlobUsage, LocalBlobs } from '../ports/blobs.ts';
 import { writeWithHoles } from './sparse-files.ts';
 
 const hashPattern = /^[0-9a-f]{64}$/;
@@ -14,6 +14,8 @@ const privateFile = 0o600;
 const privateDirectory = 0o700;
 /** Bytes received between checks of free disk space. */
 const uncheckedBytesMax = 1 << 20;
+/** The size of a read. A copy to another controller takes one round trip per read. */
+const readBytes = 256 << 10;
 /** The minimum disk usage of a file. */
 const smallFileBytes = 4096;
 
@@ -21,7 +23,7 @@ const smallFileBytes = 4096;
  * Stores blobs as plain files at `<root>/ab/abcd…`. Each is written to `<root>/incoming` and
  * renamed after verification, so a file's content always matches its name.
  */
-export class FileBlobs implements Blobs {
+export class FileBlobs implements LocalBlobs {
   readonly #root: string;
   readonly #clock: Clock;
   readonly #incoming: string;
@@ -75,7 +77,8 @@ export class FileBlobs implements Blobs {
       );
       if (received.sha256 !== sha256) throw wrongHash(sha256, received.sha256);
       const directory = join(this.#root, sha256.slice(0, 2));
-      await mkdir(directory, { recursive: true, mode: privateDirectory });
+      const created = await mkdir(directory, { recursive: true, mode: privateDirectory });
+      if (created !== undefined) await syncDirectory(this.#root);
       await rename(temporary, path);
       await syncDirectory(directory);
       this.#count(1, diskBytesOf(await stat(path)));
@@ -86,14 +89,19 @@ export class FileBlobs implements Blobs {
     }
   }
 
-  async get(sha256: string): Promise<BlobContent | undefined> {
+  async get(sha256: string): Promise<(BlobContent & { readonly usedAt: number }) | undefined> {
     try {
       const file = await open(this.pathOf(sha256), 'r');
-      const { size } = await file.stat();
-      return { sizeBytes: size, stream: file.createReadStream() };
+      const { size, mtimeMs } = await file.stat();
+      const stream = file.createReadStream({ highWaterMark: readBytes });
+      return { sizeBytes: size, usedAt: mtimeMs, stream };
     } catch (error) {
       return undefinedIfMissing(error);
     }
+  }
+
+  async markUsed(sha256: string, usedAt: number): Promise<void> {
+    await utimes(this.pathOf(sha256), new Date(usedAt), new Date(usedAt)).catch(undefinedIfMissing);
   }
 
   get isDiskLow(): boolean {
@@ -145,7 +153,9 @@ export class FileBlobs implements Blobs {
   }
 
   async remove(sha256: string): Promise<void> {
+    const stats = await stat(this.pathOf(sha256)).catch(undefinedIfMissing);
     await rm(this.pathOf(sha256), { force: true });
+    if (stats) this.#count(-1, -diskBytesOf(stats));
   }
 
   async sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobInfo[]> {

@@ -13,7 +13,7 @@ export interface Blobs {
   readonly isDiskLow: boolean;
   /** Usage as of the last `list`, adjusted for files added and swept since. */
   readonly usage: BlobUsage;
-  /** Creates the directory, and removes partial files left by a crash. */
+  /** Prepares the store for use, and removes anything that a crash left behind. */
   start(): Promise<void>;
   /** The size in bytes, or undefined if the blob is not stored. Counts as a use for `sweep`. */
   stat(sha256: string): Promise<number | undefined>;
@@ -34,13 +34,21 @@ export interface Blobs {
   get(sha256: string): Promise<BlobContent | undefined>;
   /** All blobs, least recently used first. */
   list(): Promise<readonly BlobInfo[]>;
-  /** Deletes the blob. Succeeds even if it is not stored. */
-  remove(sha256: string): Promise<void>;
   /**
    * Deletes the blobs last used before `olderThan` (wall-clock ms) for which `keep` returns false.
    * Resolves with the deleted blobs.
    */
   sweep(olderThan: number, keep: (sha256: string) => boolean): Promise<readonly BlobInfo[]>;
+}
+
+/** The blobs on this machine's disk. */
+export interface LocalBlobs extends Blobs {
+  /** Also returns the time of last use, in wall-clock ms. */
+  get(sha256: string): Promise<(BlobContent & { readonly usedAt: number }) | undefined>;
+  /** Sets the time of last use, in wall-clock ms. Succeeds even if the blob is not stored. */
+  markUsed(sha256: string, usedAt: number): Promise<void>;
+  /** Deletes the blob. Succeeds even if it is not stored. */
+  remove(sha256: string): Promise<void>;
 }
 
 export interface BlobStored {

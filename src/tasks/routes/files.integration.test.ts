@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { readdir, readFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, writeFile } from 'node:fs/promises';
 import { PassThrough, Readable } from 'node:stream';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
@@ -10,8 +10,10 @@ import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import type { TaskView } from '../api/tasks.ts';
-import { StdinSpool } from '../controller/stdin-spool.ts';
+import { type StdinDeps, StdinSpool } from '../controller/stdin-spool.ts';
+import { FileBlobs } from '../files/blob-store.ts';
 import { taskLimits } from '../limits.ts';
 import { isTerminal } from '../model/states.ts';
 
@@ -24,6 +26,17 @@ const hashOf = (bytes: Buffer) => createHash('sha256').update(bytes).digest('hex
 const disk = { isDiskLow: false, charge() {}, release() {} };
 const sender = { account: 'local', isQuotaEnforced: false };
 const blobPath = (sha256: string) => `/api/v1/blobs/${sha256}`;
+
+const store = createMemoryStore();
+await store.open();
+const blobs = new FileBlobs(`${cluster.home}/stdin-blobs`, createSystemClock());
+await blobs.start();
+
+/** All spools share one store and its blobs, like successive leaders. */
+function newSpool(directory: string, overrides: Partial<StdinDeps> = {}): StdinSpool {
+  const deps = { queue: cluster.queue, clock: createSystemClock(), releaseFile() {} };
+  return new StdinSpool({ ...deps, directory, disk, store, blobs, ...overrides });
+}
 
 async function submit(spec: object): Promise<string> {
   const result = await client.call('POST', '/api/v1/tasks', {
@@ -267,9 +280,9 @@ test('stdin can be sent only once, to a task that expects it, and only its node 
   assert.equal((await sendStdin(id, 'z')).status, 409);
 });
 
-test('a complete stdin survives a restart, and a partial one cancels its task', async () => {
+test('a complete stdin survives a failover, and a partial one cancels its task', async () => {
   const directory = `${cluster.home}/restart`;
-  const earlier = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
+  const earlier = newSpool(directory);
   await earlier.start();
   const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const whole = await submit(parked);
@@ -283,7 +296,7 @@ test('a complete stdin survives a restart, and a partial one cancels its task', 
   while ((await readSpooled()) === '') await new Promise(setImmediate);
   await earlier.stop();
   await assert.rejects(writing, { code: 'UNAVAILABLE' });
-  const later = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
+  const later = newSpool(`${cluster.home}/successor`);
   await later.start();
   const chunks = await Array.fromAsync(later.read(whole, new AbortController().signal));
   assert.equal(Buffer.concat(chunks).toString(), 'kept');
@@ -293,9 +306,27 @@ test('a complete stdin survives a restart, and a partial one cancels its task', 
   await later.stop();
 });
 
+test('a complete stdin that an earlier version spooled is still served', async () => {
+  const directory = `${cluster.home}/earlier-version`;
+  const id = await submit({
+    stdin: 'stream',
+    queue_if_unsatisfiable: true,
+    requirements: { node: 'none' },
+  });
+  await mkdir(directory);
+  await writeFile(`${directory}/${id}`, 'old');
+  await writeFile(`${directory}/${id}.end`, '');
+  const spool = newSpool(directory);
+  await spool.start();
+  const chunks = await Array.fromAsync(spool.read(id, new AbortController().signal));
+  assert.equal(Buffer.concat(chunks).toString(), 'old');
+  assert.ok(spool.neededFiles().includes(hashOf(Buffer.from('old'))));
+  await spool.stop();
+});
+
 test('a stdin interrupted before its first byte can be sent again, even after a restart', async () => {
   const directory = `${cluster.home}/unbegun`;
-  const earlier = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
+  const earlier = newSpool(directory);
   await earlier.start();
   const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const id = await submit(parked);
@@ -307,7 +338,7 @@ test('a stdin interrupted before its first byte can be sent again, even after a 
   while (!(await readdir(directory)).includes(id)) await new Promise(setImmediate);
   await earlier.stop();
   await assert.rejects(silent, { code: 'UNAVAILABLE' });
-  const later = new StdinSpool(directory, cluster.queue, createSystemClock(), disk);
+  const later = newSpool(directory);
   await later.start();
   assert.equal(await later.write(id, Readable.from([Buffer.from('whole')]), sender), 5);
   const chunks = await Array.fromAsync(later.read(id, new AbortController().signal));
@@ -317,7 +348,7 @@ test('a stdin interrupted before its first byte can be sent again, even after a 
 
 test('a task is cancelled if its stdin is not sent in time', async () => {
   const clock = new ManualClock();
-  const spool = new StdinSpool(`${cluster.home}/unsent`, cluster.queue, clock, disk);
+  const spool = newSpool(`${cluster.home}/unsent`, { clock });
   await spool.start();
   const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const unsent = await submit(parked);
@@ -350,7 +381,7 @@ test('a stdin upload fails when disk space runs low', async () => {
       return checks > 1;
     },
   };
-  const spool = new StdinSpool(`${cluster.home}/low`, cluster.queue, createSystemClock(), filling);
+  const spool = newSpool(`${cluster.home}/low`, { disk: filling });
   await spool.start();
   const parked = { stdin: 'stream', queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const id = await submit(parked);

@@ -79,6 +79,12 @@ export async function promote(
   return 0;
 }
 
+function missingFilesWarning(count: number | null): string {
+  const fact =
+    count === null ? 'It may lack some task files' : `Task files that it has not copied: ${count}`;
+  return `${fact}. They are fetched from reachable controllers, and are otherwise lost.`;
+}
+
 function promotionPlan(plan: PromotionView): readonly string[] {
   const names = (all: readonly string[]) => all.map((name) => printable(name)).join(', ');
   return [
@@ -86,6 +92,7 @@ function promotionPlan(plan: PromotionView): readonly string[] {
     plan.last_contact === null
       ? 'It has had no contact with a leader since it started. Changes that it did not receive before then are lost.'
       : `It last matched the leader at ${timeAndAge(plan.last_contact)}. Later changes are lost.`,
+    ...(plan.missing_files === 0 ? [] : [missingFilesWarning(plan.missing_files)]),
     ...(plan.newer_controllers.length === 0
       ? []
       : [

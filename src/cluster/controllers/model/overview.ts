@@ -23,6 +23,14 @@ export interface ControllerStatus {
   readonly problem: string | null;
 }
 
+/** What the leader knows about the copies of the task files. */
+export interface FileStatus {
+  /** The number of files that are waiting for a second copy. Null while they are being counted. */
+  readonly singleCopies: number | null;
+  /** Why files could not be copied to a controller, by node id. */
+  readonly problems: ReadonlyMap<string, string>;
+}
+
 /** The status of the leader itself, on a store without a journal. */
 export const leaderStatus: ControllerStatus = {
   isVoter: true,
@@ -36,6 +44,7 @@ export const leaderStatus: ControllerStatus = {
 
 interface Overview {
   readonly engine: StoreEngine;
+  readonly single_copy_files: number | null;
   readonly controllers: Readonly<ReturnType<typeof describeControllers>['controllers']>;
 }
 
@@ -44,6 +53,7 @@ export function describeControllers(
   engine: StoreEngine,
   leaderId: string,
   statuses: readonly (ControllerStatus & { readonly address: ControllerAddress })[],
+  files: FileStatus,
 ) {
   const controllers = statuses.map((status) => ({
     id: status.address.node_id,
@@ -57,20 +67,28 @@ export function describeControllers(
   }));
   const voters = controllers.filter(({ voter }) => voter);
   const readyCount = voters.filter(({ problem }) => problem === null).length;
-  const warnings = controllers.flatMap(({ name, problem }, at) => {
+  const warnings = controllers.flatMap(({ id, name, problem }, at) => {
+    const fileProblem = files.problems.get(id);
     const differing = statuses[at]?.differingSettings ?? [];
     return [
       ...(problem === null ? [] : [`Controller ${name}: ${problem}.`]),
+      ...(fileProblem === undefined
+        ? []
+        : [`Task files could not be copied to ${name}: ${fileProblem}.`]),
       ...(differing.length === 0
         ? []
         : [`These settings differ between ${name} and the leader: ${differing.join(', ')}.`]),
     ];
   });
+  if (files.singleCopies) warnings.push(singleCopyWarning(files.singleCopies));
   const standbys = controllers.filter(({ voter }) => !voter).map(({ name }) => name);
   return {
     engine,
     controllers,
-    survives_failure: readyCount > (engine === 'postgres' ? 1 : majorityOf(voters.length)),
+    survives_failure:
+      files.singleCopies === 0 &&
+      readyCount > (engine === 'postgres' ? 1 : majorityOf(voters.length)),
+    single_copy_files: files.singleCopies,
     warnings: [...warnings, ...standbys.map((name) => standbyWarning(name, controllers.length))],
   };
 }
@@ -83,6 +101,11 @@ function problemOf(engine: StoreEngine, status: ControllerStatus): string | null
   return status.problem ?? (isCopying ? copyingProblem : null);
 }
 
+function singleCopyWarning(count: number): string {
+  const subject = count === 1 ? '1 task file has' : `${count} task files have`;
+  return `${subject} a single copy, and would be lost with the controller that holds it.`;
+}
+
 function standbyWarning(name: string, controllerCount: number): string {
   return controllerCount === 2
     ? `${name} is a standby, because the number of voters must be odd. It takes over only with \`muster promote\`. Add a third controller for automatic failover.`
@@ -90,7 +113,12 @@ function standbyWarning(name: string, controllerCount: number): string {
 }
 
 /** Whether the controllers have their copies, and the number of voters is final. */
-export function isSettled({ engine, controllers }: Overview): boolean {
+export function isSettled({
+  engine,
+  controllers,
+  single_copy_files: singleCopies,
+}: Overview): boolean {
+  if (singleCopies !== 0) return false;
   // A voter that is down does not hold up a change that concerns the others.
   const isCopying = controllers.some(
     ({ problem, online, voter }) =>
