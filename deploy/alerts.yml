@@ -67,6 +67,12 @@ groups:
         labels: { severity: critical }
         annotations:
           summary: A copy of the controller was started; if unexpected, run `muster ca regen --compromised`
+      - alert: MusterBackupStale
+        expr: muster_backup_stale == 1
+        for: 30m
+        labels: { severity: warning }
+        annotations:
+          summary: The automatic backup is missing or stale; run `muster auto-backup status` for the reason
       - alert: MusterQueueStalled
         expr: muster_queue_depth > 0 and on(instance) muster_tasks{state="running"} == 0
         for: 15m

@@ -8,6 +8,7 @@ import { keys } from './accounts/api/keys.ts';
 import { sessions } from './accounts/api/sessions.ts';
 import { users } from './accounts/api/users.ts';
 import { cluster } from './cluster/api.ts';
+import { backups, recoveryKey } from './cluster/backups/api.ts';
 import { controllers, promotion } from './cluster/controllers/api.ts';
 import { network } from './cluster/discovery/api.ts';
 import { joining } from './cluster/enrolment/api.ts';
@@ -35,6 +36,7 @@ import { schedules } from './tasks/schedules/api.ts';
 export const apiResources = {
   alerts,
   audit,
+  backups,
   ca,
   certificates,
   cluster,
@@ -53,6 +55,7 @@ export const apiResources = {
   orphans,
   programs,
   promotion,
+  recoveryKey,
   schedules,
   secrets,
   services,

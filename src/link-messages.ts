@@ -1,6 +1,7 @@
 /** The registry of all control link messages. Each feature declares its own in `model/link-messages.ts`. */
 
 import { accountMessages } from './accounts/model/link-messages.ts';
+import { backupMessages } from './cluster/backups/model/link-messages.ts';
 import { controllerMessages } from './cluster/controllers/model/link-messages.ts';
 import { identityMessages } from './cluster/identity/model/link-messages.ts';
 import { inventoryMessages } from './cluster/inventory/model/link-messages.ts';
@@ -10,6 +11,7 @@ import { imageMessages } from './drivers/images/model/link-messages.ts';
 import { gatewayMessages } from './gateway/model/link-messages.ts';
 import { upgradeMessages } from './install/model/link-messages.ts';
 import { memoryMessages } from './memory/model/link-messages.ts';
+import { alertMessages } from './observability/alerts/model/link-messages.ts';
 import { nodeLogMessages } from './observability/logs/model/link-messages.ts';
 import { coreMessages } from './platform/link/model/core-messages.ts';
 import { secretMessages } from './services/secrets/model/link-messages.ts';
@@ -21,6 +23,8 @@ import { terminalMessages } from './tasks/terminals/model/link-messages.ts';
 export const messageGroups = [
   coreMessages,
   accountMessages,
+  alertMessages,
+  backupMessages,
   controllerMessages,
   gatewayMessages,
   identityMessages,

@@ -28,6 +28,7 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
     // oxlint-disable-next-line eslint/no-restricted-properties -- a step may leave child processes running
     process.exit(await runUpgrade(process.argv.slice(3)));
   },
+  __backup: () => import('./cluster/backups/main.ts'),
   __gateway: async () => (await import('./gateway/main.ts')).runGateway(process.argv[3] ?? ''),
   __memory: async () => {
     const { runMemory } = await import('./memory/main.ts');

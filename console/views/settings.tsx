@@ -8,6 +8,7 @@ import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx'
 import { PropertyList } from '../components/panel.tsx';
 import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
 import { ago, escapeInvisible, ownerName, sanitise, until } from '../model/format.ts';
+import { Backups } from './settings/backups.tsx';
 import { JoinCodes } from './settings/join-codes.tsx';
 import { Keys } from './settings/keys.tsx';
 import { Sessions } from './settings/sessions.tsx';
@@ -21,6 +22,7 @@ const tabs: readonly (readonly [key: string, label: string, part: ComponentType]
   ['sessions', 'Sessions', Sessions],
   ['join', 'Join codes', JoinCodes],
   ['certificate', 'Certificate authority', CaSettings],
+  ['backups', 'Backups', Backups],
   ['audit', 'Audit log', AuditLog],
 ];
 

@@ -34,6 +34,7 @@ export const files: readonly (readonly [
   ],
   ['Cluster:', 'nodes', () => import('../cluster/nodes/cli/commands.ts')],
   ['Cluster:', 'controllers promote', () => import('../cluster/controllers/cli/commands.ts')],
+  ['Cluster:', 'auto-backup recovery-key', () => import('../cluster/backups/cli/commands.ts')],
   ['Cluster:', 'top gpus metrics', () => import('../cluster/inventory/cli/commands.ts')],
   ['Cluster:', 'alerts', () => import('../observability/alerts/cli/commands.ts')],
   [

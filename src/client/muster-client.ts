@@ -345,6 +345,12 @@ export class MusterClient {
     return (await this.#transport.json<BackupView>(call)).data;
   }
 
+  /** Like `POST /node/promote`, with enough time to decrypt a large backup. */
+  async promote(request: InputOf<'POST /node/promote'>): Promise<OutputOf<'POST /node/promote'>> {
+    const call = { ...buildApiRequest('POST /node/promote', request), responseTimeoutMs: backupMs };
+    return (await this.#transport.json<OutputOf<'POST /node/promote'>>(call)).data;
+  }
+
   /** Returns the cluster's CA certificate in PEM format. */
   async caCertificate(): Promise<string> {
     return await this.#transport.text({ path: '/ca.pem' });

@@ -1,6 +1,8 @@
 /** API schemas and endpoints for the status and identity of the cluster. */
+
 import { Count, nullable, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
+import { BackupState } from './backups/model/status.ts';
 
 export const Status = namedObject('Status', {
   cluster: Type.Object({ id: Type.String(), name: Type.String() }),
@@ -62,6 +64,7 @@ export const Status = namedObject('Status', {
     }),
     is_disk_low: Type.Boolean({ description: 'whether the disk is nearly full' }),
   }),
+  backup: Type.Object({ state: BackupState, summary: Type.String() }),
   uptime_ms: Count,
   store: Type.Object({ healthy: Type.Boolean(), message: nullable(Type.String()) }),
 });

@@ -1,4 +1,5 @@
 /** Backup and restore of a controller's data directory, and a check for lost controller state. */
+
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync } from 'node:fs';
 import {
@@ -15,11 +16,12 @@ import {
 } from 'node:fs/promises';
 import { basename, dirname, join, relative } from 'node:path';
 import { pipeline } from 'node:stream/promises';
+import { membershipPath } from '../lib/data-directory.ts';
 import { MusterError, succeeds, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { type Static, Type } from '../lib/schema.ts';
 import { lockDataDirectory, lockFileName } from '../lib/system/directory-lock.ts';
-import { syncPath } from '../lib/system/private-files.ts';
+import { readPrivateFile, syncPath, writePrivateFile } from '../lib/system/private-files.ts';
 import { matches } from '../lib/validate.ts';
 import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
 import { loadConfig, textOf } from '../platform/config/model/config.ts';
@@ -28,17 +30,26 @@ import { storeFileName, storePath } from '../platform/store/data-directory.ts';
 import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
 import type { Store } from '../platform/store/ports.ts';
 import { verifyBackup } from '../platform/store/sqlite/backup.ts';
+import {
+  controllerSetOf,
+  promotedSet,
+  withControllerSet,
+} from './controllers/model/controller-set.ts';
+import { JoinAnswer } from './enrolment/model/join-messages.ts';
 import { readAuthorityFiles } from './identity/authority-files.ts';
 import { identityDirectory, openIdentity } from './identity/identity-directory.ts';
 import type { MachineIds } from './identity/model/machine-ids.ts';
 
-const manifestName = 'manifest.json';
+export const manifestName = 'manifest.json';
 const authorityDirectory = 'ca';
 /** The directory of the key that encrypts the secrets in the store. */
 export const secretsDirectory = 'secrets';
+export const keyDirectories = ['identity', authorityDirectory, secretsDirectory];
 /** Controller state outside the store: keys, and the input files and stdin of queued tasks. */
-const copiedDirectories = ['identity', authorityDirectory, secretsDirectory, 'blobs', 'stdin'];
-const copiedFiles = ['muster.toml', 'lending.json'];
+const copiedDirectories = [...keyDirectories, 'blobs', 'stdin'];
+export const settingsFiles = ['muster.toml', 'lending.json'];
+/** In the data directory. It holds an encrypted backup while that is created or extracted. */
+export const stagingDirectory = 'backup-staging';
 
 const Manifest = Type.Object({
   format: Type.Literal(1),
@@ -47,7 +58,7 @@ const Manifest = Type.Object({
     Type.Object({ path: Type.String(), size_bytes: Type.Integer(), sha256: Type.String() }),
   ),
 });
-type Manifest = Static<typeof Manifest>;
+export type Manifest = Static<typeof Manifest>;
 
 /**
  * Writes a backup of a running controller to a new directory, with mode 0700 because it holds the
@@ -76,7 +87,7 @@ export async function createBackup(
     verifyBackup(join(partial, storeFileName));
     // Files are stored before the commits that refer to them, so collect them after the store.
     await collectFiles();
-    for (const name of [...copiedDirectories, ...copiedFiles])
+    for (const name of [...copiedDirectories, ...settingsFiles])
       await copyIfExists(join(home, name), join(partial, name));
     const files = await finishBackup(partial, clock.wallNow());
     await rm(directory, { recursive: true, force: true });
@@ -136,7 +147,7 @@ async function buildManifest(directory: string, wallNow: number): Promise<Manife
 }
 
 /** Returns the SHA-256 digest of a file as hexadecimal. */
-async function hashOf(path: string): Promise<string> {
+export async function hashOf(path: string): Promise<string> {
   const hash = createHash('sha256');
   await pipeline(createReadStream(path), hash);
   return hash.digest('hex');
@@ -159,6 +170,13 @@ export interface RestoredBackup {
   readonly wasPostgres: boolean;
 }
 
+interface RestoreRequest {
+  readonly directory: string;
+  readonly home: string;
+  readonly machineIds: MachineIds;
+  readonly wallNow: number;
+}
+
 /**
  * Verifies every checksum, then restores a backup into an empty data directory, either completely
  * or not at all. Rejects with CONFLICT if the directory is not empty, INVALID_ARGUMENT if the
@@ -167,7 +185,7 @@ export interface RestoredBackup {
  * @param readStoreSetting Returns the `store` setting according to the configuration in the backup.
  */
 export async function restoreBackup(
-  { directory, home, machineIds }: { directory: string; home: string; machineIds: MachineIds },
+  { directory, home, machineIds, wallNow }: RestoreRequest,
   readStoreSetting: () => Promise<string>,
 ): Promise<RestoredBackup> {
   const manifest = await checkedManifest(directory);
@@ -181,7 +199,7 @@ export async function restoreBackup(
     assertEmpty(home, await namesIn(home));
     if (await succeeds(access(store))) assertEmpty(dirname(store), [basename(store)]);
     await chmod(home, 0o700);
-    await restoreFiles({ directory, files, home, store });
+    await restoreFiles({ directory, files, home, store, wallNow });
     const { kind } = await openIdentity(home, machineIds);
     return {
       files,
@@ -210,9 +228,10 @@ interface Restore {
   readonly files: readonly string[];
   readonly home: string;
   readonly store: string;
+  readonly wallNow: number;
 }
 
-async function restoreFiles({ directory, files, home, store }: Restore): Promise<void> {
+async function restoreFiles({ directory, files, home, store, wallNow }: Restore): Promise<void> {
   const partial = join(home, partialName);
   const inHome = relative(home, store);
   const isInHome = !inHome.startsWith('..');
@@ -226,6 +245,7 @@ async function restoreFiles({ directory, files, home, store }: Restore): Promise
       );
     }
     await switchToSqlite(partial);
+    await startGeneration(partial, wallNow);
     await syncAll(partial);
     for (const name of await readdir(partial)) await rename(join(partial, name), join(home, name));
     if (!isInHome) {
@@ -242,6 +262,45 @@ async function restoreFiles({ directory, files, home, store }: Restore): Promise
     // error.
     if (!isInHome) await rm(newStore, { force: true }).catch(() => {});
     throw error;
+  }
+}
+
+/**
+ * Makes the restored node the only controller of a new generation. Other controllers in the backup
+ * have a different history by now, and must not merge it with the restored one.
+ */
+async function startGeneration(directory: string, wallNow: number): Promise<void> {
+  const text = await readPrivateFile(membershipPath(directory));
+  if (text === undefined) return;
+  const membership: unknown = JSON.parse(text);
+  const isValid = matches(JoinAnswer, membership);
+  const own =
+    isValid && membership.controllers.find(({ node_id: id }) => id === membership.node.id);
+  if (!isValid || !own) throw corruptBackupError('the membership', 'is not that of a controller');
+  const set = promotedSet(controllerSetOf(membership), own, Math.round(wallNow));
+  const promoted = withControllerSet(membership, set);
+  await writePrivateFile(membershipPath(directory), `${JSON.stringify(promoted, null, 1)}\n`);
+}
+
+/**
+ * Like `restoreBackup`, for a backup that must first be extracted. That happens in the data directory,
+ * because the backup contains keys and may not fit in /tmp.
+ */
+export async function restoreExtracted(
+  home: string,
+  extract: (directory: string) => Promise<void>,
+  restore: (directory: string) => Promise<RestoredBackup>,
+): Promise<RestoredBackup> {
+  await mkdir(home, { recursive: true, mode: 0o700 });
+  const names = await namesIn(home);
+  if (!names.includes(partialName)) assertEmpty(home, names);
+  const directory = join(home, stagingDirectory);
+  await rm(directory, { recursive: true, force: true });
+  try {
+    await extract(directory);
+    return await restore(directory);
+  } finally {
+    await rm(directory, { recursive: true, force: true });
   }
 }
 
@@ -264,17 +323,18 @@ async function cleanInterruptedRestore(home: string): Promise<void> {
 }
 
 async function namesIn(home: string): Promise<readonly string[]> {
-  return (await readdir(home)).filter((name) => name !== lockFileName);
+  return (await readdir(home)).filter((name) => name !== lockFileName && name !== stagingDirectory);
 }
 
-async function syncAll(directory: string): Promise<void> {
+export async function syncAll(directory: string): Promise<void> {
   for (const entry of await readdir(directory, { recursive: true, withFileTypes: true })) {
     await syncPath(join(entry.parentPath, entry.name));
   }
   await syncPath(directory);
 }
 
-async function checkedManifest(directory: string): Promise<Manifest> {
+/** Verifies every file of a backup directory. Rejects with INVALID_ARGUMENT. */
+export async function checkedManifest(directory: string): Promise<Manifest> {
   const manifest = await readManifest(directory);
   for (const file of manifest.files) {
     const path = join(directory, file.path);

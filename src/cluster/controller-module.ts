@@ -7,7 +7,7 @@ import type { Queue } from '../tasks/controller/queue.ts';
 import type { Retention } from '../tasks/controller/retention.ts';
 import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
-import { type ControllerView, cluster as clusterEndpoints } from './api.ts';
+import { type ControllerView, cluster as clusterEndpoints, type StatusView } from './api.ts';
 import { clusterOperations } from './controller.ts';
 import type { LocalControllerHandle } from './identity/ports.ts';
 import type { ClusterCa } from './pki/controller.ts';
@@ -20,6 +20,7 @@ interface ClusterDeps {
   readonly retention: Retention;
   readonly uploads: Uploads;
   controllers(): readonly ControllerView[];
+  backup(): StatusView['backup'];
 }
 
 export function clusterModule(

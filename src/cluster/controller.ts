@@ -29,6 +29,7 @@ export interface ClusterOperationsDeps {
   readonly cluster: ClusterRecord;
   readonly ca: Pick<Authority, 'fingerprint'>;
   node(): ThisNode;
+  backup(): StatusView['backup'];
   controllers(): readonly ControllerView[];
 }
 
@@ -42,6 +43,7 @@ export function clusterOperations(
     async status() {
       const nodes = queue.nodes();
       const online = nodes.filter(({ state }) => state === 'online');
+      const { state: backupState, summary } = deps.backup();
       return {
         cluster: { id: cluster.id, name: cluster.name },
         node: node(),
@@ -58,6 +60,7 @@ export function clusterOperations(
           account_bytes_max: uploads.accountBytesMax,
           is_disk_low: blobs.isDiskLow,
         },
+        backup: { state: backupState, summary },
         uptime_ms: Math.round(clock.now() - startedMs),
         store: queue.storeHealth(),
       };

@@ -8,6 +8,10 @@ export const clusterLimits = {
   nodesMax: 1000,
   /** Controllers in the cluster. At most five of them vote. */
   controllersMax: 7,
+  /** Automatic backups on a worker or in `backups.directory`. The oldest are deleted first. */
+  backupsKeptMax: 5,
+  /** Disk space that an automatic backup must leave free. With less, the backup fails. */
+  backupFreeBytesMin: 64 << 20,
   /**
    * Disk space that a controller leaves free when it copies task files from another controller (5% of
    * the disk if that is less).

@@ -5,7 +5,12 @@
 import { existsSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { hostSigninFacts } from '../accounts/pam/pam-accounts.ts';
-import { type RestoredBackup, restoreBackup as restore, stateProblem } from '../cluster/backup.ts';
+import {
+  type RestoredBackup,
+  restoreBackup as restore,
+  restoreExtracted,
+  stateProblem,
+} from '../cluster/backup.ts';
 import type { DiscoveryView } from '../cluster/discovery/api.ts';
 import { readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
@@ -47,7 +52,22 @@ export async function removeState(home: string): Promise<void> {
 export async function restoreBackup(directory: string, home: string): Promise<RestoredBackup> {
   const machineIds = await readMachineIds(process.env);
   const readStoreSetting = async () => textOf(await readConfig(directory), 'store');
-  return await restore({ directory, home, machineIds }, readStoreSetting);
+  const wallNow = createSystemClock().wallNow();
+  return await restore({ directory, home, machineIds, wallNow }, readStoreSetting);
+}
+
+/** Like `restoreBackup`, for an encrypted backup. Rejects with UNAUTHENTICATED for a wrong key. */
+export async function restoreArchive(
+  path: string,
+  recoveryKey: string,
+  home: string,
+): Promise<RestoredBackup> {
+  const { extractArchive } = await import('../cluster/backups/archive-file.ts');
+  return await restoreExtracted(
+    home,
+    (directory) => extractArchive(path, recoveryKey, directory),
+    (directory) => restoreBackup(directory, home),
+  );
 }
 
 /** Loads the storage engines only for this command. */

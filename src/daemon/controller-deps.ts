@@ -1,23 +1,28 @@
 /** Creates the real adapters for the controller modules. */
 
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { hostRoles } from '../accounts/controller/host-signins.ts';
 import { ScryptPasswords } from '../accounts/scrypt-passwords.ts';
 import { secretsDirectory } from '../cluster/backup.ts';
+import { ArchiveDirectory, sizeSetting } from '../cluster/backups/archive-directory.ts';
+import { createArchiver } from '../cluster/backups/archiver.ts';
+import type { BackupSettings } from '../cluster/backups/controller.ts';
 import type { ControllerRole } from '../cluster/controllers/role.ts';
 import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
 import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
 import { lookUpHost } from '../gateway/mdns-lookup.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
+import { parseDuration } from '../lib/duration.ts';
 import type { CommandLine } from '../lib/ports/process.ts';
 import { NodeProcess } from '../lib/system/current-process.ts';
 import { version } from '../lib/version.ts';
 import { alertChannels } from '../observability/alerts/channels.ts';
-import { gossipKeys, isKeyPinned, textOf } from '../platform/config/model/config.ts';
+import { type Config, gossipKeys, isKeyPinned, textOf } from '../platform/config/model/config.ts';
 import { isNodeAt } from '../platform/link/tls/connection.ts';
 import { TlsListener } from '../platform/link/tls/listener.ts';
 import type { NodeContext } from '../platform/node/context.ts';
+import type { ControllerStore } from '../platform/store/data-directory.ts';
 import { openSecretBox } from '../services/secrets/secret-box.ts';
 import { fileRetentionPolicy } from '../tasks/controller/retention.ts';
 import type { ControllerDeps } from './controller/controller.ts';
@@ -42,7 +47,7 @@ export async function openControllerDeps(
   home: string,
   context: NodeContext,
   host: Host,
-  role: ControllerRole,
+  { role, store }: { readonly role: ControllerRole; readonly store: ControllerStore },
   callbacks: NodeCallbacks,
 ): Promise<OpenControllerDeps> {
   const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
@@ -72,6 +77,14 @@ export async function openControllerDeps(
     fileRetention: fileRetentionPolicy(config),
     stdinDirectory: join(home, 'stdin'),
     alertChannels: await alertChannels(config, clock, env, host.readSecretSetting),
+    alertWatcher: config['alerts.watcher'].text,
+    archiver: createArchiver({
+      home,
+      clock,
+      store: 'lease' in store ? null : store,
+      filesBytesMax: sizeSetting(config, 'backups.files_max'),
+    }),
+    backupSettings: backupSettings(home, config, membership().cluster.id),
     imageByDigest: async (name) => (name === undefined ? null : await host.nameByDigest(name)),
     lanProbe: {
       domain: localAddresses.domain,
@@ -112,6 +125,18 @@ export async function openControllerDeps(
       await blobs.repair.stop();
       await programs.stop();
     },
+  };
+}
+
+function backupSettings(home: string, config: Config, clusterId: string): BackupSettings {
+  const { text: path } = config['backups.directory'];
+  const options = { clusterId, config, isCreated: false };
+  return {
+    isEnabled: textOf(config, 'backups.enabled') === 'on',
+    intervalMs: Math.max(1000, parseDuration(textOf(config, 'backups.interval'))),
+    node: config['backups.node'].text,
+    directory:
+      path === null ? null : new ArchiveDirectory({ ...options, path: resolve(home, path) }),
   };
 }
 

@@ -5,7 +5,7 @@
 import type { X509Certificate } from 'node:crypto';
 import { join, resolve } from 'node:path';
 import type { TLSSocket } from 'node:tls';
-import type { PromotionView } from '../cluster/controllers/api.ts';
+import type { PromotionRequest, PromotionView } from '../cluster/controllers/api.ts';
 import {
   type ControllerSet,
   controllerSetOf,
@@ -155,26 +155,62 @@ export class LocalController {
   }
 
   /** Makes this node the only controller. Rejects with CONFLICT if that is not possible. */
-  promote(isDryRun: boolean): Promise<PromotionView> {
-    const { context } = this.#deps;
+  promote(request: PromotionRequest): Promise<PromotionView> {
     return this.#exclusive.run(async () => {
-      if (!this.#role) throw notController();
+      if (!this.#role) return await this.#promoteFromBackup(request);
+      if (request.from !== undefined) throw hasOwnState();
       const plan = await this.#role.checkPromotion();
-      if (isDryRun) return { ...plan, is_promoted: false };
+      if (request.dry_run) return { ...plan, is_promoted: false };
       await this.#role.collectFiles();
-      const set = promotedSet(
-        this.#knownSet(),
-        controllerAddressOf(context),
-        context.clock.wallNow(),
-      );
       await this.#stopRole();
-      // This one write is the promotion. Starting the role then discards the old journal.
-      await this.#adoptSet(set);
-      if (isNewer(set, this.#knownSet())) throw promotionNotSaved();
-      context.log.warn('this node was promoted to be the only controller', plan);
-      await this.#takeUpRole();
+      await this.#startGeneration(plan);
       return { ...plan, is_promoted: true };
     });
+  }
+
+  async #promoteFromBackup(request: PromotionRequest): Promise<PromotionView> {
+    const { home, context, storePath, later } = this.#deps;
+    const { config, clock, ports } = context;
+    const membership = context.membership();
+    const { discovery, gossip } = later().node.modules;
+    if (membership.node.roles.includes('controller')) throw hasOwnState();
+    const { assertNoController, chooseBackup, installBackup } = await import(
+      '../cluster/backups/promotion.ts'
+    );
+    await assertNoController(discovery.controllers(), context.credentials().caPem);
+    const node = { home, config, clock, membership };
+    const backup = await chooseBackup(node, request.from);
+    const dropped = membership.controllers.map(({ name, node_id: id }) => name ?? id);
+    const plan = {
+      dropped_controllers: dropped,
+      newer_controllers: [],
+      last_contact: null,
+      missing_files: null,
+      backup,
+    };
+    if (storePath === null) throw needsSqlite();
+    await this.#chooseLinkPort();
+    const { checkPorts } = await import('../drivers/network/free-port.ts');
+    await checkPorts(textOf(config, 'bind'), [ports.link]);
+    if (request.dry_run) return { ...plan, is_promoted: false };
+    const recoveryKey = request.recovery_key ?? '';
+    const nodeIds = await installBackup(node, { path: backup.path, recoveryKey, storePath });
+    await this.#startGeneration(plan);
+    const unknown = gossip.gossip
+      .views()
+      .filter(({ node_id: id }) => id !== null && !nodeIds.includes(id));
+    return { ...plan, unknown_nodes: unknown.map(({ name }) => name), is_promoted: true };
+  }
+
+  async #startGeneration(plan: Omit<PromotionView, 'is_promoted'>): Promise<void> {
+    const { context } = this.#deps;
+    const own = { ...controllerAddressOf(context), name: context.membership().node.name };
+    const set = promotedSet(this.#knownSet(), own, context.clock.wallNow());
+    // This one write is the promotion. Starting the role then discards the old journal.
+    await this.#adoptSet(set);
+    if (isNewer(set, this.#knownSet())) throw promotionNotSaved();
+    context.log.warn('this node was promoted to be the only controller', plan);
+    await this.#takeUpRole();
   }
 
   #knownSet(): ControllerSet {
@@ -252,6 +288,7 @@ export class LocalController {
       credentials: context.credentials,
       controllers: later().node.modules.discovery.controllers,
       address: () => controllerAddressOf(context),
+      membership: context.membership,
       knownSet: () => this.#knownSet(),
       adoptSet: (set) => this.#adoptSet(set),
       openController: (epoch) => this.#openController(epoch),
@@ -298,22 +335,28 @@ export class LocalController {
     if (!role || !store) throw notController();
     const { gossip, useKeys } = node.modules.gossip;
     const { openControllerDeps, openController, serveController } = await importController();
-    this.#controllerDeps = await openControllerDeps(home, context, host, role, {
-      gossipCounts: () => gossip.serf?.stats() ?? {},
-      onJoinRequest({ name, source: address, digits }) {
-        context.log.info('join request received', { name, address });
-        if (digits !== null) report({ request: { name, address, digits } });
+    this.#controllerDeps = await openControllerDeps(
+      home,
+      context,
+      host,
+      { role, store },
+      {
+        gossipCounts: () => gossip.serf?.stats() ?? {},
+        onJoinRequest({ name, source: address, digits }) {
+          context.log.info('join request received', { name, address });
+          if (digits !== null) report({ request: { name, address, digits } });
+        },
+        useGossipKeys: useKeys,
+        followCa: (controller) => {
+          // Store the controller now, although `openController` has not returned, because it may have
+          // to issue this node's certificate while it starts.
+          this.#controller = controller;
+          const { facts, state } = controller.modules.pki.ca;
+          return node.modules.pki.certificate.follow(facts, state.caPhase === 'handover');
+        },
+        prune: (name) => gossip.prune(name),
       },
-      useGossipKeys: useKeys,
-      followCa: (controller) => {
-        // Store the controller now, although `openController` has not returned, because it may have
-        // to issue this node's certificate while it starts.
-        this.#controller = controller;
-        const { facts, state } = controller.modules.pki.ca;
-        return node.modules.pki.certificate.follow(facts, state.caPhase === 'handover');
-      },
-      prune: (name) => gossip.prune(name),
-    });
+    );
     // A certificate renewal may be waiting for the previous leader, and would delay the opening.
     node.worker?.controlLink.link.disconnect();
     const controller = await openController(store, this.#controllerDeps.controllerDeps);
@@ -361,5 +404,17 @@ function notController(): MusterError {
 function promotionNotSaved(): MusterError {
   return new MusterError('STORAGE_FULL', 'the promotion could not be saved', {
     suggestion: 'see the cause in `muster logs`, then try again',
+  });
+}
+
+function hasOwnState(): MusterError {
+  return new MusterError('CONFLICT', 'a controller cannot be promoted from a backup', {
+    suggestion: 'omit --from; if the controller fails to start, see the cause in `muster logs`',
+  });
+}
+
+function needsSqlite(): MusterError {
+  return new MusterError('CONFLICT', 'a backup cannot be restored into PostgreSQL', {
+    suggestion: 'remove the `store` setting (MUSTER_STORE) on this node, and restart the node',
   });
 }

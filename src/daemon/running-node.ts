@@ -61,11 +61,13 @@ export class RunningNode {
       onControllersChanged: () => local.onSetChanged(),
       checkController: (requirements) => local.check(requirements),
       backup: (directory) => local.backup(directory),
-      promote: (isDryRun) => local.promote(isDryRun),
       upgrader: createUpgrader(deps.host, () => {
         this.#isRestarting = this.#stopping === null;
         void this.stop();
       }),
+      promote: (request) => local.promote(request),
+      fetchProvedSet: async (claimant) =>
+        (await import('../cluster/controllers/set-proof.ts')).fetchProvedSet(context, claimant),
       stopDaemon: () => void this.stop(),
     });
   }

@@ -1,5 +1,7 @@
 /** Creates the real adapters that a worker needs. */
+
 import { join } from 'node:path';
+import { workerArchives } from '../cluster/backups/archive-directory.ts';
 import { isTermux } from '../cluster/inventory/model/platform-detection.ts';
 import { HostProbe } from '../cluster/inventory/probes/host-probe.ts';
 import { MachineGpus } from '../cluster/inventory/probes/machine-gpus.ts';
@@ -12,6 +14,7 @@ import { serviceKeysIn } from '../gateway/service-keys.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
+import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
@@ -47,6 +50,8 @@ export async function createWorkerDeps(
     serviceKeys: serviceKeysIn(join(home, 'services')),
     gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
+    archives: workerArchives(home, context.membership().cluster.id, context.config),
+    watcher: createWatcherAdapters(home, clock),
     dial: createTlsDialer(credentials),
     controllerServer: (target) =>
       new HttpsControllerFiles({

@@ -18,6 +18,7 @@ export type Subprocess =
   | '__program'
   | '__store'
   | '__upgrade'
+  | '__backup'
   | '__gateway'
   | '__memory';
 

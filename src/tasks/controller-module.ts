@@ -224,5 +224,5 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
         .add(taskEndpoints, tasks.endpoints)
         .add(orphanEndpoints, orphanOperations(queue)),
   };
-  return { ...module, operations, uploads, retention, logs, logQuota };
+  return { ...module, operations, uploads, retention, logs, logQuota, neededFiles };
 }

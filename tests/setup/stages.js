@@ -143,6 +143,7 @@ export const stages = [
     root: true,
     needs: ['bubblewrap', 'iproute2', 'nftables', 'util-linux'],
     wants: [
+      'age',
       'busybox',
       'cargo',
       'etcd-server',

@@ -8,6 +8,7 @@ import { run } from './run.js';
  * also works on distributions that name the package differently.
  */
 export const systemPackages = /** @type {const} */ ({
+  age: 'age',
   bubblewrap: 'bwrap',
   busybox: 'busybox',
   'ca-certificates': 'update-ca-certificates',

@@ -1,6 +1,6 @@
 /** Handlers for `status`, `network`, `backup`, `restore`, `store` and `config`. */
-
-import { resolve } from 'node:path';
+import { stat } from 'node:fs/promises';
+import { join, resolve } from 'node:path';
 import { type Cli, commandName, listing, showing } from '../../cli/cli.ts';
 import type { Tone } from '../../cli/output.ts';
 import { columnsOf, type View, viewOf } from '../../cli/render/column.ts';
@@ -10,6 +10,9 @@ import { formatDuration } from '../../lib/duration.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { StatusView } from '../api.ts';
+import { readRecoveryKey } from '../backups/cli/actions.ts';
+import { formerSettingsDirectory } from '../backups/model/archives.ts';
+import { needsAttention } from '../backups/model/status.ts';
 import type { NetworkView, UnknownPeerView } from '../discovery/api.ts';
 import { describeDiscovery } from '../enrolment/cli/join.ts';
 import type { MemberView } from '../gossip/api.ts';
@@ -33,15 +36,29 @@ export async function backup(cli: Cli, [directory = '']: Arguments): Promise<voi
   for (const warning of created.warnings ?? []) await cli.note(printable(warning));
 }
 
-export async function restore(cli: Cli, [directory = '']: Arguments): Promise<void> {
-  const from = resolve(directory);
-  const { restoreBackup } = await cli.daemonCode.commands();
-  const { files, createdAt, isMoved, wasPostgres } = await restoreBackup(from, cli.home);
+export async function restore(
+  cli: Cli,
+  [path = '']: Arguments,
+  { keyFile }: { readonly keyFile?: string },
+): Promise<void> {
+  const from = resolve(path);
+  const { restoreBackup, restoreArchive } = await cli.daemonCode.commands();
+  const isArchive = (await stat(from).catch(() => undefined))?.isFile() === true;
+  const readKey = () => readRecoveryKey(cli, keyFile, `${commandName()} restore BACKUP`);
+  const { files, createdAt, isMoved, wasPostgres } = isArchive
+    ? await restoreArchive(from, await readKey(), cli.home)
+    : await restoreBackup(from, cli.home);
   await cli.showOne(backupView, { directory: from, files });
   await cli.note(
     `restored the backup taken at ${createdAt} into ${cli.home}; ` +
       'any nodes, users and keys removed since then have been restored too',
   );
+  if (files.some((file) => file.startsWith(formerSettingsDirectory))) {
+    await cli.note(
+      `the old controller's settings were not applied; review them in ${join(cli.home, formerSettingsDirectory)}`,
+    );
+  }
+  await cli.note('volumes are not part of a backup');
   if (wasPostgres) {
     await cli.note(
       'the restored store is SQLite, and the PostgreSQL database was not changed; stop any controller ' +
@@ -271,6 +288,12 @@ const statusView: View<StatusView> = {
       key: 'store',
       value: ({ store }) => (store.healthy ? 'healthy' : (store.message ?? 'unhealthy')),
       tone: ({ store }) => (store.healthy ? 'ok' : 'danger'),
+    },
+    {
+      key: 'backup',
+      value: ({ backup: { state } }) => state,
+      text: ({ backup: { summary } }) => summary,
+      tone: ({ backup: { state } }) => (needsAttention(state) ? 'danger' : 'plain'),
     },
     {
       key: 'uptime',

@@ -50,12 +50,15 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster backup /mnt/usb/muster-today', 'runs online; the directory must not exist'],
   ]).action(run(async () => (await actions()).backup));
 
-  leaf(program, 'restore <directory>', 'restore a backup into an empty data directory', [
+  leaf(program, 'restore <backup>', 'restore a backup into an empty data directory', [
     [
       'muster restore /mnt/usb/muster-today',
       'on the same or another machine; prints how to start the node',
     ],
-  ]).action(run(async () => (await actions()).restore));
+    ['muster restore muster-….tar.gz.age', 'an automatic backup; prompts for the recovery key'],
+  ])
+    .option('--key-file <file>', 'file with the recovery key (default: a prompt, or stdin)')
+    .action(run(async () => (await actions()).restore));
 
   defineStore(program, run);
 

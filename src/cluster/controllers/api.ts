@@ -91,20 +91,50 @@ export const Promotion = namedObject('Promotion', {
     description:
       'number of task files that this controller lacked at its last contact with the leader; null if unknown',
   }),
+  backup: Type.Optional(
+    Type.Object(
+      {
+        path: Type.String(),
+        created_at: nullable(Type.String({ description: 'null if the file was renamed' })),
+        newer_on: nullable(Type.String({ description: 'name of a node that has a newer backup' })),
+      },
+      { description: 'the backup from which a worker takes the state; absent on a controller' },
+    ),
+  ),
+  unknown_nodes: Type.Optional({
+    ...Texts,
+    description:
+      'names of nodes that joined after the backup and must join again; absent in a dry run',
+  }),
   is_promoted: Type.Boolean({ description: 'false for a dry run' }),
 });
 export type PromotionView = Wire<typeof Promotion>;
+
+const PromotionRequest = Type.Object({
+  dry_run: Type.Optional(Type.Boolean({ description: 'only report what would be lost' })),
+  recovery_key: Type.Optional(
+    Type.String({ maxLength: 4096, description: 'required on a worker, except for a dry run' }),
+  ),
+  from: Type.Optional(
+    Type.String({
+      maxLength: 4096,
+      pattern: '^/[^\\u0000]*$',
+      description:
+        'absolute path of an encrypted backup, or of a directory of them; default: the backups that this worker keeps',
+    }),
+  ),
+});
+export type PromotionRequest = Wire<typeof PromotionRequest>;
 
 /** An endpoint of the local socket, which works without a leader. */
 export const promotion = defineEndpoints('node', {
   promote: endpoint({
     route: 'POST /node/promote',
     summary: 'Make this node the only controller, after the others have been lost',
-    description: 'Changes that this node has not received are lost.',
+    description:
+      'A controller continues with its copy of the state, and a worker with an encrypted backup. Later changes are lost.',
     role: 'local',
-    input: {
-      dry_run: Type.Optional(Type.Boolean({ description: 'only report what would be lost' })),
-    },
+    input: PromotionRequest.properties,
     output: refTo(Promotion),
   }),
 });

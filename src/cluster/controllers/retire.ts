@@ -3,7 +3,7 @@ import { mkdir, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { succeeds } from '../../lib/errors.ts';
 import { ballastPath } from '../../platform/store/sqlite/ballast.ts';
-import { secretsDirectory } from '../backup.ts';
+import { secretsDirectory, stagingDirectory } from '../backup.ts';
 import { etcdDirectory } from './etcd-member.ts';
 
 /**
@@ -31,6 +31,6 @@ export async function retireController(
   }
   if (storePath !== null) await remove(ballastPath(storePath));
   // The CA is deleted last, because the daemon repeats this cleanup at startup if it finds one.
-  for (const name of [etcdDirectory, 'blobs', 'stdin', secretsDirectory, 'ca'])
+  for (const name of [etcdDirectory, 'blobs', 'stdin', stagingDirectory, secretsDirectory, 'ca'])
     await remove(join(home, name));
 }

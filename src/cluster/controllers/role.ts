@@ -7,6 +7,7 @@
  * - following: another controller leads, or none does. The controller is closed.
  * - leading: this node holds the leader lease. The controller is open, and `#leader` is set.
  */
+
 import type { Readable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -22,7 +23,8 @@ import { notLeaderError } from '../../platform/store/journal/etcd-journal.ts';
 import type { LeaderLease, SharedStore } from '../../platform/store/ports.ts';
 import type { Replica } from '../../platform/store/sqlite/store.ts';
 import type { LocalBlobs } from '../../tasks/ports/blobs.ts';
-import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
+import type { ControllerAddress, JoinAnswer } from '../enrolment/model/join-messages.ts';
+import { readAuthorityFiles } from '../identity/authority-files.ts';
 import type { ClusterRecord } from '../identity/model/node-record.ts';
 import { Election } from './election.ts';
 import { EtcdReplication } from './etcd-replication.ts';
@@ -53,6 +55,7 @@ import { Peers, type PeersDeps } from './peers.ts';
 import { Poller } from './poller.ts';
 import type { Leadership } from './ports.ts';
 import { checkMachine } from './requirements.ts';
+import { proveSet } from './set-proof.ts';
 
 /** While the leader has responded this recently, a follower does not query the lease. */
 const leaderContactMs = pollWaitMs + 500;
@@ -81,6 +84,7 @@ export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adop
   readonly clock: Clock;
   readonly log: Log;
   address(): ControllerAddress;
+  membership(this: void): JoinAnswer;
   /** @param epoch The epoch of the leader lease, or 0 without an election. */
   openController(epoch: number): Promise<void>;
   closeController(): Promise<void>;
@@ -201,8 +205,7 @@ export class ControllerRole implements Leadership {
     const peerId = this.peers.admit(socket);
     if (peerId === null) return false;
     if (socket.alpnProtocol === peerProtocols.controllerSet) {
-      socket.end(JSON.stringify(this.#deps.knownSet())).resume();
-      this.#deps.clock.after(pollWaitMs, () => socket.destroy());
+      this.#sendSet(socket.resume()).catch(() => socket.destroy());
     } else if (socket.alpnProtocol === peerProtocols.etcd) {
       if (!this.#etcd?.member.record) return false;
       this.#etcd.member.accept(socket.setTimeout(incomingIdleMs));
@@ -313,6 +316,13 @@ export class ControllerRole implements Leadership {
       last_contact: isoTimeOrNull(this.#inSyncAt),
       missing_files: this.#missingFiles,
     };
+  }
+
+  async #sendSet(socket: TLSSocket): Promise<void> {
+    const { home, clock, membership } = this.#deps;
+    clock.after(2 * pollWaitMs, () => socket.destroy());
+    const keys = (await readAuthorityFiles(home)).map(({ keyPem }) => keyPem);
+    socket.end(JSON.stringify(proveSet(membership(), keys)));
   }
 
   #others(): readonly ControllerAddress[] {

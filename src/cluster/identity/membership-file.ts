@@ -87,11 +87,12 @@ async function exists(path: string): Promise<boolean> {
 }
 
 /**
- * Deletes the node's keys, certificate, gossip key and gossip snapshot, along with its cache and
- * the remote memory regions that it hosts.
+ * Deletes the node's keys, certificate, gossip key and gossip snapshot, along with its cache, the
+ * remote memory regions that it hosts, and the backups and alert channels that it holds.
  */
 export async function forgetMembership(home: string): Promise<void> {
-  const dataPaths = ['cache', 'memory', 'replicas', 'services'].map((name) => join(home, name));
+  const names = ['backups', 'cache', 'controller-watch.json', 'memory', 'replicas', 'services'];
+  const dataPaths = names.map((name) => join(home, name));
   for (const path of [identityDirectory(home), snapshotPath(home), ...dataPaths]) {
     await rm(path, { recursive: true, force: true });
   }

@@ -19,16 +19,16 @@ interface RootModule {
   dropPrivileges(daemonArguments: readonly string[], next: readonly string[]): Promise<never>;
 }
 
+interface RestoredBackup {
+  readonly files: readonly string[];
+  readonly createdAt: string;
+  readonly isMoved: boolean;
+  readonly wasPostgres: boolean;
+}
+
 interface CommandsModule {
-  restoreBackup(
-    directory: string,
-    home: string,
-  ): Promise<{
-    readonly files: readonly string[];
-    readonly createdAt: string;
-    readonly isMoved: boolean;
-    readonly wasPostgres: boolean;
-  }>;
+  restoreBackup(directory: string, home: string): Promise<RestoredBackup>;
+  restoreArchive(path: string, recoveryKey: string, home: string): Promise<RestoredBackup>;
   migrateStore(home: string, migration: StoreMigration): Promise<MigratedStore>;
   backUpAsRoot(
     home: string,

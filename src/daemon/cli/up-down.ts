@@ -98,7 +98,15 @@ export async function startNode(
     if ('ready' in report) ({ created, node, warning } = report);
   };
   const welcome = (stop: string): Promise<void> =>
-    showWelcome(cli, { node, invite: options.welcome === true || created, stop, warning });
+    showWelcome(cli, {
+      node,
+      invite: options.welcome === true || created,
+      isCreated: created,
+      // The output of a daemon in the foreground may be a log, such as that of a container.
+      isPrivate: options.detach === true || cli.out.isTty,
+      stop,
+      warning,
+    });
 
   if (options.detach) {
     const { home } = cli;
@@ -287,6 +295,8 @@ interface Welcome {
   readonly limitedRole?: 'none' | 'viewer';
   readonly signin?: SigninLinkView;
   readonly join?: JoinCodeView;
+  /** Set for a new cluster. Null if the key is not shown. */
+  readonly recovery_key?: string | null;
   /** Reasons why some fields are missing. The node is running regardless. */
   readonly problems: readonly string[];
 }
@@ -322,7 +332,7 @@ export async function gatherWelcome(
 
 /** Formats the welcome message as labelled links and commands. */
 export function welcomeText(
-  { node, cluster, limitedRole, signin, join, problems }: Welcome,
+  { node, cluster, limitedRole, signin, join, recovery_key: recoveryKey, problems }: Welcome,
   stop: string,
   wallNow: number,
 ): string {
@@ -330,6 +340,12 @@ export function welcomeText(
   const lines: [name: string, text: string][] = [];
   if (signin) lines.push(['Console', `${signin.url}  ${valid(signin.expires_at)}`]);
   if (join) lines.push(['Join', `${join.command}  ${valid(join.expires_at)}`]);
+  if (recoveryKey !== undefined) {
+    lines.push(
+      ['Recovery', recoveryKey ?? `${commandName()} recovery-key show`],
+      ['', 'keep the recovery key outside the cluster; it decrypts the automatic backups'],
+    );
+  }
   const status = `${commandName()} status`;
   if (limitedRole === undefined)
     lines.push(['Try', `${commandName()} run -- uname -a`], ['', status]);
@@ -360,15 +376,23 @@ async function showWelcome(
   options: {
     readonly node: string;
     readonly invite: boolean;
+    readonly isCreated: boolean;
+    readonly isPrivate: boolean;
     readonly stop: string;
     readonly warning: string | undefined;
   },
 ): Promise<void> {
   if (cli.quiet) return;
-  const found = await gatherWelcome(await cli.localClient(), options.node, options.invite);
+  const client = await cli.localClient();
+  const found = await gatherWelcome(client, options.node, options.invite);
+  const shown =
+    options.isCreated && options.isPrivate
+      ? await client.request('POST /recovery-key').catch(() => null)
+      : null;
+  const recovery = options.isCreated && { recovery_key: shown?.recovery_key ?? null };
   const { warning } = options;
   const problems = warning === undefined ? found.problems : [warning, ...found.problems];
-  const welcome = { ...found, problems };
+  const welcome = { ...found, ...recovery, problems };
   if (cli.format === 'table') {
     return cli.out.write(welcomeText(welcome, options.stop, Date.now()));
   }

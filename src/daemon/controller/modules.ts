@@ -1,6 +1,7 @@
 /** The ordered list of controller modules, and the dependencies between them. See ../README.md. */
 
 import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
+import { type BackupsAdapters, backupsModule } from '../../cluster/backups/controller-module.ts';
 import { clusterModule } from '../../cluster/controller-module.ts';
 import {
   type ControllersAdapters,
@@ -18,7 +19,11 @@ import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-modu
 import { type GatewayAdapters, gatewayModule } from '../../gateway/controller-module.ts';
 import { type InstallAdapters, installModule } from '../../install/controller-module.ts';
 import { memoryModule } from '../../memory/controller-module.ts';
-import { type AlertsAdapters, alertsModule } from '../../observability/alerts/controller-module.ts';
+import {
+  type AlertsAdapters,
+  alertsModule,
+  watchersModule,
+} from '../../observability/alerts/controller-module.ts';
 import { eventsModule } from '../../observability/events/controller-module.ts';
 import {
   type NodeLogsAdapters,
@@ -47,6 +52,7 @@ import { type WebAdapters, webModule } from '../../web/controller-module.ts';
 /** The adapters that the modules need from the machine. */
 export type ControllerAdapters = AccountsAdapters &
   AlertsAdapters &
+  BackupsAdapters &
   ControllersAdapters &
   EnrolmentAdapters &
   GatewayAdapters &
@@ -169,7 +175,18 @@ export function createControllerModules(
     auditRejection: (address, reason) =>
       void accounts.signin.recordRejectedClient(address, 'link', reason),
   });
+  /** The trusted workers on other machines, longest-standing first. */
+  const trustedWorkers = () =>
+    enrolment
+      .listNodes()
+      .filter(({ state, isUntrusted }) => state === 'active' && !isUntrusted)
+      .filter(({ id, roles }) => id !== context.node().id && roles.includes('worker'))
+      .toSorted((a, b) => a.joinedAt - b.joinedAt);
+  const { links } = queue;
+  const backups = backupsModule(context, { links, trustedWorkers, neededFiles: tasks.neededFiles });
+  const backup = () => backups.backups.view();
   const alerts = alertsModule(context, {
+    backup,
     events,
     queue,
     services: services.services,
@@ -180,6 +197,7 @@ export function createControllerModules(
     events,
     queue,
     controllers,
+    backup,
     alerts: alerts.alerts,
     retention: tasks.retention,
     uploads: tasks.uploads,
@@ -205,6 +223,8 @@ export function createControllerModules(
     joining,
     pki,
     accounts,
+    // `watchers` comes before `nodes`, which closes the link of a removed node.
+    watchers: watchersModule(context, { links, trustedWorkers, alerts: alerts.alerts }),
     // The order of the next modules matters: a node that registers receives its initial messages
     // from `nodes`, then `gateway`, then `services`.
     nodes,
@@ -220,6 +240,8 @@ export function createControllerModules(
     scheduler,
     tasks,
     terminals,
+    // `backups` starts before `alerts`, which reads its state.
+    backups,
     alerts,
     notifier,
     inventory,

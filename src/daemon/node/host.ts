@@ -2,7 +2,11 @@
  * Handlers for the endpoints that every node serves itself: shutdown, leave, lending, members and
  * network.
  */
-import { type PromotionView, promotion } from '../../cluster/controllers/api.ts';
+import {
+  type PromotionRequest,
+  type PromotionView,
+  promotion,
+} from '../../cluster/controllers/api.ts';
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import { type MemberView, members } from '../../cluster/gossip/api.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
@@ -41,7 +45,7 @@ export interface Host {
    */
   leave(options: { readonly force: boolean }): Promise<LeaveView>;
   /** Makes this node the only controller. Rejects with CONFLICT if that is not possible. */
-  promote(options: { readonly isDryRun: boolean }): Promise<PromotionView>;
+  promote(request: PromotionRequest): Promise<PromotionView>;
 }
 
 /** Handlers for the endpoints that are available only on the local socket. */
@@ -55,7 +59,7 @@ export function hostOperations(host: Host): Operations<typeof hostEndpoints, unk
 }
 
 export function promotionOperations(host: Host): Operations<typeof promotion, unknown> {
-  return { promote: ({ dry_run: isDryRun = false }) => host.promote({ isDryRun }) };
+  return { promote: (request) => host.promote(request) };
 }
 
 /** Handlers for the local-socket endpoints that exist only on a controller. */

@@ -1,6 +1,7 @@
 /** The ordered list of modules that every node runs. See ../README.md. */
 
 import { authFailureReporter } from '../../accounts/node.ts';
+import type { ControllerSet } from '../../cluster/controllers/model/controller-set.ts';
 import type { ControllerRequirements } from '../../cluster/controllers/model/link-messages.ts';
 import { leaderModule } from '../../cluster/controllers/node-module.ts';
 import { discoveryModule } from '../../cluster/discovery/node-module.ts';
@@ -45,6 +46,8 @@ export interface NodeModulesDeps {
   /** Checks that this node can become a controller, and returns the addresses that it would use. */
   checkController(requirements: ControllerRequirements): Promise<ControllerAddress>;
   readonly upgrader: Upgrader;
+  /** Requests a node's controller set. Resolves with null unless the CA key has signed it. */
+  fetchProvedSet(claimant: ControllerAddress): Promise<ControllerSet | null>;
   stopDaemon(): void;
 }
 
@@ -85,6 +88,8 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
     controllers,
     link: () => worker?.controlLink ?? null,
     checkController: deps.checkController,
+    fetchProvedSet: deps.fetchProvedSet,
+    onControllersChanged: deps.onControllersChanged,
   });
   const pki = pkiModule(context, {
     controller,

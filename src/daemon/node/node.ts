@@ -1,6 +1,6 @@
 /** Implements the local-socket endpoints of a node on top of its modules. */
 
-import type { PromotionView } from '../../cluster/controllers/api.ts';
+import type { PromotionRequest, PromotionView } from '../../cluster/controllers/api.ts';
 import type { NetworkView } from '../../cluster/discovery/api.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
 import { MusterError, reworded } from '../../lib/errors.ts';
@@ -13,7 +13,7 @@ import type { WorkerModules } from './worker-modules.ts';
 
 interface Deps extends NodeModulesDeps {
   backup(directory: string): Promise<BackupView>;
-  promote(isDryRun: boolean): Promise<PromotionView>;
+  promote(request: PromotionRequest): Promise<PromotionView>;
 }
 
 /** The local node: its modules, and the operations that the machine's owner can perform on it. */
@@ -56,8 +56,8 @@ export class Node implements Host {
     return { worker: tasks?.worker ?? null, isConnected };
   }
 
-  promote({ isDryRun }: { readonly isDryRun: boolean }): Promise<PromotionView> {
-    return this.#deps.promote(isDryRun);
+  promote(request: PromotionRequest): Promise<PromotionView> {
+    return this.#deps.promote(request);
   }
 
   lending(): LendingState {

@@ -1,5 +1,6 @@
 /** The ordered list of modules that run only on workers. See ../README.md. */
 
+import { backupsModule } from '../../cluster/backups/node-module.ts';
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import { inventoryModule, probesModule } from '../../cluster/inventory/node-module.ts';
 import { lendingModule } from '../../cluster/lending/node-module.ts';
@@ -7,6 +8,7 @@ import { statusModule } from '../../cluster/nodes/node-module.ts';
 import { driversModule } from '../../drivers/node-module.ts';
 import { gatewayModule } from '../../gateway/node-module.ts';
 import { memoryModule } from '../../memory/node-module.ts';
+import { watcherModule } from '../../observability/alerts/node-module.ts';
 import { nodeLogModule } from '../../observability/logs/node-module.ts';
 import { controllerClientModule, linkModule } from '../../platform/link/node-module.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
@@ -85,6 +87,8 @@ export function createWorkerModules(
     gateway,
     memory: memoryModule(context, adapters, { link, measuring, worker, lending: lending.lending }),
     nodeLog: nodeLogModule(context, { client }),
+    backups: backupsModule(context, adapters, { client }),
+    watcher: watcherModule(context, adapters),
     status,
     // `controlLink` starts last, because it registers with the controller and reports the state of
     // all the other modules.

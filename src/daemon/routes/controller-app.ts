@@ -3,6 +3,7 @@
  */
 
 import { addAccountRoutes } from '../../accounts/routes/sessions.ts';
+import { addBackupRoutes } from '../../cluster/backups/routes.ts';
 import { addEnrolmentRoutes } from '../../cluster/enrolment/routes.ts';
 import { addInventoryRoutes } from '../../cluster/inventory/routes.ts';
 import { addClusterRoutes } from '../../cluster/routes.ts';
@@ -99,6 +100,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
     (source) => void modules.accounts.signin.recordInvalidCredential(source, 'code'),
   );
   addClusterRoutes(context, modules.cluster, modules.nodes);
+  addBackupRoutes(context, modules.backups);
   addTerminalRoutes(context, modules.terminals);
   metricsRoutes(app, metrics);
   addMcpRoutes(context, modules.tasks.operations);

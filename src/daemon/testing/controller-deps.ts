@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { ScryptPasswords } from '../../accounts/scrypt-passwords.ts';
+import { createArchiver } from '../../cluster/backups/archiver.ts';
 import { leaderStatus } from '../../cluster/controllers/model/overview.ts';
 import type { Leadership } from '../../cluster/controllers/ports.ts';
 import { createCluster } from '../../cluster/enrolment/controller/create-cluster.ts';
@@ -79,6 +80,9 @@ export async function testControllerDeps(
     programs: testPrograms,
     stdinDirectory: join(home, 'stdin'),
     alertChannels: [],
+    alertWatcher: null,
+    archiver: createArchiver({ home, clock, store: null, filesBytesMax: 0 }),
+    backupSettings: { isEnabled: false, intervalMs: 900_000, node: null, directory: null },
     imageByDigest: async () => null,
     openAuthority: async () => ({
       signing: authority,

@@ -1,4 +1,5 @@
 /** The notification channels for alerts: webhook, ntfy, e-mail and command. */
+
 import { type ChildProcess, spawn } from 'node:child_process';
 import { createHmac } from 'node:crypto';
 import { basename } from 'node:path';
@@ -7,6 +8,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { type Config, commandOf, listOf } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
 import type { AlertMessage } from './model/alert.ts';
+import type { ChannelSettings } from './model/link-messages.ts';
 import type { AlertChannel } from './ports.ts';
 
 type SecretSetting = 'alerts.webhook_secret_file' | 'alerts.smtp_password_file';
@@ -25,10 +27,10 @@ export async function alertChannels(
   const { text: url } = config['alerts.webhook'];
   if (url !== null) {
     const secret = await readSecret('alerts.webhook_secret_file');
-    channels.push(createWebhookChannel({ url, secret, clock }));
+    channels.push(createChannel({ kind: 'webhook', url, secret }, clock));
   }
   const { text: topic } = config['alerts.ntfy'];
-  if (topic !== null) channels.push(createNtfyChannel(topic));
+  if (topic !== null) channels.push(createChannel({ kind: 'ntfy', url: topic }, clock));
   const to = listOf(config, 'alerts.email_to');
   const [first] = to;
   if (first !== undefined) {
@@ -36,11 +38,23 @@ export async function alertChannels(
     if (server === null) throw missingSmtpError();
     const password = await readSecret('alerts.smtp_password_file');
     const from = config['alerts.email_from'].text ?? first;
-    channels.push(createEmailChannel({ server, password, from, to }));
+    channels.push(createChannel({ kind: 'email', server, password, from, to: [...to] }, clock));
   }
   const command = commandOf(config, 'alerts.command');
   if (command.length > 0) channels.push(createCommandChannel({ command, env }));
   return channels;
+}
+
+/** Creates a channel that works from any machine. */
+export function createChannel(settings: ChannelSettings, clock: Clock): AlertChannel {
+  switch (settings.kind) {
+    case 'webhook':
+      return { ...createWebhookChannel({ ...settings, clock }), settings };
+    case 'ntfy':
+      return { ...createNtfyChannel(settings.url), settings };
+    case 'email':
+      return { ...createEmailChannel(settings), settings };
+  }
 }
 
 function missingSmtpError(): MusterError {

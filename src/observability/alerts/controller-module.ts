@@ -1,16 +1,22 @@
 /** Controller module for alerts. */
 
+import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Certificates } from '../../gateway/controller/certificates.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
 import { type Services, serviceCounts } from '../../services/controller/services.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { Events } from '../events/controller.ts';
 import { alerts as alertEndpoints } from './api.ts';
 import { Alerts, alertOperations } from './controller/alerts.ts';
+import { appointWatchers } from './controller/watchers.ts';
+import type { ReadingInputs } from './model/readings.ts';
 import type { AlertChannel } from './ports.ts';
 
 export interface AlertsAdapters {
   readonly alertChannels: readonly AlertChannel[];
+  /** The name of the only worker that may be the watcher, or null. */
+  readonly alertWatcher: string | null;
 }
 
 interface AlertsModuleDeps {
@@ -18,11 +24,12 @@ interface AlertsModuleDeps {
   readonly queue: Queue;
   readonly services: Services;
   readonly certificates: Certificates;
+  backup(this: void): ReadingInputs['backup'];
 }
 
 export function alertsModule(
   context: ControllerContext & AlertsAdapters,
-  { events, queue, services, certificates }: AlertsModuleDeps,
+  { events, queue, services, certificates, backup }: AlertsModuleDeps,
 ) {
   const { store, clock, random, log, cluster, alertChannels, consoleOrigin } = context;
   const alerts = new Alerts({
@@ -35,6 +42,7 @@ export function alertsModule(
     nodes: () => queue.nodes(),
     services: () => serviceCounts(services, queue.dispatcher, clock.wallNow()),
     certificates: () => certificates.expiries,
+    backup,
     publishEvents: (all) => events.record(all),
     consoleOrigin,
   });
@@ -44,4 +52,20 @@ export function alertsModule(
     addEndpoints: (endpoints) => endpoints.add(alertEndpoints, alertOperations({ alerts, queue })),
   };
   return { ...module, alerts };
+}
+
+interface WatchersDeps {
+  readonly links: Links;
+  readonly alerts: Alerts;
+  trustedWorkers(): readonly NodeRecord[];
+}
+
+/** The module that has a worker report the controller's own failure. */
+export function watchersModule(
+  { clock, alertChannels: channels, alertWatcher }: ControllerContext & AlertsAdapters,
+  deps: WatchersDeps,
+): ControllerModule {
+  const candidates = () =>
+    deps.trustedWorkers().filter(({ name }) => name === (alertWatcher ?? name));
+  return appointWatchers({ ...deps, clock, channels, candidates });
 }

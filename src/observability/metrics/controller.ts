@@ -1,5 +1,7 @@
 /** Collects the samples that the controller exports to Prometheus. */
+
 import type { StatusView } from '../../cluster/api.ts';
+import { needsAttention } from '../../cluster/backups/model/status.ts';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
 import type { GatewayMetrics, Gateways } from '../../gateway/controller/reports.ts';
 import { durationBounds, responseClasses } from '../../gateway/model/access-log.ts';
@@ -73,12 +75,20 @@ export class PrometheusOperations {
   }
 }
 
-function clusterSamples({ node, nodes, tasks, store, ...status }: StatusView): readonly Sample[] {
+function clusterSamples({
+  backup,
+  node,
+  nodes,
+  tasks,
+  store,
+  ...status
+}: StatusView): readonly Sample[] {
   const { total: _, ...byState } = nodes;
   return [
     sample('muster_build_info', 1, { version: node.version }),
     sample('muster_uptime_seconds', status.uptime_ms / 1000),
     sample('muster_store_healthy', Number(store.healthy)),
+    sample('muster_backup_stale', Number(needsAttention(backup.state))),
     ...countSamples('muster_nodes', 'state', byState),
     ...countSamples('muster_tasks', 'state', tasks),
     sample('muster_queue_depth', tasks.pending + tasks.queued),

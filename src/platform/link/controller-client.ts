@@ -129,6 +129,10 @@ export class HttpsControllerFiles implements ControllerClient {
     return this.#call('GET', `/internal/tasks/${taskId}/stdin?attempt=${attempt}`);
   }
 
+  openBackup(name: string): Promise<Readable> {
+    return this.#call('GET', `/internal/backups/${name}`);
+  }
+
   async openImage(taskId: string, attempt: number): Promise<SentImage> {
     const body = await this.#call('GET', `/internal/tasks/${taskId}/image?attempt=${attempt}`);
     const header = (name: keyof typeof imageHeaders) =>

@@ -1,4 +1,5 @@
 /** The adapters and shared state that the daemon provides to node modules. */
+import type { ArchiveStore } from '../../cluster/backups/ports.ts';
 import type { BeaconCrypto } from '../../cluster/discovery/model/codec.ts';
 import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
 import type { KeyRing } from '../../cluster/gossip/model/wire/key-ring.ts';
@@ -31,6 +32,7 @@ import type {
 } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { MemoryProcesses, RegionFiles } from '../../memory/ports.ts';
+import type { WatcherAdapters } from '../../observability/alerts/ports.ts';
 import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
 import type { Blobs } from '../../tasks/ports/blobs.ts';
 import type {
@@ -88,6 +90,8 @@ export interface NodeWorkerDeps {
   readonly driver: WorkerDriver;
   readonly directories: AttemptDirectories;
   readonly replicaStore: ReplicaStore;
+  readonly archives: ArchiveStore;
+  readonly watcher: WatcherAdapters;
   readonly ownPorts: LocalPorts;
   /** Downloaded input files. */
   readonly cache: Blobs;

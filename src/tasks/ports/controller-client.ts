@@ -46,6 +46,8 @@ export interface ControllerClient extends ControllerFiles {
   openChannel(kind: 'terminals' | 'connections', id: string): Promise<Channel>;
   /** Streams the controller's Muster executable for a platform. */
   openExecutable(platform: string): Promise<Readable>;
+  /** Responds to a `backup_offer`. */
+  openBackup(name: string): Promise<Readable>;
   /** Permanently removes this node from the cluster. */
   leave(): Promise<void>;
   /** Call when the control link has connected. Aborts the transfers with any other controller. */

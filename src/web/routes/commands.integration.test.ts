@@ -129,7 +129,10 @@ test('commands and options that use the host, its files or a keyboard are unavai
     assert.match(stderr, /local files cannot be uploaded|no such service/, argv.join(' '));
   }
   assert.match((await muster(admin, 'shell', 'first')).stderr, /unknown command 'shell'/);
-  assert.doesNotMatch((await muster(admin, '--help')).stdout, /\bdown\b|backup|^  service /m);
+  assert.doesNotMatch(
+    (await muster(admin, '--help')).stdout,
+    /\bdown\b|^  (backup|recovery-key|service) /m,
+  );
   assert.doesNotMatch(
     (await muster(admin, 'run', '--help')).stdout,
     /^  (-., )?--(input|env-from)/m,

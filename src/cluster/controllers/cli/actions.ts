@@ -1,10 +1,13 @@
 /** Handlers for `muster controllers` and `muster promote`. */
+import { join, resolve } from 'node:path';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
 import { requireConfirmation } from '../../../cli/prompt.ts';
 import { timeAndAge, viewOf, yesNo } from '../../../cli/render/column.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
+import { readRecoveryKey } from '../../backups/cli/actions.ts';
+import { formerSettingsDirectory } from '../../backups/model/archives.ts';
 import type { ControllerStateView, ControllersView, PromotionView } from '../api.ts';
 
 type Arguments = readonly string[];
@@ -61,21 +64,33 @@ export async function transferLeadership(cli: Cli, [node = '']: Arguments): Prom
   });
 }
 
+interface PromoteOptions {
+  readonly yes?: boolean;
+  readonly from?: string;
+  readonly keyFile?: string;
+}
+
 /** Returns 1 if the user declines. */
-export async function promote(
-  cli: Cli,
-  _: Arguments,
-  { yes = false }: { readonly yes?: boolean },
-): Promise<number> {
+export async function promote(cli: Cli, _: Arguments, options: PromoteOptions): Promise<number> {
   const client = await cli.localClient();
-  const plan = await client.request('POST /node/promote', { dry_run: true });
-  await cli.note(promotionPlan(plan).join('\n'));
-  if (!yes && !(await requireConfirmation(cli, 'promoting this node requires confirmation')))
+  const from = options.from === undefined ? {} : { from: resolve(options.from) };
+  const plan = await client.promote({ ...from, dry_run: true });
+  const { backup } = plan;
+  await cli.note((backup ? backupPlan(plan, backup) : promotionPlan(plan)).join('\n'));
+  if (
+    !options.yes &&
+    !(await requireConfirmation(cli, 'promoting this node requires confirmation'))
+  )
     return 1;
-  await client.request('POST /node/promote', {});
+  const fromBackup = backup && {
+    from: backup.path,
+    recovery_key: await readRecoveryKey(cli, options.keyFile, 'muster promote --yes'),
+  };
+  const { unknown_nodes: unknown = [] } = await client.promote({ ...fromBackup });
   await cli.note(
     'This node is now the only controller. Add others with: muster controllers add NODE',
   );
+  if (backup) await cli.note(nextSteps(cli.home, unknown).join('\n'));
   return 0;
 }
 
@@ -85,8 +100,42 @@ function missingFilesWarning(count: number | null): string {
   return `${fact}. They are fetched from reachable controllers, and are otherwise lost.`;
 }
 
+const names = (all: readonly string[]) => all.map((name) => printable(name)).join(', ');
+
+function backupPlan(
+  { dropped_controllers: dropped }: PromotionView,
+  { path, created_at: createdAt, newer_on: newerOn }: NonNullable<PromotionView['backup']>,
+): readonly string[] {
+  return [
+    `This node will replace ${names(dropped)} as the controller, from the backup ${printable(path)}`,
+    createdAt === null
+      ? 'All changes since the backup are lost.'
+      : `The backup was created at ${timeAndAge(createdAt)}. Later changes are lost.`,
+    ...(newerOn === null
+      ? []
+      : [`Node ${printable(newerOn)} has a newer backup, so promote that node instead.`]),
+    '  - Tasks that finished since then run again. Work that started since then keeps running as orphans.',
+    '  - Nodes that joined since then must join again. Removed nodes, users and keys are valid again.',
+    '  - The output files of finished tasks, and the volumes on the old controller, are not in the backup.',
+    'This node keeps its identity, settings, volumes and running work.',
+    'Continue only if the controller’s machine is off. If it is still running, tasks may run twice.',
+  ];
+}
+
+function nextSteps(home: string, unknown: readonly string[]): readonly string[] {
+  return [
+    'The other nodes follow automatically. List work that the backup did not know with: muster tasks orphans',
+    `The old controller’s settings, such as alert channels, were not applied. Review them in ${join(home, formerSettingsDirectory)}`,
+    ...(unknown.length === 0
+      ? []
+      : [
+          `These nodes joined after the backup: ${names(unknown)}`,
+          '  For each, run `muster nodes invite` here. On that node, run `muster down`, then `muster join --new-identity CODE`.',
+        ]),
+  ];
+}
+
 function promotionPlan(plan: PromotionView): readonly string[] {
-  const names = (all: readonly string[]) => all.map((name) => printable(name)).join(', ');
   return [
     `This node will become the only controller. These nodes lose the role: ${names(plan.dropped_controllers)}`,
     plan.last_contact === null

@@ -38,7 +38,14 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(program, 'promote', 'make this node the only controller, after the others have been lost', [
     ['muster promote', 'shows what may be lost, and prompts for confirmation'],
+    ['muster promote --yes --key-file key.txt', 'on the worker that keeps the automatic backups'],
+    ['muster promote --from /mnt/nas/muster', 'on a worker, with the backups in a directory'],
   ])
+    .option(
+      '--from <path>',
+      'encrypted backup, or a directory of them (default: this worker’s own)',
+    )
+    .option('--key-file <file>', 'file with the recovery key (default: a prompt, or stdin)')
     .option('--yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).promote));
 }

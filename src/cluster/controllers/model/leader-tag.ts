@@ -3,7 +3,7 @@
  * any member can set tags, and a node verifies the controller's certificate.
  */
 import type { Member } from '../../gossip/model/serf/serf-types.ts';
-import { type ControllerSet, includesNode } from './controller-set.ts';
+import { type ControllerSet, includesNode, isNewer } from './controller-set.ts';
 
 /** Returns a value that is higher for each later leader. Null if no node can need the hint. */
 export function leaderTag({ generation, revision }: ControllerSet, epoch: number): string | null {
@@ -21,4 +21,14 @@ export function announcedLeader(
     return status === 'alive' && tag && includesNode(set, nodeId) ? [{ nodeId, tag }] : [];
   });
   return announced.toSorted((a, b) => (a.tag < b.tag ? 1 : -1))[0] ?? null;
+}
+
+/** Returns the ids of the live members outside the set that claim to lead a newer one. */
+export function newerLeaders(members: readonly Member[], set: ControllerSet): readonly string[] {
+  return members.flatMap(({ status, tags }) => {
+    const [generation = 0, revision = 0] = tags.get('leader')?.split('.').map(Number) ?? [];
+    const nodeId = tags.get('id') ?? '';
+    const isClaimed = status === 'alive' && isNewer({ ...set, generation, revision }, set);
+    return isClaimed && !includesNode(set, nodeId) ? [nodeId] : [];
+  });
 }

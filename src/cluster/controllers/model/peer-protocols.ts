@@ -5,7 +5,7 @@ export const peerProtocols = {
   rpc: 'muster-controller/1',
   /** etcd's peer traffic, relayed unchanged. */
   etcd: 'muster-etcd/1',
-  /** The server sends its controller set as JSON and closes the connection. */
+  /** The server sends its controller set as JSON (`ProvedSet`) and closes the connection. */
   controllerSet: 'muster-controller-set/1',
 } as const;
 

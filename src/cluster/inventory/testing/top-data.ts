@@ -123,6 +123,7 @@ const status: StatusView = {
   },
   footprint: { cpu_percent: 0, memory_bytes: 0, network_bytes_per_s: 0 },
   alerts: { firing: 2, open: 2 },
+  backup: { state: 'off', summary: 'automatic backups are turned off' },
   files: { count: 0, bytes: 0, bytes_max: 0, account_bytes_max: 2 ** 30, is_disk_low: false },
   uptime_ms: 0,
   store: { healthy: true, message: null },

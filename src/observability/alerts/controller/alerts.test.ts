@@ -97,6 +97,7 @@ async function world(t: TestContext): Promise<World> {
     certificates: [],
     async start() {
       const alerts = new Alerts({
+        backup: () => ({ state: 'off', summary: '' }),
         store,
         clock,
         random: createSystemRandom(),

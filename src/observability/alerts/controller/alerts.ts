@@ -73,6 +73,7 @@ interface AlertsDeps {
   nodes(): readonly NodeStatus[];
   services(): readonly ServiceCount[];
   certificates(): ReadingInputs['certificates'];
+  backup(): ReadingInputs['backup'];
   /** Called when alerts fire or resolve. */
   publishEvents(events: readonly ClusterEvent[]): void;
   /** The console's origin, for links in notifications. */
@@ -266,6 +267,7 @@ export class Alerts {
       readings: readingsOf(all, {
         services: this.#deps.services(),
         certificates: this.#deps.certificates(),
+        backup: this.#deps.backup(),
         failures: this.#failures.count(moment.nowMs),
         copy: copy && {
           at: copy.at,

@@ -1,4 +1,5 @@
 /** Converts the cluster's state into the readings that alert rules evaluate. */
+import { type BackupState, needsAttention } from '../../../cluster/backups/model/status.ts';
 import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { ServiceCount } from '../../../services/model/service.ts';
@@ -34,6 +35,7 @@ export interface ReadingInputs {
   }[];
   /** The last duplicate controller detected, or null if there has been none since startup. */
   readonly copy: { readonly at: string; readonly isRecent: boolean } | null;
+  readonly backup: { readonly state: BackupState; readonly summary: string };
   /** Whether the controller has just started, so that nodes may still be reconnecting. */
   readonly isStarting: boolean;
 }
@@ -48,6 +50,7 @@ export function readingsOf(
     ...members.flatMap((node) => nodeReadings(node, inputs.isStarting)),
     failureReading(inputs.failures),
     copyReading(inputs.copy),
+    backupReading(inputs.backup),
     ...inputs.services.map((service) => serviceReading(service, inputs.isStarting)),
     ...inputs.certificates.map(certificateReading),
   ];
@@ -153,6 +156,17 @@ function copyReading(copy: ReadingInputs['copy']): Reading {
     nodeId: null,
     value: copy === null ? null : Number(copy.isRecent),
     text: `${what}; if this is unexpected, the cluster CA key is compromised; run: muster ca regen --compromised`,
+  };
+}
+
+function backupReading({ state, summary }: ReadingInputs['backup']): Reading {
+  return {
+    rule: 'backup_stale',
+    subject: 'cluster',
+    node: null,
+    nodeId: null,
+    value: state === 'pending' ? null : Number(needsAttention(state)),
+    text: summary,
   };
 }
 

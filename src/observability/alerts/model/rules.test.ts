@@ -18,6 +18,7 @@ const pairs: readonly (readonly [ours: AlertRuleName, theirs: string, factor: nu
   ['clock_drift', 'MusterClockDrift', 1],
   ['tasks_failed', 'MusterTasksFailing', 1],
   ['service_short', 'MusterServiceReplicasMissing', 1],
+  ['backup_stale', 'MusterBackupStale', 1],
   ['controller_copied', 'MusterControllerCopied', 1],
 ];
 

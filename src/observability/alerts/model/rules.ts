@@ -13,6 +13,8 @@ export const alertRuleNames = [
   'service_short',
   'certificate_ends',
   'controller_copied',
+  'controller_unreachable',
+  'backup_stale',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -126,6 +128,25 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 0,
+    recoveryMs: 0,
+  },
+  controller_unreachable: {
+    about:
+      'the watcher, a trusted worker, cannot reach the controller; that worker sends the alert',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 5 * minuteMs,
+    recoveryMs: 0,
+  },
+  backup_stale: {
+    about: 'the automatic backup of a single controller is missing or stale',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 30 * minuteMs,
     recoveryMs: 0,
   },
   controller_copied: {

@@ -135,6 +135,7 @@ export const exportedMetrics = {
   muster_store_healthy: gauge(
     '1 if the store is writable; 0 if it is not, in which case new tasks are rejected.',
   ),
+  muster_backup_stale: gauge('1 if the automatic backup is missing or stale; otherwise 0.'),
   muster_nodes: gauge('Nodes in each state.', 'state'),
   muster_tasks: gauge('Stored tasks in each state.', 'state'),
   muster_queue_depth: gauge('Tasks waiting for a node or for their retry backoff to end.'),

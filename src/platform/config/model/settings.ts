@@ -217,6 +217,45 @@ const table = [
       'how long the leader lease lasts, from 2s to 1m; a longer lease tolerates slower machines but delays failover',
   },
   {
+    key: 'backups.enabled',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'on',
+    description: 'whether a single controller creates encrypted backups automatically',
+  },
+  {
+    key: 'backups.interval',
+    kind: 'duration',
+    default: '15m',
+    description:
+      'time between automatic backups, at least 1s; a backup is skipped if nothing has changed',
+  },
+  {
+    key: 'backups.node',
+    kind: 'name',
+    description:
+      'trusted worker that keeps the automatic backups; default: the longest-standing one that is online',
+  },
+  {
+    key: 'backups.directory',
+    kind: 'text',
+    description:
+      'existing directory, such as a network mount, that receives the automatic backups instead of a worker; a relative path is in the data directory',
+  },
+  {
+    key: 'backups.files_max',
+    kind: 'size-or-none',
+    default: '256m',
+    description:
+      'total size of the task inputs in an automatic backup; above the limit, the largest files are omitted',
+  },
+  {
+    key: 'backups.keep_max',
+    kind: 'size-or-none',
+    default: '2g',
+    description:
+      'disk space for the automatic backups that this node keeps, as a worker or in `backups.directory`; with 0, it keeps none',
+  },
+  {
     key: 'files.keep_max',
     kind: 'size',
     description:
@@ -398,6 +437,12 @@ const table = [
     kind: 'command',
     description:
       'command that the controller runs, without a shell, for each notification; it receives the alerts as JSON on stdin',
+  },
+  {
+    key: 'alerts.watcher',
+    kind: 'name',
+    description:
+      'trusted worker that reports when the controller is unreachable, and therefore receives the secrets of the alert channels; default: the longest-standing one that is online',
   },
   {
     key: 'log.level',

@@ -148,7 +148,12 @@ test('__proto__ in a message does not pollute prototypes', () => {
 });
 
 test('every message type with required fields rejects empty data', () => {
-  const withoutRequiredFields = ['region_list_request', 'auth_request', 'attempt_list_request'];
+  const withoutRequiredFields = [
+    'region_list_request',
+    'auth_request',
+    'attempt_list_request',
+    'upgrade_status_request',
+  ];
   for (const type of Object.keys(linkMessages)) {
     if (withoutRequiredFields.includes(type)) continue;
     assert.match(rejection(changed({ message_type: type, data: {} })), /^bad_message/, type);

@@ -38,7 +38,11 @@ export interface Replica extends Store {
   apply(calls: readonly Call[]): Promise<readonly FailedCall[]>;
   /** Whether the disk has enough free space for new tasks. */
   hasFreeSpace(): Promise<boolean>;
+  /** Reports each call of `commit` that has succeeded. Returns the function that unsubscribes. */
+  onCommit(listener: CommitListener): () => void;
 }
+
+type CommitListener = (writes: readonly Write[]) => void;
 
 /**
  * Creates a store in one SQLite file. SQLite runs in its own thread, and concurrent commits share
@@ -55,6 +59,7 @@ interface Running {
 
 class SqliteStore implements Replica {
   readonly #options: ThreadOptions;
+  readonly #listeners = new Set<CommitListener>();
   #replicate: CommitGroup | null = null;
   #running: Running | undefined;
   #opening: Promise<void> | undefined;
@@ -82,6 +87,12 @@ class SqliteStore implements Replica {
   async commit(writes: readonly Write[]): Promise<void> {
     const { commits } = this.#open();
     await commits.add(writes.map(encodeWrite));
+    for (const listener of this.#listeners) listener(writes);
+  }
+
+  onCommit(listener: CommitListener): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
   }
 
   async task(id: string): Promise<TaskRecord | undefined> {

@@ -1,0 +1,59 @@
+/** The Backups tab of the Settings page. */
+import { useSignal } from '@preact/signals';
+import { needsAttention } from '../../../src/cluster/backups/model/status.ts';
+import { formatSize } from '../../../src/lib/size.ts';
+import { request } from '../../api/api.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { useAction } from '../../api/use-action.ts';
+import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { PropertyList } from '../../components/panel.tsx';
+import { CopyText } from '../../components/share.tsx';
+import { ago, sanitise } from '../../model/format.ts';
+
+/** The state of the automatic backups, and the recovery key. */
+export function Backups() {
+  const { data, error, refresh } = useEndpoint('GET /backups');
+  const key = useSignal<string | null>(null);
+  const action = useAction();
+  const backups = data.value;
+  if (backups === null) return <LoadingOrError error={error.value} />;
+  const { state, summary, newest, problem } = backups;
+  const backUp = () => action.run(() => request('POST /backups', {}).then(refresh));
+  const showKey = () =>
+    action.run(async () => {
+      key.value = (await request('POST /recovery-key', {})).recovery_key;
+    });
+  return (
+    <section aria-label="Backups">
+      <p role="status" class={needsAttention(state) ? 'danger' : ''}>
+        Automatic backups: {sanitise(summary)}
+      </p>
+      {newest === null ? null : (
+        <PropertyList
+          facts={[
+            ['Location', sanitise(newest.location)],
+            ['Created', ago(newest.created_at, Date.now())],
+            ['Size', formatSize(newest.size_bytes)],
+            ['Omitted inputs', String(newest.omitted_files)],
+            ['Last error', problem === null ? '–' : sanitise(problem)],
+          ]}
+        />
+      )}
+      <p class="muted">
+        If the controller is lost, run <code>muster promote</code> on the worker that has the
+        backup. It needs the recovery key, so keep that key outside the cluster. Volumes are not
+        included.
+      </p>
+      <div class="buttons">
+        <button type="button" disabled={backups.is_running} onClick={() => void backUp()}>
+          Back up now
+        </button>
+        <button type="button" onClick={() => void showKey()}>
+          Show recovery key
+        </button>
+      </div>
+      <ErrorMessage error={action.error} />
+      {key.value === null ? null : <CopyText text={key.value} />}
+    </section>
+  );
+}
