@@ -41,10 +41,40 @@ declare namespace Bun {
     end(): number | Promise<number>;
   }
   interface File {
+    readonly size: number;
     writer(): FileSink;
     stream(): ReadableStream<Uint8Array>;
   }
-  function file(descriptor: number): File;
+  function file(descriptorOrPath: number | string): File;
+  interface S3File {
+    slice(start: number, end: number): S3File;
+    arrayBuffer(): Promise<ArrayBuffer>;
+  }
+  /** Methods reject with an error whose `code` is the server's error code, or a network error. */
+  class S3Client {
+    constructor(
+      options: Readonly<
+        Record<'endpoint' | 'region' | 'bucket' | 'accessKeyId' | 'secretAccessKey', string>
+      >,
+    );
+    file(key: string): S3File;
+    stat(key: string): Promise<{ readonly size: number; readonly lastModified: Date }>;
+    /** Sends a large file as a multipart upload. */
+    write(key: string, content: File | string): Promise<number>;
+    delete(key: string): Promise<void>;
+    list(options: {
+      readonly prefix: string;
+      readonly maxKeys?: number;
+      readonly continuationToken?: string;
+    }): Promise<{
+      readonly contents?: readonly {
+        readonly key: string;
+        readonly size: number;
+        readonly lastModified: string;
+      }[];
+      readonly nextContinuationToken?: string;
+    }>;
+  }
   interface Subprocess {
     readonly stdout: ReadableStream<Uint8Array>;
     readonly exited: Promise<number>;

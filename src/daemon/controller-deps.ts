@@ -25,6 +25,8 @@ import type { NodeContext } from '../platform/node/context.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
 import { openSecretBox } from '../services/secrets/secret-box.ts';
 import { fileRetentionPolicy } from '../tasks/controller/retention.ts';
+import { Bucket, bucketOptions } from '../tasks/files/s3/bucket.ts';
+import { S3Blobs, type S3BlobsDeps } from '../tasks/files/s3/s3-blobs.ts';
 import type { ControllerDeps } from './controller/controller.ts';
 import type { Host } from './host.ts';
 
@@ -52,7 +54,11 @@ export async function openControllerDeps(
 ): Promise<OpenControllerDeps> {
   const { config, clock, random, log, boot, nodeLog, membership, ports, localAddresses } = context;
   const { env } = process;
-  const blobs = role.newBlobs();
+  const ownBlobs = role.newBlobs();
+  const s3Blobs = await openS3Blobs(home, context, host, {
+    previous: ownBlobs,
+    holdsLease: () => role.holdsLease,
+  });
   const programs = new ExecutableBuildCache({ home, clock, env, signer: await runningSigner() });
   const ownProcess = new NodeProcess();
   const authorities = new AuthorityStore(home, clock, localAddresses.domain);
@@ -66,7 +72,7 @@ export async function openControllerDeps(
     log,
     boot,
     nodeLog,
-    blobs,
+    blobs: s3Blobs ?? ownBlobs,
     programs,
     ownProcess,
     commandLine,
@@ -116,13 +122,15 @@ export async function openControllerDeps(
     isGossipKeyPinned: isKeyPinned(config),
   };
   await programs.start();
-  await blobs.start();
+  await ownBlobs.start();
+  await s3Blobs?.start();
   return {
     controllerDeps,
     listener: () => listener,
     async release() {
       ownProcess.stop();
-      await blobs.repair.stop();
+      s3Blobs?.stop();
+      await ownBlobs.repair.stop();
       await programs.stop();
     },
   };
@@ -138,6 +146,21 @@ function backupSettings(home: string, config: Config, clusterId: string): Backup
     directory:
       path === null ? null : new ArchiveDirectory({ ...options, path: resolve(home, path) }),
   };
+}
+
+/** Resolves with null unless `files.s3` is set. Rejects with INVALID_CONFIG. */
+async function openS3Blobs(
+  home: string,
+  { config, clock, log, membership }: NodeContext,
+  host: Host,
+  deps: Pick<S3BlobsDeps, 'previous' | 'holdsLease'>,
+): Promise<S3Blobs | null> {
+  if (config['files.s3'].text === null) return null;
+  const options = bucketOptions(config, await host.readSecretSetting('files.s3_credentials_file'));
+  // Clusters that share a prefix must not delete each other's files.
+  const url = `${options.url.replace(/\/$/, '')}/${membership().cluster.id}`;
+  const bucket = new Bucket({ ...options, url }, clock);
+  return new S3Blobs({ ...deps, bucket, directory: join(home, 'blobs'), clock, log });
 }
 
 /** Loads the CLI on first use, because most controllers never run a console command. */

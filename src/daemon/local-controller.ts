@@ -131,7 +131,9 @@ export class LocalController {
     if (!this.#store) throw notController();
     const { createBackup } = await import('../cluster/backup.ts');
     const target = resolve(directory);
-    const warnings: string[] = [];
+    const { text: bucket } = context.config['files.s3'];
+    const warnings =
+      bucket === null ? [] : [`the task files in ${bucket} are not part of the backup`];
     const files = await createBackup(home, this.#store, target, context.clock, async () => {
       for (const name of (await this.#role?.collectFiles()) ?? [])
         warnings.push(

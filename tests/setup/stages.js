@@ -189,6 +189,7 @@ export const stages = [
       'caddy',
       'e2fsprogs',
       'fish',
+      'garage',
       'haproxy',
       'libnss3-tools',
       'openssl',

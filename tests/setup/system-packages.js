@@ -1,10 +1,11 @@
 /** Detects and installs the system packages that tests and benchmarks use. */
 import { accessSync, constants, existsSync } from 'node:fs';
 import { basename, delimiter, join } from 'node:path';
+import { fileURLToPath } from 'node:url';
 import { run } from './run.js';
 
 /**
- * Debian package names, each with a program that shows it is installed. Checking for the program
+ * Package names, each with a program that shows it is installed. Checking for the program
  * also works on distributions that name the package differently.
  */
 export const systemPackages = /** @type {const} */ ({
@@ -22,6 +23,7 @@ export const systemPackages = /** @type {const} */ ({
   faketime: 'faketime',
   fish: 'fish',
   'g++': 'g++',
+  garage: 'garage',
   'golang-go': 'go',
   haproxy: 'haproxy',
   iproute2: 'ip',
@@ -45,6 +47,10 @@ export const systemPackages = /** @type {const} */ ({
 
 /** @typedef {keyof typeof systemPackages} PackageName */
 
+/** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
+const condaPackages = new Set(['garage']);
+const condaPrefix = fileURLToPath(new URL('../../node_modules/.cache/conda', import.meta.url));
+
 /** Directories of system programs, which are not on every user's PATH. */
 const systemDirectories = ['/usr/local/sbin', '/usr/sbin', '/sbin'];
 
@@ -57,6 +63,7 @@ export function systemPath() {
   return [
     ...directories.filter((directory) => basename(directory) !== 'shims'),
     ...systemDirectories,
+    join(condaPrefix, 'bin'),
   ].join(delimiter);
 }
 
@@ -66,12 +73,30 @@ export function missingPackages(names) {
 }
 
 /**
- * Installs packages. Requires root on a Debian-based system.
+ * Installs packages. Most require root on a Debian-based system.
  *
  * @param {readonly PackageName[]} names
  * @returns {Promise<string | undefined>} the reason for failure, or undefined on success
  */
 export async function installPackages(names) {
+  const fromConda = names.filter((name) => condaPackages.has(name));
+  const fromDebian = names.filter((name) => !condaPackages.has(name));
+  const condaError = fromConda.length > 0 ? await installFromConda(fromConda) : undefined;
+  const debianError = fromDebian.length > 0 ? await installFromDebian(fromDebian) : undefined;
+  return debianError ?? condaError;
+}
+
+/** @param {readonly PackageName[]} names */
+async function installFromConda(names) {
+  if (!isOnPath('micromamba')) return `micromamba is needed to install ${names.join(', ')}`;
+  const action = existsSync(join(condaPrefix, 'conda-meta')) ? 'install' : 'create';
+  const args = [action, '--yes', '--prefix', condaPrefix, '--channel', 'conda-forge', ...names];
+  const { exitCode } = await run('micromamba', args, { env: process.env, minutesMax: 10 });
+  return exitCode === 0 ? undefined : `micromamba exited with status ${exitCode}`;
+}
+
+/** @param {readonly PackageName[]} names */
+async function installFromDebian(names) {
   if (!existsSync('/etc/debian_version') || !isOnPath('apt-get')) {
     return 'automatic installation is supported only on Debian';
   }

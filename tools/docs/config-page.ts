@@ -22,6 +22,8 @@ const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   'secret-url': 'URL; secret',
   'mail-server': 'URL without a password',
   store: 'text; only the environment variable may contain a password',
+  's3-url': 'URL',
+  endpoint: 'URL without credentials',
   emails: 'list of email addresses; comma-separated in the environment variable',
   command: 'list of program and arguments; JSON in the environment variable',
 };

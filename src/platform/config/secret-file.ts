@@ -9,6 +9,7 @@ export const secretFileSettings = [
   'alerts.webhook_secret_file',
   'alerts.smtp_password_file',
   'store_password_file',
+  'files.s3_credentials_file',
 ] as const;
 export type SecretFileSetting = (typeof secretFileSettings)[number];
 

@@ -203,6 +203,11 @@ export class Retention {
     return fileRetention.bytesMax ?? Math.floor(blobs.usage.diskBytes * diskShare);
   }
 
+  get #needsDiskSpace(): boolean {
+    const { blobs } = this.#deps;
+    return blobs.isDiskLow && !blobs.isRemote;
+  }
+
   /** Runs one pruning round. It writes nothing if there is nothing to prune. */
   async run(): Promise<void> {
     const { store, blobs, clock } = this.#deps;
@@ -212,7 +217,7 @@ export class Retention {
     const bytesMax = Math.min(taskLimits.historyBytesMax, blobs.usage.diskBytes * diskShare);
     const bounds = { finishedTasksMax, auditMax, perOwnerMin, bytesMax };
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
-    const isFull = blobs.isDiskLow || blobs.usage.bytes > this.bytesMax;
+    const isFull = this.#needsDiskSpace || blobs.usage.bytes > this.bytesMax;
     if (!isFull && clock.now() - this.#blobsSweptMs < sweepBlobsMs) return;
     this.#blobsSweptMs = clock.now();
     await this.#evictFiles();
@@ -223,7 +228,7 @@ export class Retention {
     const isAgeKnown = await this.#isAgeKnown();
     const files = await blobs.list();
     const { bytes } = blobs.usage;
-    const lowDiskTarget = blobs.isDiskLow ? bytes * (1 - lowDiskShare) : Infinity;
+    const lowDiskTarget = this.#needsDiskSpace ? bytes * (1 - lowDiskShare) : Infinity;
     const now = clock.wallNow();
     const toDelete = selectEvictions(files, this.#deps.neededFiles(), {
       bytesMax: Math.min(this.bytesMax, lowDiskTarget),

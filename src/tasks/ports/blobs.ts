@@ -11,6 +11,8 @@ export interface BlobContent {
 export interface Blobs {
   /** Whether disk space is so low that files will soon be rejected. */
   readonly isDiskLow: boolean;
+  /** True if the blobs are not on a disk of the cluster, so that deleting them frees no space there. */
+  readonly isRemote?: boolean;
   /** Usage as of the last `list`, adjusted for files added and swept since. */
   readonly usage: BlobUsage;
   /** Prepares the store for use, and removes anything that a crash left behind. */

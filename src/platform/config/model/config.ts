@@ -75,11 +75,12 @@ function isSecret({ kind }: Setting, { text }: ConfigValue): boolean {
 }
 
 /**
- * Whether errors must omit the value. SMTP and database URLs count, because they may contain a
+ * Whether errors must omit the value. The URLs of servers count, because they may contain a
  * password by mistake.
  */
 function mayHoldSecret(setting: Setting, value: ConfigValue): boolean {
-  return setting.kind === 'mail-server' || setting.kind === 'store' || isSecret(setting, value);
+  const urlKinds: readonly Setting['kind'][] = ['mail-server', 'store', 's3-url', 'endpoint'];
+  return urlKinds.includes(setting.kind) || isSecret(setting, value);
 }
 
 function firstOf(
@@ -208,6 +209,14 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
       return mailServerProblem(text);
     case 'store':
       return storeProblem(text, origin === variable);
+    case 's3-url':
+      return /^s3:\/\/[a-z0-9][a-z0-9.-]{1,62}(\/[\w-][\w.-]{0,99}){0,8}\/?$/.test(text)
+        ? null
+        : 'it must be s3://BUCKET or s3://BUCKET/PREFIX';
+    case 'endpoint':
+      return isUrl(text, ['http:', 'https:']) && !/[@?#]/.test(text)
+        ? null
+        : 'it must be an http:// or https:// URL without credentials or a query';
     case 'emails':
       return text === '' || text.split(',').every((address) => emailPattern.test(address))
         ? null

@@ -34,6 +34,10 @@ export type SettingKind =
   | 'mail-server'
   /** `sqlite`, `sqlite:PATH` or a `postgres:` URL. Never displayed if it contains a password. */
   | 'store'
+  /** `s3://BUCKET` or `s3://BUCKET/PREFIX`. */
+  | 's3-url'
+  /** An `http:` or `https:` URL without credentials. */
+  | 'endpoint'
   /** E-mail addresses; comma-separated in an environment variable. */
   | 'emails'
   /** A program and its arguments: an array in the file, or JSON in an environment variable. */
@@ -272,6 +276,29 @@ const table = [
     kind: 'size',
     description:
       'per-account quota on a controller for files that cannot be deleted yet; admins are exempt; default: as much space as remains free for other accounts',
+  },
+  {
+    key: 'files.s3',
+    kind: 's3-url',
+    description:
+      '`s3://BUCKET/PREFIX` in which to store task files; default: the disks of the controllers',
+  },
+  {
+    key: 'files.s3_endpoint',
+    kind: 'endpoint',
+    description: 'URL of the S3 server; default: Amazon S3 in `files.s3_region`',
+  },
+  {
+    key: 'files.s3_region',
+    kind: 'name',
+    default: 'us-east-1',
+    description: 'region of the S3 bucket',
+  },
+  {
+    key: 'files.s3_credentials_file',
+    kind: 'text',
+    description:
+      'file (mode 0600) whose first line is `ACCESS_KEY_ID:SECRET_ACCESS_KEY` for `files.s3`',
   },
   {
     key: 'worker.cpus',
