@@ -41,7 +41,9 @@ export async function writeArchive(job: ArchiveJob): Promise<WrittenArchive> {
     ),
   ]);
   const blobs = job.blobs.map((sha256) => join('blobs', sha256.slice(0, 2), sha256));
-  const taskFiles = await sourcesOf([...blobs, ...(await filesIn(home, ['stdin']))].map(inHome));
+  // Files in S3, or only on another controller, are not found here and count as omitted.
+  const wanted = [...blobs, ...(await filesIn(home, ['stdin']))];
+  const taskFiles = await sourcesOf(wanted.map(inHome));
   let filesBytes = 0;
   const included = taskFiles
     .toSorted((a, b) => a.bytes - b.bytes)
@@ -64,7 +66,7 @@ export async function writeArchive(job: ArchiveJob): Promise<WrittenArchive> {
   return {
     sizeBytes: (await stat(target)).size,
     sha256: await hashOf(target),
-    omittedFiles: taskFiles.length - included.length,
+    omittedFiles: wanted.length - included.length,
   };
 }
 
