@@ -4,7 +4,7 @@ import { signal } from '@preact/signals';
 import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { navigate } from '../api/location.ts';
-import { bindField, Form, TextField } from '../components/form.tsx';
+import { bindField, Checkbox, Form, TextField } from '../components/form.tsx';
 import { Panel } from '../components/panel.tsx';
 import { portsOf } from '../model/service-ports.ts';
 import {
@@ -21,6 +21,7 @@ import { AllowUntrusted } from './node-trust.tsx';
  */
 const draft = signal(emptyService);
 const allowUntrusted = signal(false);
+const sticky = signal(false);
 const field = (key: keyof typeof emptyService) => bindField(draft, key);
 
 /** The optional fields: form key, API field name, label and hint. */
@@ -62,9 +63,10 @@ async function deploy(): Promise<void> {
     ...(allowUntrusted.value && { allow_untrusted: true }),
     ...(health !== '' && { health: { http: health } }),
   };
-  await request('POST /services', { name, replicas: Number(replicas), spec });
+  await request('POST /services', { name, replicas: Number(replicas), sticky: sticky.value, spec });
   draft.value = emptyService;
   allowUntrusted.value = false;
+  sticky.value = false;
   selectedTemplate.value = null;
   navigate(`/services/${name}`);
 }
@@ -111,6 +113,13 @@ export function DeployPanel() {
           isOn={allowUntrusted.value}
           onChange={(isOn) => {
             allowUntrusted.value = isOn;
+          }}
+        />
+        <Checkbox
+          label="Sticky sessions: keep each client on one replica"
+          isOn={sticky.value}
+          onChange={(isOn) => {
+            sticky.value = isOn;
           }}
         />
       </Form>

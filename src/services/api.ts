@@ -29,6 +29,7 @@ export const Service = namedObject('Service', {
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
   replicas: Type.Integer({ minimum: 0, description: 'desired number of replicas' }),
   each_node: Type.Boolean({ description: 'whether one replica runs on every matching node' }),
+  sticky: Type.Boolean({ description: 'whether a cookie keeps each client on one replica' }),
   ready: Type.Integer({ minimum: 0, description: 'number of ready replicas' }),
   url: nullable(Type.String({ description: 'null if the service has no public port' })),
   private_ports: Type.Array(Type.String(), {
@@ -144,6 +145,11 @@ export const services = defineEndpoints('services', {
       name,
       replicas: Type.Optional(replicas),
       each_node: Type.Optional(eachNode),
+      sticky: Type.Optional(
+        Type.Boolean({
+          description: 'keep each client on one replica with a cookie; default: unchanged',
+        }),
+      ),
       spec: refTo(Spec),
       project: Type.Optional(ComposeProject),
       adopt: Type.Optional(adopt),

@@ -37,7 +37,7 @@ function parseWithGateway(input: Buffer) {
     requests.push({ method, target, host, body: Buffer.concat(chunks).toString('latin1') });
     forwarded += upstreamRequestHead(head, { address: '192.0.2.1' });
     forwarded += rest.toString('latin1', headBytes + 4, end);
-    if (!head.isKeepAlive || head.isWebSocket) break;
+    if (!head.isKeepAlive || head.upgrade !== null) break;
     rest = rest.subarray(end);
   }
   return { requests, forwarded };

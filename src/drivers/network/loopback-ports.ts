@@ -9,6 +9,7 @@ import { basename, dirname } from 'node:path';
 import type { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { startUnverifiedTls } from '../../lib/net/unverified-tls.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
@@ -135,10 +136,28 @@ export class LoopbackPorts implements LocalPorts {
   }
 
   async probe(port: number, timeoutMs: number, path?: string): Promise<string | null> {
+    const problem = await this.#probe(port, timeoutMs, path, false);
+    if (
+      path === undefined ||
+      !/status 400$|not HTTP$|without a response$|ECONNRESET/.test(problem ?? '')
+    )
+      return problem;
+    // A server that expects TLS fails a plain request in one of these ways.
+    const overTls = await this.#probe(port, timeoutMs, path, true);
+    return overTls === null || overTls.includes('responded with status') ? overTls : problem;
+  }
+
+  async #probe(
+    port: number,
+    timeoutMs: number,
+    path: string | undefined,
+    usesTls: boolean,
+  ): Promise<string | null> {
     const { promise, resolve } = Promise.withResolvers<string | null>();
     let socket: TcpSocket;
     try {
       socket = await this.#loopback.socket(port);
+      if (usesTls) socket = startUnverifiedTls(socket, 'localhost');
     } catch (error) {
       return toMusterError(error).message;
     }

@@ -45,8 +45,12 @@ export class BodyReader {
   /** The current trailer line, or the extensions of the current chunk. */
   #line = '';
   #last = 0;
+  #trailerLines = '';
+  readonly #acceptsBareLf: boolean;
 
-  constructor(framing: Framing) {
+  /** @param acceptsBareLf Only for a body whose payload is forwarded without its framing. */
+  constructor(framing: Framing, acceptsBareLf = false) {
+    this.#acceptsBareLf = acceptsBareLf;
     this.#isChunked = framing.kind === 'chunked';
     this.#remaining = framing.kind === 'length' ? framing.bytes : Number.POSITIVE_INFINITY;
     if (this.#isChunked) this.#remaining = 0;
@@ -55,6 +59,11 @@ export class BodyReader {
 
   get isDone(): boolean {
     return this.#state === 'done';
+  }
+
+  /** The trailer fields, each preceded by CRLF. */
+  get trailerLines(): string {
+    return this.#trailerLines;
   }
 
   /**
@@ -72,7 +81,9 @@ export class BodyReader {
         at = end;
         if (this.#remaining === 0) this.#state = this.#isChunked ? 'data-end' : 'done';
       } else {
-        if (!this.#step(bytes[at] ?? 0)) return -1;
+        const byte = bytes[at] ?? 0;
+        const lacksCr = this.#acceptsBareLf && byte === lf && this.#last !== cr;
+        if ((lacksCr && !this.#step(cr)) || !this.#step(byte)) return -1;
         at += 1;
       }
     }
@@ -120,6 +131,7 @@ export class BodyReader {
     if (last === cr) {
       if (byte !== lf) return false;
       if (this.#line === '') this.#state = 'done';
+      else this.#trailerLines += `\r\n${this.#line}`;
       this.#line = '';
       return true;
     }

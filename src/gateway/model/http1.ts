@@ -3,6 +3,7 @@
  * anything that two parsers could interpret differently. Strings are latin1, so one character is
  * one byte.
  */
+import { repairResponseHead } from './lenient-response.ts';
 
 /** How the end of a message body is determined. */
 export type Framing =
@@ -24,8 +25,8 @@ interface Head {
   readonly framing: Framing;
   /** Whether the connection is keep-alive. */
   readonly isKeepAlive: boolean;
-  /** Whether the message requests or accepts a WebSocket upgrade. */
-  readonly isWebSocket: boolean;
+  /** The protocols that the message requests or switches to, such as `websocket`, or null. */
+  readonly upgrade: string | null;
 }
 
 export interface RequestHead extends Head {
@@ -36,6 +37,8 @@ export interface RequestHead extends Head {
   readonly host: string;
   /** False for HTTP/1.0 clients, which do not support chunked encoding. */
   readonly supportsChunked: boolean;
+  /** Whether the request has `TE: trailers`. */
+  readonly acceptsTrailers: boolean;
 }
 
 export interface ResponseHead extends Head {
@@ -43,6 +46,8 @@ export interface ResponseHead extends Head {
   readonly reason: string;
   /** Whether the head has no hop-by-hop headers and can be forwarded unchanged. */
   readonly isUnmodified: boolean;
+  /** Whether the head needed `repairResponseHead`. Its chunk framing may then be irregular too. */
+  readonly isRepaired: boolean;
 }
 
 /** A parse error in a message head, with the HTTP status to respond with. */
@@ -69,7 +74,7 @@ const fieldLines = /(?:\r\n[!#$%&'*+.^_`|~0-9A-Za-z-]+:[\t -~\u0080-\u00FF]*)*$/
  * proxy combined.
  */
 const interpretedLines =
-  /\r\n(?:host:([^\r]*)|content-length: ?([^\r]*)|transfer-encoding:([^\r]*)|connection:([^\r]*)|upgrade:([^\r]*)|(?:keep-alive|te|http2-settings|proxy-(?:connection|authenticate|authorization)):[^\r]*)/gi;
+  /\r\n(?:host:([^\r]*)|content-length: ?([^\r]*)|transfer-encoding:([^\r]*)|connection:([^\r]*)|upgrade:([^\r]*)|te:([^\r]*)|(?:keep-alive|http2-settings|proxy-(?:connection|authenticate|authorization)):[^\r]*)/gi;
 /** Control characters, including a bare CR or LF. */
 const forbidden = /[^\t -~\u0080-\u00FF]/;
 const requestLine =
@@ -79,6 +84,11 @@ const nonAscii = /[\u0080-\u00FF]/g;
 const absoluteTarget = /^https?:\/\/([^/?#]*)(.*)$/i;
 /** `Connection` options that do not name additional hop-by-hop headers. */
 const standardConnectionOptions = new Set(['', 'close', 'keep-alive', 'upgrade']);
+/**
+ * Upgrades to HTTP/2 or TLS. After one, the client could send requests that the gateway does not
+ * see, with forged forwarding headers (h2c smuggling).
+ */
+const httpUpgrade = /(?:^|,)[ \t]*(?:h2c?|http|tls)[ \t]*(?:[/,]|$)/i;
 /** Up to 15 digits, so that the value is a safe integer. */
 const lengthPattern = /^\d{1,15}$/;
 
@@ -121,16 +131,26 @@ export function readRequest(text: string): RequestHead | HeadError {
     lines: read.lines,
     framing,
     isKeepAlive: isKeepAlive(read, isHttp10),
-    isWebSocket: method === 'GET' && framing.kind === 'none' && isWebSocket(read),
+    acceptsTrailers: read.acceptsTrailers,
+    upgrade: isHttp10 ? null : upgradeOf(read),
   };
 }
 
 /**
- * Parses a response head.
+ * Parses a response head, and repairs it if necessary.
  * @param text The head without the terminating empty line.
  * @param method The method of the corresponding request.
  */
 export function readResponseHead(text: string, method: string): ResponseHead | HeadError {
+  const head = readStrictResponseHead(text, method);
+  if (!(head instanceof HeadError)) return head;
+  const repaired = readStrictResponseHead(repairResponseHead(text), method);
+  if (repaired instanceof HeadError) return repaired;
+  // The connection is not reused, because the replica may disagree about where the response ends.
+  return { ...repaired, isRepaired: true, isUnmodified: false, isKeepAlive: false };
+}
+
+function readStrictResponseHead(text: string, method: string): ResponseHead | HeadError {
   const [line = '', minor, code, reason = ''] = statusLine.exec(text) ?? [];
   if (code === undefined) return new HeadError(502, 'the upstream response is not valid HTTP');
   const read = readFields(text, line.length);
@@ -147,7 +167,8 @@ export function readResponseHead(text: string, method: string): ResponseHead | H
     lines: read.lines,
     framing,
     isKeepAlive: framing.kind !== 'open' && isKeepAlive(read, minor === '0'),
-    isWebSocket: status === 101 && isWebSocket(read),
+    isRepaired: false,
+    upgrade: status === 101 ? upgradeOf(read) : null,
   };
 }
 
@@ -160,6 +181,7 @@ interface Fields {
   readonly encoding: string | undefined;
   readonly connection: readonly string[];
   readonly upgrade: string;
+  readonly acceptsTrailers: boolean;
   /** Whether no header was removed, apart from Transfer-Encoding and `Connection: keep-alive`. */
   readonly isUnmodified: boolean;
 }
@@ -179,6 +201,7 @@ function readFields(text: string, start: number): Fields | HeadError {
   let encoding: string | undefined;
   let connectionValue = '';
   let upgrade = '';
+  let acceptsTrailers = false;
   let isUnmodified = true;
   let from = start;
   interpretedLines.lastIndex = start;
@@ -187,7 +210,7 @@ function readFields(text: string, start: number): Fields | HeadError {
     match !== null;
     match = interpretedLines.exec(text)
   ) {
-    const [line, rawHost, rawLength, rawEncoding, rawConnection, rawUpgrade] = match;
+    const [line, rawHost, rawLength, rawEncoding, rawConnection, rawUpgrade, rawTe] = match;
     lines += text.slice(from, match.index);
     from = match.index + line.length;
     if (rawLength !== undefined) {
@@ -205,7 +228,8 @@ function readFields(text: string, start: number): Fields | HeadError {
       if (connectionValue !== 'keep-alive') isUnmodified = false;
     } else {
       isUnmodified = false;
-      if (rawUpgrade !== undefined) upgrade = trimmed(rawUpgrade).toLowerCase();
+      if (rawUpgrade !== undefined) upgrade = joinValues(upgrade || undefined, trimmed(rawUpgrade));
+      if (rawTe !== undefined) acceptsTrailers ||= /\btrailers\b/i.test(rawTe);
       if (rawHost === undefined) continue;
       host = trimmed(rawHost);
       hosts += 1;
@@ -213,7 +237,17 @@ function readFields(text: string, start: number): Fields | HeadError {
   }
   lines += text.slice(from);
   const connection = connectionValue.split(',').map(trimmed);
-  const fields = { lines, host, hosts, length, encoding, connection, upgrade, isUnmodified };
+  const fields = {
+    lines,
+    host,
+    hosts,
+    length,
+    encoding,
+    connection,
+    upgrade,
+    acceptsTrailers,
+    isUnmodified,
+  };
   if (connection.every((word) => standardConnectionOptions.has(word))) return fields;
   const options = new Set(connection);
   // Remove the headers that the Connection header lists as hop-by-hop. Always keep Content-Length,
@@ -261,8 +295,10 @@ function isKeepAlive({ connection }: Fields, isHttp10: boolean): boolean {
   return isHttp10 ? connection.includes('keep-alive') : !connection.includes('close');
 }
 
-function isWebSocket({ connection, upgrade }: Fields): boolean {
-  return upgrade === 'websocket' && connection.includes('upgrade');
+function upgradeOf({ connection, upgrade }: Fields): string | null {
+  return upgrade !== '' && connection.includes('upgrade') && !httpUpgrade.test(upgrade)
+    ? upgrade
+    : null;
 }
 
 function requestFraming({ length, encoding }: Fields, isHttp10: boolean): Framing | HeadError {

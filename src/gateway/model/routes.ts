@@ -33,6 +33,8 @@ export const ServiceRoute = Type.Object({
    * True if a user stopped the service. The gateway then does not suggest that clients retry soon.
    */
   is_stopped: Type.Optional(Type.Boolean()),
+  /** Whether a cookie keeps each client on one replica. */
+  is_sticky: Type.Optional(Type.Boolean()),
 });
 export type ServiceRoute = Static<typeof ServiceRoute>;
 
@@ -175,6 +177,8 @@ export function chooseReplica(
     readonly now: number;
     readonly roundRobinIndex: number;
     readonly tried: readonly string[];
+    /** The replica of the client's sticky session. It ranks first unless it recently failed. */
+    readonly preferredId?: string | undefined;
     readonly replicaLoads: ReadonlyMap<string, ReplicaLoad>;
   },
 ): ServiceReplica | undefined {
@@ -186,7 +190,8 @@ export function chooseReplica(
     const isLocal = replica.node_id === context.ownNodeId;
     if (!isLocal && replica.gateway === undefined) continue;
     const { outstanding, avoidedUntilMs } = context.replicaLoads.get(replica.id) ?? unused;
-    const rank = outstanding * 2 + (isLocal ? 0 : 1) + (avoidedUntilMs > context.now ? 1e9 : 0);
+    const load = replica.id === context.preferredId ? -1 : outstanding * 2 + (isLocal ? 0 : 1);
+    const rank = load + (avoidedUntilMs > context.now ? 1e9 : 0);
     if (rank < bestRank) [best, bestRank] = [replica, rank];
   }
   return best;

@@ -29,14 +29,26 @@ function linesForReplica({ lines }: RequestHead): string {
   });
 }
 
+function hopByHopLines({ upgrade, acceptsTrailers }: RequestHead): string {
+  if (upgrade !== null) return `\r\nconnection: upgrade\r\nupgrade: ${upgrade}`;
+  return acceptsTrailers ? '\r\nconnection: te\r\nte: trailers' : '';
+}
+
 /** Serialises the HTTP/1.1 request head that is sent upstream, with `X-Forwarded-*` headers. */
 export function upstreamRequestHead(request: RequestHead, { address }: ClientInfo): string {
-  const { method, target, host, framing, isWebSocket } = request;
+  const { method, target, host, framing } = request;
   const forwarded = `\r\nx-forwarded-for: ${address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}`;
   const encoding = framing.kind === 'chunked' ? '\r\ntransfer-encoding: chunked' : '';
-  const upgrade = isWebSocket ? '\r\nconnection: upgrade\r\nupgrade: websocket' : '';
-  const lines = `${linesForReplica(request)}${forwarded}${encoding}${upgrade}`;
+  const lines = `${linesForReplica(request)}${forwarded}${encoding}${hopByHopLines(request)}`;
   return `${method} ${target} HTTP/1.1\r\nhost: ${host}${lines}\r\n\r\n`;
+}
+
+/**
+ * Returns the last chunk of a request body with its trailers, without the fields that a client may
+ * not send as headers either.
+ */
+export function lastChunkWith(trailerLines: string): string {
+  return `0${trailerLines.replace(rewrittenLines, '')}\r\n\r\n`;
 }
 
 /** Returns the headers for an upstream request over HTTP/2, without pseudo-headers. */

@@ -2,6 +2,7 @@
 
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { startUnverifiedTls } from '../../lib/net/unverified-tls.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
 import type { ServiceReplica } from '../model/routes.ts';
@@ -25,6 +26,8 @@ const idleConnectionsMax = 128;
 /** A connection to one replica. It carries one request at a time. */
 export class ReplicaConnection implements StreamHandlers {
   readonly replicaId: string;
+  /** Whether the replica itself terminates TLS. */
+  readonly isHttps: boolean;
   /** The underlying `node:net` socket, which can be spliced. Null for a native Bun socket. */
   readonly socket: Socket | null;
   /** The handlers of the exchange that is using the connection, or null while it is idle. */
@@ -35,7 +38,8 @@ export class ReplicaConnection implements StreamHandlers {
   #stream: PlainStream | null = null;
 
   /** @param socket A connected socket, or null if `open` will be called. */
-  constructor(replicaId: string, socket: Socket | null) {
+  constructor(replicaId: string, socket: Socket | null, isHttps = false) {
+    this.isHttps = isHttps;
     this.replicaId = replicaId;
     this.socket = socket;
     if (socket !== null) this.#stream = streamOver(socket, this);
@@ -116,6 +120,8 @@ export class ReplicaConnections {
   readonly #deps: ReplicaConnectionsDeps;
   /** Idle connections by replica id. The most recently used one is reused first. */
   readonly #idle = new Map<string, ReplicaConnection[]>();
+  /** By replica id: the SNI name for a replica that serves HTTPS, or null if it serves plain HTTP. */
+  readonly #tlsNames = new Map<string, string | null>();
 
   constructor(deps: ReplicaConnectionsDeps) {
     this.#deps = deps;
@@ -139,9 +145,43 @@ export class ReplicaConnections {
     return undefined;
   }
 
-  /** Opens a new connection. Rejects if the replica is unreachable. */
-  async open(replica: ServiceReplica): Promise<ReplicaConnection> {
-    if (replica.node_id !== this.#deps.ownNodeId) {
+  /** False until the replica has sent a valid response without TLS. */
+  servesPlainHttp({ id }: ServiceReplica): boolean {
+    return this.#tlsNames.get(id) === null;
+  }
+
+  /** Records that the replica serves plain HTTP, unless it is known to serve HTTPS. */
+  confirmProtocol({ id }: ServiceReplica): void {
+    if (!this.#tlsNames.has(id)) this.#tlsNames.set(id, null);
+  }
+
+  /**
+   * Tries a TLS handshake with a replica that did not understand plain HTTP. If it succeeds, later
+   * connections use TLS. Never rejects.
+   * @param host The host that the client requested, possibly with a port.
+   */
+  async detectTls(replica: ServiceReplica, host: string): Promise<boolean> {
+    const name = host.replace(/\.?(?::\d+)?$/, '');
+    const socket = await this.#openTls(replica, name).catch(() => null);
+    socket?.destroy();
+    if (socket !== null) this.#tlsNames.set(replica.id, name);
+    return socket !== null;
+  }
+
+  async #openTls(replica: ServiceReplica, name: string): Promise<Socket> {
+    const secured = startUnverifiedTls(await this.openSocket(replica), name);
+    return await opened(secured, 'secureConnect', connectTimeoutMs);
+  }
+
+  /**
+   * Opens a new connection for HTTP/1.1 requests. Rejects if the replica is unreachable.
+   * @param needsSocket Whether the result must have a `socket`.
+   */
+  async open(replica: ServiceReplica, needsSocket = false): Promise<ReplicaConnection> {
+    const tlsName = this.#tlsNames.get(replica.id);
+    if (tlsName)
+      return new ReplicaConnection(replica.id, await this.#openTls(replica, tlsName), true);
+    if (needsSocket || replica.node_id !== this.#deps.ownNodeId) {
       return new ReplicaConnection(replica.id, await this.openSocket(replica));
     }
     const connection = new ReplicaConnection(replica.id, null);
@@ -160,7 +200,7 @@ export class ReplicaConnections {
     return connection;
   }
 
-  /** Like `open`, but returns a `node:net` socket, for WebSockets, gRPC and raw TCP. */
+  /** Opens a `node:net` socket to the replica's port, without TLS to the replica itself. */
   async openSocket(replica: ServiceReplica): Promise<Socket> {
     const { ownNodeId, loopback, openTunnel } = this.#deps;
     if (replica.node_id !== ownNodeId) return await openTunnel(replica, connectTimeoutMs);
@@ -183,8 +223,11 @@ export class ReplicaConnections {
   sweep(isRouted: (replicaId: string) => boolean): number {
     const now = this.#deps.clock.now();
     let count = 0;
+    for (const replicaId of this.#tlsNames.keys())
+      if (!isRouted(replicaId)) this.#tlsNames.delete(replicaId);
     for (const [replicaId, idle] of this.#idle) {
-      const idleMs = idle[0]?.socket instanceof TLSSocket ? idleTunnelMsMax : idleMsMax;
+      const isTunnel = idle[0]?.socket instanceof TLSSocket && !idle[0].isHttps;
+      const idleMs = isTunnel ? idleTunnelMsMax : idleMsMax;
       const isFresh = (it: ReplicaConnection) =>
         it.isOpen && now - it.idleSince <= idleMs && isRouted(replicaId);
       const pooled = idle.filter(isFresh);

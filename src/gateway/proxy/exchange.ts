@@ -2,24 +2,27 @@
  * Proxies one request to a replica over HTTP/1.1 and streams the response back.
  *
  * An exchange is connecting, then waiting for the response head, then streaming the body (or
- * upgraded to a WebSocket), and finally finished. Invariants:
+ * upgraded to another protocol), and finally finished. Invariants:
  * - After a connect failure, any request is retried on another replica.
  * - A request that was already sent is retried only if its method is safe and it had no body.
+ * - A request without a body is also retried if the replica turns out to serve HTTPS.
  * - A connection returns to the pool only after a complete request and a complete response.
  */
 import type { Socket } from 'node:net';
+import { GrowingBuffer } from '../../lib/growing-buffer.ts';
 import type { StreamHandlers } from '../../lib/ports/network.ts';
 import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
-import { HeadBuffer, headEnd } from '../model/head-buffer.ts';
 import {
   HeadError,
   type RequestHead,
   type ResponseHead,
   readResponseHead,
 } from '../model/http1.ts';
+import { findHeadEnd } from '../model/lenient-response.ts';
+import { stickyReplicaId, withHttpsLocation, withStickyCookie } from '../model/response-headers.ts';
 import type { ServiceReplica } from '../model/routes.ts';
-import { ReplicaConnection } from './connection-pool.ts';
+import type { ReplicaConnection } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 
@@ -28,6 +31,10 @@ const nonRetryableIdleMsMax = 1000;
 const safeMethods = new Set(['GET', 'HEAD', 'OPTIONS']);
 /** Maximum number of 1xx responses per request: enough for `100 Continue` and a few early hints. */
 const interimResponsesMax = 16;
+/** The first byte of a TLS alert record. */
+const tlsAlert = 0x15;
+/** Occurs in the 400 response with which nginx, Apache, Go and Tomcat reject plain HTTP on a TLS port. */
+const tlsHint = /HTTPS|SSL|TLS/;
 
 /** The client side of an exchange, which receives the response. */
 export interface Downstream {
@@ -43,10 +50,15 @@ export interface Downstream {
    * `Exchange.resume`.
    */
   onResponseData(bytes: Uint8Array): boolean;
-  /** Called when the response is complete. */
-  onResponseEnd(): void;
+  /** Called if the head has arrived without any of the body, which may take long to follow. */
+  flushHead(): void;
   /**
-   * Called after a WebSocket upgrade.
+   * Called when the response is complete.
+   * @param trailerLines The trailer fields, each preceded by CRLF.
+   */
+  onResponseEnd(trailerLines: string): void;
+  /**
+   * Called when the upstream has switched protocols.
    * @param rest Bytes that the upstream sent after the response head.
    */
   onUpgrade(head: ResponseHead, socket: Socket, rest: Buffer): void;
@@ -67,6 +79,8 @@ export class Exchange implements StreamHandlers {
   readonly #upstreamHead: string;
   readonly #downstream: Downstream;
   readonly #tried: string[] = [];
+  /** The replica that the client's cookie names. Null if the service has no sticky sessions. */
+  readonly #stickyId: string | null;
   #replica: ServiceReplica | null = null;
   #connection: ReplicaConnection | null = null;
   /** Request body chunks that arrived before the upstream connection was open. */
@@ -74,7 +88,7 @@ export class Exchange implements StreamHandlers {
   #isBodySent = false;
   #isRequestComplete: boolean;
   /** The part of the response head received so far. */
-  readonly #partialHead = new HeadBuffer();
+  readonly #partialHead = new GrowingBuffer();
   #interimCount = 0;
   #response: ResponseHead | null = null;
   #body: BodyReader | null = null;
@@ -99,6 +113,9 @@ export class Exchange implements StreamHandlers {
     this.#request = target.request;
     this.#upstreamHead = target.text;
     this.#downstream = downstream;
+    this.#stickyId = replicas.isSticky(target.service)
+      ? (stickyReplicaId(target.request) ?? '')
+      : null;
     this.#isRequestComplete = target.request.framing.kind === 'none';
   }
 
@@ -116,7 +133,7 @@ export class Exchange implements StreamHandlers {
   }
 
   start(): void {
-    const replica = this.#replicas.choose(this.#service, this.#tried);
+    const replica = this.#replicas.choose(this.#service, this.#tried, this.#stickyId ?? undefined);
     if (replica === undefined) {
       this.#fail(this.#replicas.noReplicaError(this.#service, this.#tried.length));
       return;
@@ -125,8 +142,8 @@ export class Exchange implements StreamHandlers {
     this.#replicas.addExchange(this, replica.id);
     const idleMs = this.#isRetryable ? Number.POSITIVE_INFINITY : nonRetryableIdleMsMax;
     const { connections } = this.#replicas;
-    // A WebSocket takes over its connection, so it does not use the pool.
-    const idle = this.#request.isWebSocket ? undefined : connections.takeIdle(replica, idleMs);
+    // An upgrade takes over its connection, so it does not use the pool.
+    const idle = this.#request.upgrade === null ? connections.takeIdle(replica, idleMs) : undefined;
     if (idle === undefined) void this.#open(replica);
     else this.#send(idle);
   }
@@ -135,9 +152,7 @@ export class Exchange implements StreamHandlers {
   async #open(replica: ServiceReplica): Promise<void> {
     try {
       const { connections } = this.#replicas;
-      const connection = this.#request.isWebSocket
-        ? new ReplicaConnection(replica.id, await connections.openSocket(replica))
-        : await connections.open(replica);
+      const connection = await connections.open(replica, this.#request.upgrade !== null);
       if (this.#isFinished || this.#replica !== replica) connections.release(connection);
       else this.#send(connection);
     } catch {
@@ -227,7 +242,7 @@ export class Exchange implements StreamHandlers {
     if (this.#response !== null) {
       const isComplete = isClean && this.#response.framing.kind === 'open';
       this.#finish();
-      if (isComplete) this.#downstream.onResponseEnd();
+      if (isComplete) this.#downstream.onResponseEnd('');
       else this.#downstream.abortResponse();
     } else if (
       this.#isRetryable &&
@@ -238,8 +253,39 @@ export class Exchange implements StreamHandlers {
       // is probably healthy, so it stays eligible.
       this.#releaseReplica();
       this.start();
-    } else if (this.#isRetryable && this.#partialHead.length === 0) this.#tryNextReplica(replica);
+    } else if (this.#partialHead.length > 0) this.#fail(upstreamClosed);
+    else if (this.#mayNeedTls(replica, connection)) void this.#retryWithTls(replica);
+    else this.#noResponse(replica);
+  }
+
+  #noResponse(replica: ServiceReplica): void {
+    if (this.#isRetryable) this.#tryNextReplica(replica);
     else this.#fail(upstreamClosed);
+  }
+
+  /** Whether a failure may mean that the replica serves HTTPS. */
+  #mayNeedTls(replica: ServiceReplica, connection: ReplicaConnection | null): boolean {
+    const { connections } = this.#replicas;
+    return connection?.isHttps === false && !connections.servesPlainHttp(replica);
+  }
+
+  /**
+   * Checks whether the replica serves HTTPS, in which case it has not processed the request. Never
+   * rejects.
+   * @param hasResponded Whether the replica sent a response, which has been discarded.
+   */
+  async #retryWithTls(replica: ServiceReplica, hasResponded = false): Promise<void> {
+    const { connections } = this.#replicas;
+    if (this.#connection) Object.assign(this.#connection, { user: null }).destroy();
+    this.#connection = null;
+    this.#partialHead.take();
+    const isHttps = await connections.detectTls(replica, this.#request.host);
+    if (hasResponded) connections.confirmProtocol(replica);
+    if (this.#isFinished || this.#replica !== replica) return;
+    if (!isHttps && !hasResponded) return this.#noResponse(replica);
+    if (this.#isBodySent) return this.#fail(isHttps ? switchedToTls : upstreamClosed);
+    this.#releaseReplica();
+    this.start();
   }
 
   data(bytes: Buffer): void {
@@ -248,16 +294,32 @@ export class Exchange implements StreamHandlers {
   }
 
   #readHead(bytes: Buffer): void {
-    const end = this.#partialHead.append(bytes);
-    if (end < 0 || end > gatewayLimits.gatewayHeadBytesMax) {
+    const replica = this.#replica;
+    if (replica === null) return;
+    const searchedBytes = this.#partialHead.length;
+    const mayNeedTls = this.#mayNeedTls(replica, this.#connection);
+    if (mayNeedTls && searchedBytes === 0 && bytes[0] === tlsAlert)
+      return void this.#retryWithTls(replica);
+    this.#partialHead.append(bytes);
+    const end = findHeadEnd(this.#partialHead.bytes, searchedBytes);
+    if (end === null || end.textEnd > gatewayLimits.gatewayHeadBytesMax) {
       if (this.#partialHead.length > gatewayLimits.gatewayHeadBytesMax)
         this.#failInvalidResponse('the upstream response headers are too large');
       return;
     }
     const unread = this.#partialHead.take();
-    const head = readResponseHead(unread.toString('latin1', 0, end), this.#request.method);
-    if (head instanceof HeadError) return this.#failInvalidResponse(head.problem);
-    const rest = end + headEnd.length;
+    const read = readResponseHead(unread.toString('latin1', 0, end.textEnd), this.#request.method);
+    if (read instanceof HeadError) return this.#failInvalidResponse(read.problem);
+    if (mayNeedTls && read.status === 400 && tlsHint.test(unread.toString('latin1')))
+      return void this.#retryWithTls(replica, true);
+    if (mayNeedTls && read.status !== 400) this.#replicas.connections.confirmProtocol(replica);
+    const rest = end.bodyStart;
+    // An empty line with a bare LF is the only irregularity that the parser does not see.
+    const isRegular = rest - end.textEnd === '\r\n\r\n'.length;
+    const head = this.#edited(
+      isRegular ? read : { ...read, isUnmodified: false, isRepaired: true },
+      replica,
+    );
     if (head.status === 101) return this.#upgrade(head, unread.subarray(rest));
     if (head.status < 200) {
       this.#interimCount += 1;
@@ -268,10 +330,19 @@ export class Exchange implements StreamHandlers {
       return;
     }
     this.#response = head;
-    this.#body = new BodyReader(head.framing);
+    this.#body = new BodyReader(head.framing, head.isRepaired);
     const form = this.#downstream.onResponseHead(head);
     this.#isFramed = form !== 'plain';
     this.#readBody(unread, rest, form === 'whole' ? 0 : rest);
+    if (!this.#isFinished) this.#downstream.flushHead();
+  }
+
+  #edited(head: ResponseHead, replica: ServiceReplica): ResponseHead {
+    const isRedirect = head.status >= 300 && head.status < 400;
+    const secured = isRedirect ? withHttpsLocation(head, this.#request.host) : head;
+    const isFinal = head.status >= 200 || head.status === 101;
+    const setsCookie = isFinal && this.#stickyId !== null && this.#stickyId !== replica.id;
+    return setsCookie ? withStickyCookie(secured, replica.id) : secured;
   }
 
   /**
@@ -303,13 +374,13 @@ export class Exchange implements StreamHandlers {
       if (isReusable) this.#replicas.connections.release(connection);
       else connection.destroy();
     }
-    this.#downstream.onResponseEnd();
+    this.#downstream.onResponseEnd(body.trailerLines);
   }
 
   #upgrade(head: ResponseHead, rest: Buffer): void {
     const connection = this.#connection;
     const socket = this.#connection?.socket ?? null;
-    const isGranted = this.#request.isWebSocket && head.isWebSocket;
+    const isGranted = this.#request.upgrade !== null && head.upgrade !== null;
     if (connection === null || socket === null || !isGranted) {
       return this.#failInvalidResponse(
         'the upstream switched to a protocol that was not requested',
@@ -354,4 +425,11 @@ const upstreamClosed: ProxyError = {
   status: 502,
   message: 'The service closed the connection without responding',
   suggestion: 'The request may have been processed. Check before you retry.',
+};
+
+const switchedToTls: ProxyError = {
+  status: 503,
+  message: 'The gateway has just detected that this service requires TLS',
+  suggestion: 'The request was not processed. Send it again.',
+  retryAfter: 0,
 };

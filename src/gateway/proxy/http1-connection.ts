@@ -2,7 +2,7 @@
  * The server side of an HTTP/1.1 client connection.
  *
  * A connection is idle, reading a request head, proxying a request, or over (closing or upgraded to
- * a WebSocket). It handles one request at a time. A pipelined request starts only after the
+ * another protocol). It handles one request at a time. A pipelined request starts only after the
  * previous response is complete and the write buffer has drained.
  */
 
@@ -31,7 +31,6 @@ import { splice } from './splice.ts';
 
 /** A body chunk up to this size is sent in one write with the response head. */
 const coalesceBytesMax = 16_384;
-const lastChunk = Buffer.from('0\r\n\r\n');
 /**
  * Before closing a connection, the gateway reads and discards input for this long (a lingering
  * close). Closing with unread input could make the client lose the response.
@@ -216,7 +215,8 @@ export class Http1Connection implements Downstream {
         ? ''
         : '\r\nconnection: keep-alive';
     this.#head = headText(status, reason, lines + more + end);
-    if (framing.kind === 'open') this.#framing = supportsChunked ? 'chunks' : 'open';
+    const needsNewFraming = framing.kind === 'open' || (isChunked && head.isRepaired);
+    if (needsNewFraming) this.#framing = supportsChunked ? 'chunks' : 'open';
     else this.#framing = isChunked && !supportsChunked ? 'open' : 'passthrough';
     return this.#framing === 'passthrough' ? 'framed' : 'plain';
   }
@@ -239,10 +239,14 @@ export class Http1Connection implements Downstream {
     return this.#socket.write(combined);
   }
 
-  onResponseEnd(): void {
+  flushHead(): void {
     if (this.#head !== '') this.#socket.write(this.#head, 'latin1');
     this.#head = '';
-    if (this.#framing === 'chunks') this.#socket.write(lastChunk);
+  }
+
+  onResponseEnd(trailerLines: string): void {
+    this.flushHead();
+    if (this.#framing === 'chunks') this.#socket.write(`0${trailerLines}\r\n\r\n`, 'latin1');
     this.#finishRequest();
   }
 
@@ -274,7 +278,7 @@ export class Http1Connection implements Downstream {
   onUpgrade(head: ResponseHead, replica: Socket, rest: Buffer): void {
     const { status, reason, lines } = head;
     if (this.#accessRecord !== null) this.#accessRecord.status = status;
-    const upgrade = '\r\nconnection: upgrade\r\nupgrade: websocket';
+    const upgrade = `\r\nconnection: upgrade\r\nupgrade: ${head.upgrade}`;
     this.#socket.write(headText(status, reason, lines + upgrade), 'latin1');
     this.#isClosed = true;
     if (rest.length > 0) this.#socket.write(rest);

@@ -19,7 +19,7 @@ import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
 import { serviceOfHost } from '../model/routes.ts';
-import { headersOf, upstreamRequestHead } from '../model/upstream-request.ts';
+import { headersOf, lastChunkWith, upstreamRequestHead } from '../model/upstream-request.ts';
 import { closeOnError } from './close-on-error.ts';
 import type { ConnectionContext, Http2Request } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
@@ -104,6 +104,7 @@ class Http2Exchange implements Downstream {
   readonly #stream: ServerHttp2Stream;
   readonly #target: Http2Request;
   readonly #exchange: Exchange;
+  #responseTrailers = '';
 
   constructor(gateway: ConnectionContext, stream: ServerHttp2Stream, target: Http2Request) {
     this.#stream = stream;
@@ -133,12 +134,20 @@ class Http2Exchange implements Downstream {
       const framed = isChunked ? Buffer.concat([Buffer.from(size), chunk, lineEnd]) : chunk;
       if (!this.#exchange.write(framed)) this.#stream.pause();
     });
+    let trailerLines = '';
     this.#stream.on('data', forward);
+    this.#stream.once('trailers', (trailers: IncomingHttpHeaders) => {
+      trailerLines = fieldLinesOf(trailers);
+    });
     this.#stream.once('end', () => {
       // An aborted stream also emits 'end'.
       if (this.#stream.aborted) return;
-      if (isChunked) this.#exchange.write(lastChunk);
-      else if (!body.isDone) return this.abortResponse();
+      if (isChunked) {
+        // The strict parser validates the trailers, as it does those of an HTTP/1.1 client.
+        const lastChunk = Buffer.from(lastChunkWith(trailerLines), 'latin1');
+        if (body.read(lastChunk, 0) !== lastChunk.length) return this.abortResponse();
+        this.#exchange.write(lastChunk);
+      } else if (!body.isDone) return this.abortResponse();
       this.#exchange.complete();
     });
   }
@@ -148,15 +157,24 @@ class Http2Exchange implements Downstream {
   }
 
   onInterimResponse({ status, lines }: ResponseHead): void {
-    if (status !== 100 && !this.#stream.headersSent) {
+    if (!this.#stream.destroyed && !this.#stream.headersSent) {
       this.#stream.additionalHeaders({ ':status': status, ...headersOf(lines) });
     }
   }
 
-  onResponseHead({ status, lines }: ResponseHead): 'plain' {
+  onResponseHead({ status, lines, framing }: ResponseHead): 'plain' {
+    const stream = this.#stream;
     this.#target.accessRecord.status = status;
-    if (!this.#stream.destroyed) this.#stream.respond({ ':status': status, ...headersOf(lines) });
+    if (stream.destroyed) return 'plain';
+    const waitForTrailers = framing.kind === 'chunked';
+    if (waitForTrailers)
+      stream.once('wantTrailers', () => stream.sendTrailers(headersOf(this.#responseTrailers)));
+    stream.respond({ ':status': status, ...headersOf(lines) }, { waitForTrailers });
     return 'plain';
+  }
+
+  flushHead(): void {
+    // `respond` has already sent the headers.
   }
 
   onResponseData(bytes: Uint8Array): boolean {
@@ -164,7 +182,12 @@ class Http2Exchange implements Downstream {
     return this.#stream.destroyed || this.#stream.write(bytes);
   }
 
-  onResponseEnd(): void {
+  onResponseEnd(trailerLines: string): void {
+    // HTTP/2 forbids hop-by-hop fields, also in trailers.
+    this.#responseTrailers = trailerLines.replace(
+      /\r\n(?:keep-alive|te|http2-settings):[^\r]*/gi,
+      '',
+    );
     this.#stream.end();
   }
 
@@ -185,18 +208,23 @@ class Http2Exchange implements Downstream {
 }
 
 const lineEnd = Buffer.from('\r\n');
-const lastChunk = Buffer.from('0\r\n\r\n');
 
 /** Serialises the request as HTTP/1.1, so that one parser validates all requests. */
 function requestText(headers: IncomingHttpHeaders, isEnd: boolean): string {
   const { ':method': method, ':path': path, ':authority': authority = headers.host } = headers;
-  let text = `${method} ${path} HTTP/1.1\r\nhost: ${authority ?? ''}`;
-  for (const [name, value] of Object.entries(headers)) {
-    if (name.startsWith(':') || name === 'host' || value === undefined) continue;
-    for (const each of [value].flat()) text += `\r\n${name}: ${each}`;
-  }
+  const text = `${method} ${path} HTTP/1.1\r\nhost: ${authority ?? ''}${fieldLinesOf(headers)}`;
   const isChunked = !isEnd && headers['content-length'] === undefined;
   return isChunked ? `${text}\r\ntransfer-encoding: chunked` : text;
+}
+
+function fieldLinesOf(headers: IncomingHttpHeaders): string {
+  let lines = '';
+  for (const [name, value] of Object.entries(headers)) {
+    if (name.startsWith(':') || name === 'host' || value === undefined) continue;
+    if (!Array.isArray(value)) lines += `\r\n${name}: ${value}`;
+    else for (const each of value) lines += `\r\n${name}: ${each}`;
+  }
+  return lines;
 }
 
 /** Sends an error response, unless the response has already started. */

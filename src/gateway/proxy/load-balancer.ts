@@ -58,6 +58,7 @@ export class LoadBalancer {
   #published = new Map<number, string>();
   /** Routing keys of the services that a user has stopped. */
   #stopped = new Set<string>();
+  #sticky = new Set<string>();
   #ids = new Set<string>();
   readonly #replicaLoads = new Map<string, MutableReplicaLoad>();
   /**
@@ -126,14 +127,23 @@ export class LoadBalancer {
       services.flatMap(({ name, port }) => (port === undefined ? [] : [[port, name]])),
     );
     this.#stopped = new Set(services.flatMap((one) => (one.is_stopped ? [keyOf(one)] : [])));
+    this.#sticky = new Set(services.flatMap((one) => (one.is_sticky ? [keyOf(one)] : [])));
     this.#ids = new Set(
       [...services, ...links].flatMap(({ replicas }) => replicas.map(({ id }) => id)),
     );
     this.sweep();
   }
 
-  choose(service: string, tried: readonly string[]): ServiceReplica | undefined {
-    return this.#chooseAmong(this.#services.get(service), tried);
+  isSticky(service: string): boolean {
+    return this.#sticky.has(service);
+  }
+
+  choose(
+    service: string,
+    tried: readonly string[],
+    preferredId?: string,
+  ): ServiceReplica | undefined {
+    return this.#chooseAmong(this.#services.get(service), tried, preferredId);
   }
 
   /**
@@ -149,13 +159,18 @@ export class LoadBalancer {
     return this.#chooseAmong(linked ?? this.#services.get(service), tried);
   }
 
-  #chooseAmong(replicas: readonly ServiceReplica[] | undefined, tried: readonly string[]) {
+  #chooseAmong(
+    replicas: readonly ServiceReplica[] | undefined,
+    tried: readonly string[],
+    preferredId?: string,
+  ) {
     this.#roundRobinIndex += 1;
     return chooseReplica(replicas ?? [], {
       ownNodeId: this.#ownNodeId,
       now: this.#clock.now(),
       roundRobinIndex: this.#roundRobinIndex,
       tried,
+      preferredId,
       replicaLoads: this.#replicaLoads,
     });
   }

@@ -34,6 +34,7 @@ interface DeployOptions extends RunOptions {
   /** A Compose file that defines the services. */
   readonly file?: string;
   readonly adopt?: boolean;
+  readonly sticky?: boolean;
 }
 
 export async function deploy(
@@ -49,8 +50,14 @@ export async function deploy(
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
-  const { replicas, adopt } = options;
-  const input = { name, spec, ...replicaCountFields(replicas), ...(adopt && { adopt }) };
+  const { replicas, adopt, sticky } = options;
+  const input = {
+    name,
+    spec,
+    ...replicaCountFields(replicas),
+    ...(adopt && { adopt }),
+    ...(sticky !== undefined && { sticky }),
+  };
   const service = await client.request('POST /services', input);
   return await showDeployed(cli, client, service, options);
 }
@@ -356,6 +363,7 @@ const serviceView = viewOf<ServiceView>('name', {
   // separate tables.
   replicas: [],
   each_node: [],
+  sticky: [],
   image: [],
   spec: [],
   tasks: [],

@@ -178,6 +178,8 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       parse: (text) => parseNumber(text, replicasRange),
     })
     .repeated('--publish <port:tcp>', 'publish a TCP port on every node, e.g. for a database')
+    .option('--sticky', 'keep each client on one replica with a cookie (sticky sessions)')
+    .option('--no-sticky', 'turn sticky sessions off again')
     .option('--adopt', 'take over services and volumes that do not belong to this Compose project')
     .option('-f, --file <compose>', 'deploy the services of a Compose file');
   command.remoteAction(

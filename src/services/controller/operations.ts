@@ -95,7 +95,7 @@ export class ServiceOperations {
     },
     deploy: async (request, { caller, commit }) => {
       const { name, replicas, each_node: isEach, spec: requested, dry_run: isDryRun } = request;
-      const { project, adopt = false } = request;
+      const { project, adopt = false, sticky } = request;
       const find = () => {
         const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
         const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
@@ -112,7 +112,8 @@ export class ServiceOperations {
       const next = known
         ? this.#withSpec(known, spec, image)
         : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
-      const service = inProject(scaled(next, replicas, isEach), project);
+      const routed = sticky === undefined ? next : { ...next, isSticky: sticky };
+      const service = inProject(scaled(routed, replicas, isEach), project);
       if (!adopt) checkVolumeProjects(this.#deps, service, project);
       rejectEachNodeVolumes(service);
       this.#checkPublishedPorts(service);
@@ -374,6 +375,7 @@ export class ServiceOperations {
       ...stateOf({ ...service, replicas }, this.#members(service)),
       replicas,
       each_node: service.isEach ?? false,
+      sticky: service.isSticky ?? false,
       url: urlOf(service, dispatcher),
       private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
         port.private ? String(port.number ?? name) : [],

@@ -285,7 +285,7 @@ export class Services implements Reconciler {
     let left: number = serviceLimits.routedReplicasMax;
     const routes: ServiceRoute[] = [];
     const links: LinkRoute[] = [];
-    for (const { id, name, spec, isStopped, replicas: wanted } of services) {
+    for (const { id, name, spec, isStopped, isSticky, replicas: wanted } of services) {
       const serving = routableReplicas(tasks, id);
       // Look up the port name in each replica's own spec. During a rolling update, that spec can
       // differ from the current spec of the service.
@@ -299,7 +299,7 @@ export class Services implements Reconciler {
       const stopped = (isStopped || wanted === 0) && { is_stopped: true };
       if (publicPortNames(spec).length > 0) {
         const replicas = replicasAt((replica) => gatewayPortName(spec, replica));
-        routes.push({ name, replicas, ...stopped });
+        routes.push({ name, replicas, ...stopped, ...(isSticky && { is_sticky: true }) });
       }
       for (const { name: portName, port } of publishedPortsOf(spec)) {
         const replicas = replicasAt((it) => (isPrivatePort(it, portName) ? undefined : portName));

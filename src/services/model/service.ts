@@ -45,6 +45,8 @@ export interface ServiceRecord extends ServiceVersion {
   readonly createdAt: number;
   readonly replicas: number;
   readonly isStopped: boolean;
+  /** Whether the gateway keeps each client on one replica. Absent means false. */
+  readonly isSticky?: boolean;
   /** Whether this version is stable: all of its replicas have been ready at the same time. */
   readonly isProven: boolean;
   /**

@@ -76,6 +76,7 @@ const service: ServiceView = {
   reason: null,
   replicas: 2,
   each_node: false,
+  sticky: false,
   ready: 2,
   url: null,
   private_ports: [],
