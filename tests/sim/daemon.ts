@@ -128,6 +128,9 @@ export class Daemon {
 
   #perform(command: ExecutorCommand): void {
     switch (command.type) {
+      case 'keep_stopped':
+        // The simulation has no local restarts of replicas.
+        return;
       case 'send':
         return this.#send(command.draft);
       case 'launch':
