@@ -374,6 +374,8 @@ export class ControllerRole implements Leadership {
   }
 
   async #lead(epoch: number): Promise<void> {
+    // Otherwise the previous leader's next response would count as its resignation.
+    this.#leaderContact = null;
     // The secrets key would be generated if the controller opened without it.
     if ((await readKeys(this.#deps.home)).authorities.length === 0) throw noCopy();
     await this.#etcd?.loadMembers();
