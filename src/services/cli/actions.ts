@@ -43,6 +43,11 @@ export async function deploy(
   options: DeployOptions,
 ): Promise<number> {
   if (options.file !== undefined) {
+    if (options.sticky !== undefined) {
+      throw new MusterError('INVALID_ARGUMENT', '--sticky cannot be used with a Compose file', {
+        suggestion: 'deploy that service on its own: muster deploy NAME --sticky',
+      });
+    }
     const { deployCompose } = await import('../compose/cli/deploy.ts');
     const names = [name, ...command].filter((one) => one !== '');
     return await deployCompose(cli, options.file, names, options);
