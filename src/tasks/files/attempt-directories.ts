@@ -201,9 +201,26 @@ export class FileAttemptDirectories implements AttemptDirectories {
       const assignment = await readAssignment(root, `active/${name}`);
       if (assignment)
         found.push({ assignment, directory, pauses: await readPauses(root, `active/${name}`) });
-      else await this.#discard(directory);
+      else await this.#retireDamaged(name);
     }
     return found;
+  }
+
+  /**
+   * Retires an attempt whose assignment is unreadable, and keeps its logs. A power cut can leave a
+   * completed attempt in this state, because only its logs were synced.
+   */
+  async #retireDamaged(name: string): Promise<void> {
+    const [, taskId, attempt] = /^([\w-]+)\.(\d+)$/.exec(name) ?? [];
+    const directory = join(this.#root, 'active', name);
+    if (
+      taskId !== undefined &&
+      ['stdout', 'stderr'].some((log) => this.#has(join(directory, log)))
+    ) {
+      const key = { taskId, attempt: Number(attempt) };
+      await this.#retire(key, { output: true, work: false }).catch(() => {});
+    }
+    await this.#discard(directory);
   }
 
   async savePauses(directory: string, pauses: Pauses): Promise<void> {
