@@ -42,6 +42,18 @@ export function notLeaderError(): MusterError {
   });
 }
 
+/** The error for a write that etcd may still commit, for example when its majority returns. */
+function unknownOutcomeError(): MusterError {
+  return new MusterError(
+    'UNAVAILABLE',
+    'this controller lost the leader lease during the request',
+    {
+      details: 'the request may or may not have taken effect',
+      suggestion: 'check before you repeat the request, or see: muster controllers list',
+    },
+  );
+}
+
 /** One controller's access to the lease and the journal, through its own etcd member. */
 export class EtcdJournal implements LeaderLease {
   readonly #etcd: EtcdClient;
@@ -133,6 +145,7 @@ export class EtcdJournal implements LeaderLease {
     const held = this.#held;
     if (held === null) throw notLeaderError();
     const endMs = this.#clock.now() + writeMsMax;
+    let isResponseLost = false;
     while (this.#held === held && this.#clock.now() < endMs) {
       const transaction = {
         compare: [
@@ -143,13 +156,14 @@ export class EtcdJournal implements LeaderLease {
         failure: [{ request_range: { key: leaderKey } }, { request_range: { key: headKey } }],
       };
       const result = await this.#etcd.call('kv/txn', transaction, journalCallMs).catch(() => null);
+      isResponseLost ||= result === null;
       if (result === null) await pause(this.#clock, retryMs);
       else if (result.succeeded || wasAppended(result, held.epoch, seq)) return;
       else break;
     }
     // If the request fails, the lease expires instead.
     if (this.#held === held) await this.release().catch(() => {});
-    throw notLeaderError();
+    throw isResponseLost ? unknownOutcomeError() : notLeaderError();
   }
 
   /**
