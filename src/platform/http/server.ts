@@ -102,9 +102,12 @@ export class ApiServer {
   #group: Server | null = null;
   #http2: Http2Sessions | null = null;
   #stopped: Promise<void> | null = null;
+  /** May be replaced before `start`, when an opening controller renews its own certificate. */
+  #credentials: TlsCredentials;
 
   constructor(deps: ServerDeps) {
     this.#deps = deps;
+    this.#credentials = deps.credentials;
   }
 
   /** The HTTPS port, or 0 if the server is not listening. */
@@ -115,8 +118,9 @@ export class ApiServer {
 
   /** Starts listening. Rejects with UNAVAILABLE if an address cannot be bound. */
   async start(): Promise<void> {
-    const { isLazy, host, port, socketPath, credentials, timing, clock } = this.#deps;
+    const { isLazy, host, port, socketPath, timing, clock } = this.#deps;
     if (!isLazy) await this.#ready();
+    const credentials = this.#credentials;
     const listener = oneAtATime(this.#handleRequest);
     this.#http1 = createServer(http1OptionsOf(timing), listener);
     this.#http1.on('checkExpectation', listener);
@@ -220,6 +224,7 @@ export class ApiServer {
     credentials: TlsCredentials,
     isTrusted: (certificate: X509Certificate) => boolean,
   ): void {
+    this.#credentials = credentials;
     this.#tls?.setSecureContext(tlsServerOptions(credentials));
     this.#installSniCertificates(credentials);
     for (const socket of this.#established) {
