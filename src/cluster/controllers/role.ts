@@ -111,6 +111,8 @@ export class ControllerRole implements Leadership {
   #isStopped = false;
   #successor: { readonly id: string; readonly untilMs: number } | null = null;
   #leaderContact: { readonly peerId: string; readonly atMs: number } | null = null;
+  /** When a leader last sent an update. Unlike `#leaderContact`, a resignation does not reset it. */
+  #lastUpdateMs = Number.NEGATIVE_INFINITY;
   /** When this replica last matched the leader's, in wall-clock ms. */
   #inSyncAt: number | null = null;
   /** The number of task files that this node lacks, according to the leader's last update. */
@@ -296,7 +298,7 @@ export class ControllerRole implements Leadership {
   /** Returns what a promotion would lose. Rejects with CONFLICT if it is unnecessary or impossible. */
   async checkPromotion() {
     const { store, home, clock } = this.#deps;
-    const isLed = clock.now() - (this.#leaderContact?.atMs ?? -Infinity) < failoverMs;
+    const isLed = clock.now() - this.#lastUpdateMs < failoverMs;
     if (this.#etcd === null) throw promotionUnnecessary('any controller can lead with PostgreSQL');
     if (this.holdsLease) throw promotionUnnecessary('this node is the leader');
     if (isLed)
@@ -451,7 +453,8 @@ export class ControllerRole implements Leadership {
       }),
       onResponse: async (report, { update, successorId }, snapshot) => {
         if (update) {
-          this.#leaderContact = { peerId, atMs: clock.now() };
+          this.#lastUpdateMs = clock.now();
+          this.#leaderContact = { peerId, atMs: this.#lastUpdateMs };
           return await this.#updates.run(() => this.#follow(report, update, snapshot));
         }
         if (this.#leaderContact?.peerId !== peerId) return 0;
