@@ -1,12 +1,14 @@
-/** Tests for port allocation, port ownership checks and TCP health checks. */
+/** Tests for port allocation, port ownership checks and health checks. */
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { chown, mkdir, mkdtemp, rm } from 'node:fs/promises';
+import { createServer as createHttpsServer } from 'node:https';
 import { type AddressInfo, createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { testCertificates } from '../../gateway/testing/gateways.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { LoopbackPorts } from './loopback-ports.ts';
 import { AttemptNetworks } from './network-namespaces.ts';
@@ -21,6 +23,22 @@ test('a TCP check passes only while the port accepts connections', async () => {
   server.close();
   await once(server, 'close');
   assert.match((await ports.probe(port, 60_000)) ?? '', /nothing is listening/);
+});
+
+test('an HTTP check reports the status of a server that serves only HTTPS', async (t) => {
+  const ports = new LoopbackPorts(createSystemRandom(), new AttemptNetworks('/nowhere'));
+  const { keyPem: key, certificatePem: cert } = await (await testCertificates()).certificateFor(
+    'own',
+  );
+  const server = createHttpsServer({ key, cert }, ({ url }, response) => {
+    response.writeHead(url === '/ready' ? 200 : 503).end();
+  }).listen(0, '127.0.0.1');
+  t.after(() => void server.close());
+  await once(server, 'listening');
+  // A TCP server's address is an AddressInfo.
+  const { port } = server.address() as AddressInfo;
+  assert.equal(await ports.probe(port, 60_000, '/ready'), null);
+  assert.equal(await ports.probe(port, 60_000, '/starting'), '/starting responded with status 503');
 });
 
 test('a listener with another uid on an attempt’s port is detected', {

@@ -175,6 +175,7 @@ export class LoopbackPorts implements LocalPorts {
       socket.on('connect', () => resolve(null));
     } else {
       let received = '';
+      const onClosed = () => resolve(`${path} closed the connection without a response`);
       socket
         .setEncoding('latin1')
         .on('data', (text: string) => {
@@ -187,7 +188,9 @@ export class LoopbackPorts implements LocalPorts {
           else if (received.length > headBytesMax)
             resolve(`${path} sent a response that is not HTTP`);
         })
-        .on('close', () => resolve(`${path} closed the connection without a response`))
+        // The socket stays half open when the server closes it, so `close` alone may never come.
+        .on('end', onClosed)
+        .on('close', onClosed)
         .write(
           `GET ${path} HTTP/1.1\r\nHost: localhost\r\nAccept: */*\r\nConnection: close\r\n\r\n`,
         );
