@@ -151,17 +151,18 @@ export async function extractArchive(path: string, key: string, directory: strin
   });
   const source = file.createReadStream({ autoClose: false });
   await mkdir(directory, { mode: 0o700 });
+  let extraction: Promise<void> | undefined;
   try {
     const decrypted = await decrypter.decrypt(webStreamOf(source));
     const tar = new PassThrough();
-    await Promise.all([
-      pipeline(Readable.from(decrypted), createGunzip(), tar),
-      extractFiles(tar, directory),
-    ]);
+    extraction = extractFiles(tar, directory);
+    await Promise.all([pipeline(Readable.from(decrypted), createGunzip(), tar), extraction]);
   } catch (error) {
     throw extractionError(error);
   } finally {
     source.destroy();
+    // Otherwise a file could be created after the caller has deleted the directory.
+    await extraction?.catch(() => {});
   }
 }
 
