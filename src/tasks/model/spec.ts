@@ -3,6 +3,7 @@
  * inputs resolved, the payload of `task_assign`. Fields are in snake case because the same object
  * is used in the API, the store and the control link.
  */
+import { ContainerOptions } from '../../drivers/container/model/container-options.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { memoryLimits } from '../../memory/limits.ts';
 import { taskLimits } from '../limits.ts';
@@ -119,11 +120,16 @@ export const TaskSpec = Type.Object(
       entrypoint: Type.Array(
         Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
         {
-          minItems: 1,
           maxItems: 1024,
-          description: 'overrides the image’s entrypoint, which precedes the command',
+          description:
+            'overrides the image’s entrypoint, which precedes the command; an empty list removes it',
         },
       ),
+      container: ContainerOptions,
+      allow_privileged: Type.Boolean({
+        description:
+          'allow the privileged settings in `container`; requires the admin role and the consent of the node’s owner',
+      }),
       env: Type.Record(
         Type.String({ pattern: '^[A-Za-z_][A-Za-z0-9_]*$', maxLength: 256 }),
         Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
