@@ -131,8 +131,8 @@ export const taskLimits = {
    * task fails so that it cannot bring down more nodes.
    */
   crashedNodesMax: 2,
-  /** Listening ports per task. */
-  portsPerTaskMax: 8,
+  /** Listening ports per task. Each port of a range counts. */
+  portsPerTaskMax: 512,
   /** Length of a port name. */
   portNameLengthMax: 32,
   /** Connections to task ports that one controller proxies. One caller may use half. */
@@ -173,6 +173,10 @@ export const taskLimits = {
   retainedFileReadersMax: 8,
   /** Services that one task can reach by name. */
   linksPerTaskMax: 32,
+  /** Host names of one member of a project network. */
+  networkNamesPerTaskMax: 32,
+  /** Networks of a project that one task can join. */
+  networksPerTaskMax: 16,
   /** Length of a secret name. */
   secretNameLengthMax: 64,
   /**

@@ -7,6 +7,7 @@ import { ContainerOptions } from '../../drivers/container/model/container-option
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { memoryLimits } from '../../memory/limits.ts';
 import { taskLimits } from '../limits.ts';
+import { ProjectNetwork } from './project-network.ts';
 
 export const priorities = { low: 1, normal: 2, high: 3, urgent: 4 } as const;
 export type PriorityName = keyof typeof priorities;
@@ -197,8 +198,14 @@ export const TaskSpec = Type.Object(
               publish: Type.Integer({
                 minimum: 1,
                 maximum: 65_535,
-                description: 'services only: TCP port on every gateway that forwards to this port',
+                description: 'services only: port on every gateway that forwards to this port',
               }),
+              publish_address: Type.String({
+                maxLength: 45,
+                description:
+                  'IP address on which gateways publish the port, such as 127.0.0.1; default: the gateway’s address',
+              }),
+              protocol: Type.Enum(['tcp', 'udp'], { description: 'default: tcp' }),
               private: Type.Boolean({
                 description:
                   'true: the port has no gateway route and is reachable only through a link',
@@ -222,6 +229,7 @@ export const TaskSpec = Type.Object(
             'services that the task can reach by name, each on the given port: { db: 5432 }',
         },
       ),
+      project_network: ProjectNetwork,
       health: Type.Object(
         {
           ...optional({

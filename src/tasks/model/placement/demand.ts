@@ -67,6 +67,7 @@ export const features = [
   'memory_inputs',
   'memory_outputs',
   'host_network',
+  'project_network',
 ] as const;
 export type Feature = (typeof features)[number];
 
