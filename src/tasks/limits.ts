@@ -188,8 +188,8 @@ export const taskLimits = {
   cachesPerTaskMax: 16,
   /** Caches per node that the scheduler tracks. The oldest entries are dropped first. */
   trackedCachesMax: 1000,
-  /** Volumes per task. */
-  volumesPerTaskMax: 16,
+  /** Entries in each of a task's `volumes`, `mounts` and `files`. */
+  mountsPerTaskMax: 64,
   /** Secrets per task. */
   secretsPerTaskMax: 16,
   /**

@@ -1,5 +1,7 @@
 /** Checks that keep a deploy from taking over the resources of another Compose project. */
+
 import { MusterError } from '../../lib/errors.ts';
+import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import type { Services } from '../controller/services.ts';
 import {
   type ServiceRecord,
@@ -63,7 +65,7 @@ export function checkSecretProject(
 /** The volumes of all replicas. */
 export function volumeNamesOf({ spec, replicas }: Planned): readonly string[] {
   return Array.from({ length: Math.max(1, replicas) }, (_, index) =>
-    Object.keys(specForReplicaNumber(spec, index + 1).volumes ?? {}),
+    mountedVolumesOf(specForReplicaNumber(spec, index + 1)),
   ).flat();
 }
 

@@ -1,4 +1,5 @@
 /** Handlers for the service endpoints: validation, authorisation and API views. */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
@@ -17,6 +18,7 @@ import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import {
   checkSecretProject,
@@ -428,7 +430,7 @@ export class ServiceOperations {
  */
 function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
   const tables = [
-    ...(['env', 'secrets', 'volumes', 'resources', 'requirements', 'limits', 'health'] as const),
+    ...(['env', 'secrets', 'resources', 'requirements', 'limits', 'health'] as const),
   ];
   // HTTP and command health checks are mutually exclusive, so setting either one clears the other.
   const replacesProbe = change.health?.http !== undefined || change.health?.command !== undefined;
@@ -442,7 +444,10 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
     const value = change[name];
     return value === undefined ? [] : [[name, { ...known[name], ...value }] as const];
   });
-  return { ...spec, ...change, ...Object.fromEntries(merged) };
+  const changedNames = mountedVolumesOf(change);
+  const kept = volumesOf(spec).filter(({ name }) => !changedNames.includes(name));
+  const volumes = change.volumes && { volumes: [...kept, ...volumesOf(change)] };
+  return { ...spec, ...change, ...Object.fromEntries(merged), ...volumes };
 }
 
 /**
@@ -475,7 +480,7 @@ function scaled(service: ServiceRecord, replicas?: number, eachNode?: boolean): 
 }
 
 function rejectEachNodeVolumes({ spec, isEach }: ServiceRecord): void {
-  const [name] = Object.keys(spec.volumes ?? {});
+  const [name] = mountedVolumesOf(spec);
   if (name === undefined || !isEach) return;
   throw new MusterError('INVALID_ARGUMENT', 'a service that runs on each node cannot use volumes', {
     details: `the volume ${name} is stored on a single node`,

@@ -37,6 +37,7 @@ import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.t
 import { mayRunElsewhere } from '../../tasks/model/scheduler/after-attempt.ts';
 import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { blobsOf } from '../../tasks/model/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
 import { serviceLimits } from '../limits.ts';
 import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
@@ -116,7 +117,7 @@ export class Services implements Reconciler {
       // quota.
       ...service.earlier.slice(0, versionsWithFiles),
     ]);
-    return versions.flatMap(({ spec }) => (spec.inputs ?? []).map(({ sha256 }) => sha256));
+    return versions.flatMap(({ spec }) => blobsOf(spec).map(({ sha256 }) => sha256));
   }
 
   /**

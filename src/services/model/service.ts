@@ -13,6 +13,7 @@ import { taskLimits } from '../../tasks/limits.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
+import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
 import type { ComposeProject } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 
@@ -79,10 +80,8 @@ export function replicaSpec({ spec, image }: ServiceVersion): TaskSpec {
  */
 export function specForReplicaNumber(spec: TaskSpec, number: number): TaskSpec {
   if (number === 1 || spec.volumes === undefined) return spec;
-  const volumes = Object.entries(spec.volumes).map(([name, path]) => {
-    return [`${name}.${number}`, path] as const;
-  });
-  return { ...spec, volumes: Object.fromEntries(volumes) };
+  const volumes = volumesOf(spec).map((mount) => ({ ...mount, name: `${mount.name}.${number}` }));
+  return { ...spec, volumes };
 }
 
 /**
@@ -106,8 +105,8 @@ export function replicaNumberOf(
   { spec, earlier }: ServiceRecord,
   task: TaskSpec,
 ): number | undefined {
-  const names = Object.keys({ ...earlier[0]?.spec.volumes, ...spec.volumes });
-  const numbers = Object.keys(task.volumes ?? {}).flatMap((name) =>
+  const names = mountedVolumesOf(earlier[0]?.spec, spec);
+  const numbers = mountedVolumesOf(task).flatMap((name) =>
     names.flatMap((volume) => numberOf(volume, name) ?? []),
   );
   return numbers[0];
@@ -115,7 +114,7 @@ export function replicaNumberOf(
 
 /** Whether any replica uses the volume, in the current or the previous version. */
 export function usesVolume({ spec, earlier, replicas }: ServiceRecord, name: string): boolean {
-  const names = Object.keys({ ...earlier[0]?.spec.volumes, ...spec.volumes });
+  const names = mountedVolumesOf(earlier[0]?.spec, spec);
   return names.some((volume) => (numberOf(volume, name) ?? Infinity) <= Math.max(1, replicas));
 }
 

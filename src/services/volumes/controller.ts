@@ -1,4 +1,5 @@
 /** The controller's records of volumes and caches. */
+
 import { driverLimits } from '../../drivers/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
@@ -10,6 +11,7 @@ import type { Store } from '../../platform/store/ports.ts';
 import { VolumeLocations } from '../../tasks/model/placement/volume-locations.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
+import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 
@@ -120,7 +122,7 @@ export class Volumes {
   #volumesOf(tasks: readonly TaskRecord[]): readonly Step[] {
     return tasks.flatMap(({ spec, state, nodeId, owner, group }) => {
       if (spec.volumes === undefined || state !== 'assigned' || nodeId === null) return [];
-      const fresh = Object.keys(spec.volumes).filter((name) => this.find(name) === undefined);
+      const fresh = mountedVolumesOf(spec).filter((name) => this.find(name) === undefined);
       const createdAt = this.#clock.wallNow();
       const project = group === null ? undefined : this.#projectOf(group.id);
       const about = { nodeId, owner, createdAt, isUnused: true, ...(project && { project }) };
@@ -134,7 +136,7 @@ export class Volumes {
       // A short attempt can start and end between two commits. Only a driver reports an isolation level.
       const hasStarted = state === 'running' || outcome?.isolation_level !== undefined;
       if (spec.volumes === undefined || !hasStarted) return [];
-      return Object.keys(spec.volumes).flatMap((name) => {
+      return mountedVolumesOf(spec).flatMap((name) => {
         const volume = this.find(name);
         if (!volume?.isUnused || volume.nodeId !== nodeId) return [];
         this.locations.markCreated(name);

@@ -20,6 +20,7 @@ import type { files as endpoints } from '../api/files.ts';
 import type { RetainedFileList } from '../model/outcome.ts';
 import { isTrustedFor } from '../model/placement/trust.ts';
 import type { TaskRecord } from '../model/records.ts';
+import { blobsOf } from '../model/storage-spec.ts';
 import type { BlobContent, BlobStored, Blobs } from '../ports/blobs.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
@@ -106,7 +107,7 @@ export class FileOperations {
       .flatMap((id) => dispatcher.task(id)?.spec ?? [])
       .some(
         (spec) =>
-          isTrustedFor(principal, spec) && spec.inputs?.some((input) => input.sha256 === sha256),
+          isTrustedFor(principal, spec) && blobsOf(spec).some((input) => input.sha256 === sha256),
       );
   }
 

@@ -1,6 +1,7 @@
 /**
  * Handlers for the task endpoints, the ownership checks on task specs, and idempotent submission.
  */
+
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
@@ -41,6 +42,7 @@ import {
   taskStates,
   taskTransitions,
 } from '../model/states.ts';
+import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
 import { findTask } from './find-task.ts';
 import type { TaskNotifications } from './notifications.ts';
 import type { Queue } from './queue.ts';
@@ -328,7 +330,7 @@ export class TaskOperations {
     const specError = checkSpec(spec, where);
     if (specError !== undefined) throw specError;
     this.#deps.notifications.checkChannels(spec);
-    for (const input of spec.inputs ?? []) await this.#checkInput(input, where, sizes);
+    for (const input of blobsOf(spec)) await this.#checkInput(input, where, sizes);
   }
 
   /**
@@ -363,7 +365,7 @@ export class TaskOperations {
           `remove the secret ${name} from the spec`,
         );
     }
-    for (const name of Object.keys(volumes)) {
+    for (const name of mountedVolumesOf({ volumes })) {
       // A volume that does not exist yet is reserved by the first task or service that refers to
       // it.
       const users = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);

@@ -1,4 +1,5 @@
 /** Validates the rules of a task spec that its JSON schema cannot express. */
+
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
@@ -6,6 +7,7 @@ import { checkMountPoints } from './mount-points.ts';
 import { needsSandbox } from './placement/demand.ts';
 import { parseNodeSelector } from './placement/selector.ts';
 import { inputOfImage, type TaskSpec } from './spec.ts';
+import { hostMountsOf, volumesOf } from './storage-spec.ts';
 
 /** Excludes `__proto__`, which is unsafe as an object key. */
 const environmentName = /^(?!__proto__$)[A-Za-z_][A-Za-z0-9_]*$/;
@@ -200,11 +202,12 @@ function checkSecrets({ secrets, env = {} }: TaskSpec): Violation | undefined {
   return undefined;
 }
 
-function checkVolumes({ volumes, mounts, image }: TaskSpec): Violation | undefined {
+function checkVolumes(spec: TaskSpec): Violation | undefined {
+  const { volumes, mounts, image } = spec;
   if (volumes === undefined && mounts === undefined) return undefined;
   return checkMountPoints({
-    volumes: Object.values(volumes ?? {}),
-    mounts: Object.values(mounts ?? {}),
+    volumes: volumesOf(spec).map(({ target }) => target),
+    mounts: hostMountsOf(spec).map(({ target }) => target),
     hasImage: image !== undefined,
   });
 }

@@ -69,6 +69,58 @@ export const FileRef = Type.Object(
 );
 export type FileRef = Static<typeof FileRef>;
 
+const mountPoint = Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' });
+
+export const VolumeMount = Type.Object(
+  {
+    name: VolumeName,
+    target: mountPoint,
+    ...optional({
+      read_only: Type.Boolean(),
+      subpath: relativePath('directory or file in the volume to mount instead of its root'),
+      no_copy: Type.Boolean({
+        description: 'do not copy the image’s files at the mount point into an empty volume',
+      }),
+      seed: Type.Array(FileRef, {
+        maxItems: taskLimits.filesPerTaskMax,
+        description: 'uploaded files with which an empty volume is filled',
+      }),
+    }),
+  },
+  closed,
+);
+export type VolumeMount = Static<typeof VolumeMount>;
+
+export const HostMount = Type.Object(
+  {
+    source: text(
+      taskLimits.pathLengthMax,
+      'absolute path of a directory or file in a shared directory, or `NAME` or `NAME/PATH` for a shared file system',
+    ),
+    target: mountPoint,
+    ...optional({
+      writable: Type.Boolean({ description: 'requires a directory that is shared with --write' }),
+      create: Type.Boolean({
+        description:
+          'create a missing source directory; requires a directory that is shared with --write',
+      }),
+    }),
+  },
+  closed,
+);
+export type HostMount = Static<typeof HostMount>;
+
+export const FileMount = Type.Object(
+  {
+    target: mountPoint,
+    sha256: Sha256,
+    size_bytes: FileRef.properties.size_bytes,
+    mode: FileRef.properties.mode,
+  },
+  closed,
+);
+export type FileMount = Static<typeof FileMount>;
+
 /** A file that a task produced. */
 export const OutputFile = Type.Object(
   {
@@ -149,24 +201,30 @@ export const TaskSpec = Type.Object(
             'maps a secret name to the environment variable, or the file under /run/secrets, that receives its value',
         },
       ),
-      volumes: Type.Record(
-        VolumeName,
-        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
+      volumes: Type.Union(
+        [
+          Type.Array(VolumeMount, { maxItems: taskLimits.mountsPerTaskMax }),
+          Type.Record(VolumeName, mountPoint, { maxProperties: taskLimits.mountsPerTaskMax }),
+        ],
         {
-          maxProperties: taskLimits.volumesPerTaskMax,
           description:
-            'maps a volume name to its mount point; a volume outlives the task and stays on the node where it was created',
+            'volumes to mount, as a list or as a map from name to mount point; a volume outlives the task and stays on the node where it was created',
         },
       ),
-      mounts: Type.Record(
-        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
-        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
+      mounts: Type.Union(
+        [
+          Type.Array(HostMount, { maxItems: taskLimits.mountsPerTaskMax }),
+          Type.Record(mountPoint, mountPoint, { maxProperties: taskLimits.mountsPerTaskMax }),
+        ],
         {
-          maxProperties: taskLimits.volumesPerTaskMax,
           description:
-            'maps a directory that nodes share to a read-only mount point; the task runs on a node that shares it',
+            'shared host directories to mount, as a list or as a map from host path to read-only mount point; the task runs on a node that shares them',
         },
       ),
+      files: Type.Array(FileMount, {
+        maxItems: taskLimits.mountsPerTaskMax,
+        description: 'uploaded files, each mounted read-only at its target',
+      }),
       notify: Type.Array(Type.Enum([...taskNotificationChannels]), {
         maxItems: 4,
         description:

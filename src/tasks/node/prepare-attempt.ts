@@ -13,6 +13,7 @@ import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
 import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
+import { hostMountsOf, volumesOf } from '../model/storage-spec.ts';
 import { feedStdin } from './feed-stdin.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
@@ -36,6 +37,9 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   const { directories, files, driver } = deps;
   const { assignment, directory, abort, fetched } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
+  const mounted = [...volumesOf(assignment.spec), ...hostMountsOf(assignment.spec)];
+  if (assignment.spec.files || mounted.some((mount) => Object.keys(mount).length > 2))
+    throw new MusterError('UNSATISFIABLE', 'this node does not support mount options or files');
   let archive: ImageSource['archive'];
   for (const input of inputs) {
     throwIfAborted(abort);
@@ -156,8 +160,9 @@ async function mountsOf(
   const { mounts } = assignment.spec;
   if (mounts === undefined) return undefined;
   const isContainer = isolationLevel >= isolationLevels.container;
-  const found = Object.entries(mounts).map(
-    async ([path, place]) => [place, await sharedDirectory(path, isContainer)] as const,
+  const found = hostMountsOf({ mounts }).map(
+    async ({ source: path, target: place }) =>
+      [place, await sharedDirectory(path, isContainer)] as const,
   );
   return Object.fromEntries(await Promise.all(found));
 }
@@ -240,10 +245,8 @@ function withPorts(argument: string, ports: Readonly<Record<string, string>>): s
 }
 
 /** Inverts the map to volume names by mount path, the form that drivers use. */
-function volumesByPath(
-  volumes: Readonly<Record<string, string>>,
-): Readonly<Record<string, string>> {
-  return Object.fromEntries(Object.entries(volumes).map(([name, path]) => [path, name]));
+function volumesByPath(spec: Assignment['spec']): Readonly<Record<string, string>> {
+  return Object.fromEntries(volumesOf(spec).map(({ name, target }) => [target, name]));
 }
 
 function launchOf(
@@ -300,7 +303,7 @@ function launchOf(
     isolationLevel,
     network,
     devices: access.devices,
-    ...(spec.volumes && { volumes: volumesByPath(spec.volumes) }),
+    ...(spec.volumes && { volumes: volumesByPath(spec) }),
     ...(existingVolumes && { existingVolumes }),
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),
     ...(spec.workdir !== undefined && { workdir: posix.resolve('/work', spec.workdir) }),

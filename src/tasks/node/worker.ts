@@ -26,6 +26,7 @@ import { demandOf, levelsOf } from '../model/placement/demand.ts';
 import { chooseLevel, chooseNetwork, networkDemandOf } from '../model/placement/node-policy.ts';
 import { taskTitle } from '../model/records.ts';
 import { inputOfImage } from '../model/spec.ts';
+import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
 import type {
   LogRange,
   LogStream,
@@ -241,7 +242,7 @@ export class Worker {
   needsInput(sha256: string): boolean {
     return this.#saved.all.some(({ assignment: { spec } }) => {
       const archive = spec.image === undefined ? undefined : inputOfImage(spec.image);
-      return spec.inputs?.some((input) => input.sha256 === sha256 && input.path !== archive);
+      return blobsOf(spec).some((input) => input.sha256 === sha256 && input.path !== archive);
     });
   }
 
@@ -400,7 +401,7 @@ export class Worker {
         leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
       });
       if (!activeAttempts.isRestartable) return;
-      const existingVolumes = Object.keys(spec.volumes ?? {});
+      const existingVolumes = mountedVolumesOf(spec);
       this.#saved.save({
         ...used,
         assignment: { ...assignment, existingVolumes },

@@ -4,6 +4,7 @@ import { LineCounter, parseDocument, visit } from 'yaml';
 import type { Environment } from '../../../cli/environment.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { mostSimilar } from '../../../lib/suggestions.ts';
+import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
 import { type ComposeService, interpolate, knownPortOf, serviceKeys, withPort } from './keys.ts';
 import { type ComposeSource, YamlValue } from './place.ts';
 
@@ -171,7 +172,7 @@ function checkReferences(
       if (!secrets.has(secret))
         at.problem(`the secret ${secret} is not defined in the top-level secrets`);
     }
-    for (const volume of Object.keys(spec.volumes ?? {})) {
+    for (const volume of mountedVolumesOf(spec)) {
       const other = users.get(volume);
       if (other === undefined) users.set(volume, name);
       else at.problem(`the volume ${volume} is already used by ${other} and cannot be shared`);

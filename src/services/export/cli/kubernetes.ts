@@ -1,4 +1,5 @@
 /** Converts a service to Kubernetes manifests. */
+
 import type { Deployment, StatefulSet } from 'kubernetes-types/apps/v1.js';
 import type {
   Container,
@@ -11,6 +12,7 @@ import type {
 } from 'kubernetes-types/core/v1.js';
 import type { Ingress, NetworkPolicy } from 'kubernetes-types/networking/v1.js';
 import { stringify } from 'yaml';
+import { mountedVolumesOf, volumesOf } from '../../../tasks/model/storage-spec.ts';
 import type { ServiceView } from '../../api.ts';
 
 type Spec = NonNullable<ServiceView['spec']>;
@@ -59,7 +61,7 @@ export function kubernetesObjects(
     },
   };
   const common = { apiVersion: 'apps/v1' as const, metadata: { name, labels } };
-  const claims = Object.keys(spec.volumes ?? {}).map(claimOf);
+  const claims = mountedVolumesOf(spec).map(claimOf);
   const objects = [
     // Volumes need a StatefulSet, which gives each replica its own claims.
     claims.length === 0
@@ -99,7 +101,7 @@ function portsOf({ ports = {} }: Spec): readonly NamedPort[] {
 }
 
 function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Container {
-  const { image = '', entrypoint = [], command, resources = {}, volumes = {} } = spec;
+  const { image = '', entrypoint = [], command, resources = {} } = spec;
   const numbers = new Map(ports.map((port) => [`MUSTER_PORT_${port.name.toUpperCase()}`, port]));
   const [first] = ports;
   if (first !== undefined) numbers.set('PORT', first);
@@ -110,7 +112,12 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ...(resources.gpus !== undefined && { 'nvidia.com/gpu': String(resources.gpus) }),
   };
   const mounts: VolumeMount[] = [
-    ...Object.entries(volumes).map(([volume, path]) => ({ name: nameOf(volume), mountPath: path })),
+    ...volumesOf(spec).map((mount) => ({
+      name: nameOf(mount.name),
+      mountPath: mount.target,
+      ...(mount.read_only && { readOnly: true }),
+      ...(mount.subpath !== undefined && { subPath: mount.subpath }),
+    })),
     ...secretFilesOf(spec).map(([secret, path]) => {
       return { name: nameOf(secret), mountPath: path, subPath: 'value', readOnly: true };
     }),

@@ -5,6 +5,7 @@
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
+import { hostMountsOf, mountedVolumesOf } from '../storage-spec.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
 import { defaultMemoryBytes, type GpuDemand, type Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
@@ -85,10 +86,6 @@ function featuresOf(spec: TaskSpec): readonly Feature[] {
 /** A shared empty list, which avoids allocations in the common case. */
 const none: readonly never[] = [];
 
-function namesOf(named: object | undefined): readonly string[] {
-  return named === undefined ? none : Object.keys(named);
-}
-
 /** The owner of a task, as the scheduler sees it. */
 export interface TaskOwner {
   /** The owner's account. Caches and fair-share scheduling are per account. */
@@ -115,8 +112,8 @@ export function demandOf(
     diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
     driver: spec.driver ?? 'exec',
     features: featuresOf(spec),
-    volumes: namesOf(spec.volumes),
-    mounts: namesOf(spec.mounts),
+    volumes: mountedVolumesOf(spec),
+    mounts: hostMountsOf(spec).map(({ source }) => source),
     caches: spec.caches?.map((name) => `${account}/${name}`) ?? none,
     group,
     isPacked: spec.placement === 'pack',
@@ -140,8 +137,9 @@ function hasSystemPort(ports: NonNullable<TaskSpec['ports']>): boolean {
 /**
  * Whether the spec uses a feature that mounts files at given paths, which only a sandbox can do.
  */
-export function needsSandbox({ secrets, volumes, mounts, workdir, caches }: TaskSpec): boolean {
-  if ((volumes ?? mounts ?? workdir ?? caches) !== undefined) return true;
+export function needsSandbox(spec: TaskSpec): boolean {
+  const { secrets, volumes, mounts, files, workdir, caches } = spec;
+  if ((volumes ?? mounts ?? files ?? workdir ?? caches) !== undefined) return true;
   return secrets !== undefined && Object.values(secrets).some((target) => target.startsWith('/'));
 }
 

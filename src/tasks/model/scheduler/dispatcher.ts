@@ -27,6 +27,7 @@ import { VolumeLocations } from '../placement/volume-locations.ts';
 import { isAdoptable, type TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { TaskState } from '../states.ts';
+import { mountedVolumesOf } from '../storage-spec.ts';
 import { defaultTiming, type Moment, type Timing } from '../timing.ts';
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
 import { ActiveTasks } from './active-tasks.ts';
@@ -427,7 +428,7 @@ export class Dispatcher {
     { record, account, demand: { role } }: ActiveTask,
     { gpus, leaseMs, volumes }: FleetNode,
   ): OutgoingMessage {
-    const existingVolumes = volumes.created(Object.keys(record.spec.volumes ?? {}));
+    const existingVolumes = volumes.created(mountedVolumesOf(record.spec));
     const reserved = gpus.reservations.of(record.id);
     return assignDraft(record, { leaseMs, account, role, gpus: reserved, existingVolumes });
   }
