@@ -73,6 +73,24 @@ export interface ImageSource {
   readonly abort?: AbortSignal;
 }
 
+/** How one entry of `Launch.volumes` or `Launch.mounts` is mounted. */
+export interface MountOptions {
+  /** For a volume, which is writable by default. */
+  readonly readOnly?: boolean;
+  /** The directory or file in the volume to mount. A missing directory is created. */
+  readonly subpath?: string;
+  /** Do not copy the image's files into an empty volume. */
+  readonly noCopy?: boolean;
+  /** The subdirectory of `uploadsDirectory` with which an empty volume is filled. */
+  readonly seed?: string;
+  /** For a host path, which is read-only by default. Requires `share`. */
+  readonly writable?: boolean;
+  /** Create a missing host directory. Requires `share`. */
+  readonly create?: boolean;
+  /** The outermost directory around the host path that is shared for writing, if there is one. */
+  readonly share?: string;
+}
+
 export interface Launch {
   readonly key: AttemptKey;
   /**
@@ -102,8 +120,12 @@ export interface Launch {
   readonly volumes?: Readonly<Record<string, string>>;
   /** The names in `volumes` that must already exist. See `VolumeDirectories.assertExist`. */
   readonly existingVolumes?: readonly string[];
-  /** Read-only host directories, as mount path → host path. Requires a sandbox. */
+  /** Host directories and files, as mount path → host path without links. Requires a sandbox. */
   readonly mounts?: Readonly<Record<string, string>>;
+  /** Options for `volumes` and `mounts`, by mount path. */
+  readonly mountOptions?: Readonly<Record<string, MountOptions>>;
+  /** The mount paths of read-only files. Entry N is the input `file-N` in `uploadsDirectory`. */
+  readonly files?: readonly string[];
   /**
    * Cache directories that may be reused between attempts, as mount path → cache id (owner and
    * name).

@@ -7,6 +7,7 @@
 
 import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
+import type { SharedPath } from '../cluster/inventory/ports.ts';
 import type { LendingRules } from '../cluster/lending/model/rules.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
 import type {
@@ -77,6 +78,14 @@ const launch = fields({
     volumes: Type.Record(AbsolutePath, Name),
     existingVolumes: Type.Array(Name),
     mounts: Type.Record(AbsolutePath, AbsolutePath),
+    mountOptions: Type.Record(
+      AbsolutePath,
+      fields({
+        ...optional({ readOnly: Flag, subpath: Text, noCopy: Flag, seed: Name }),
+        ...optional({ writable: Flag, create: Flag, share: AbsolutePath }),
+      }),
+    ),
+    files: Type.Array(AbsolutePath),
     caches: Type.Record(AbsolutePath, Name),
     workdir: AbsolutePath,
     terminal: Flag,
@@ -241,8 +250,11 @@ export const privilegedOperations = {
   'terminal.close': operation(fields({ id: Count })).returns<void>(),
 
   // `SharedDirectories`
-  'shares.shareable': operation(fields({ path: Text })).returns<string>(),
-  'shares.find': operation(fields({ path: Text, shared: Texts, isWhole: Flag })).returns<string>(),
+  'shares.shareable': operation(fields({ path: Text, isWritable: Flag })).returns<string>(),
+  /** Uses the directories that root has approved. `source` must be a host path. */
+  'shares.find': operation(
+    fields({ source: AbsolutePath, writable: Flag, create: Flag, isWhole: Flag }),
+  ).returns<SharedPath>(),
 
   // `HostAccounts`
   'accounts.isLockedOrExpired': operation(fields({ account })).returns<boolean>(),

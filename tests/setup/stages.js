@@ -45,6 +45,7 @@ const driverTests = [
 ];
 /** @type {readonly PackageName[]} */
 const driverPackages = [
+  'bindfs',
   'bubblewrap',
   'busybox',
   'docker.io',
@@ -144,6 +145,8 @@ export const stages = [
     needs: ['bubblewrap', 'iproute2', 'nftables', 'util-linux'],
     wants: [
       'age',
+      'bindfs',
+      'restic',
       'busybox',
       'cargo',
       'etcd-server',

@@ -10,6 +10,7 @@ import { run } from './run.js';
  */
 export const systemPackages = /** @type {const} */ ({
   age: 'age',
+  bindfs: 'bindfs',
   bubblewrap: 'bwrap',
   busybox: 'busybox',
   'ca-certificates': 'update-ca-certificates',
@@ -38,6 +39,7 @@ export const systemPackages = /** @type {const} */ ({
   python3: 'python3',
   'python3-distributed': 'dask-scheduler',
   'redis-server': 'redis-server',
+  restic: 'restic',
   serf: 'serf',
   slirp4netns: 'slirp4netns',
   'util-linux': 'setpriv',

@@ -15,6 +15,8 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/drivers/process/programs.ts': 'searches system directories for executables',
   'src/drivers/process/check-mounts.ts':
     'inspects a path in a shared directory, asynchronously because the file system may hang',
+  'src/drivers/mounts/mount-stage.ts':
+    'creates mount points in a directory that only root can write',
   'src/drivers/process/uid-range.ts': "claims under /run, and the driver's own directory",
   'src/drivers/sandbox/system-view.ts': "copies parts of /etc into the driver's own directory",
   'src/drivers/network/network-namespaces.ts': 'port records in a private directory',

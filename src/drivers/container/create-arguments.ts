@@ -1,7 +1,10 @@
 /** Builds the `docker create` or `podman create` command line for an attempt. */
+
 import { MusterError } from '../../lib/errors.ts';
 import { commandOf } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
+import { type PreparedMounts, writesToHost } from '../mounts/bind-mounts.ts';
+import { setuidCapabilities } from '../mounts/setuid-profile.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { terminalPlaceholder } from '../process/launch-script.ts';
@@ -16,8 +19,7 @@ interface ContainerSetup {
   readonly engine: 'docker' | 'podman';
   /** Network for containers with outbound access. Absent: the engine's default. */
   readonly networkName?: string | undefined;
-  /** Bind mounts, as host directory and path in the container. */
-  readonly mounts: readonly (readonly [source: string, target: string])[];
+  readonly mounts: Pick<PreparedMounts, 'binds' | 'exposesPrivateFiles'>;
   /** Group ids that own the devices passed to the container. */
   readonly deviceGroups: readonly number[];
   /** See `writeSecrets`. */
@@ -25,11 +27,14 @@ interface ContainerSetup {
 }
 
 /**
- * The uid and gid (`nobody`) under which a container runs if it mounts host directories. As root or
- * as one of the image's users, it could have the id of a host user and read that user's private
- * files.
+ * The uid and gid (`nobody`) under which a container runs if the owners in a read-only share cannot be
+ * hidden from it. As root or as one of the image's users, it could have the id of a host user and read
+ * that user's private files.
  */
 export const readerId = 65_534;
+
+/** The file in the attempt directory that holds `setuidProfile`. */
+export const profileFile = 'seccomp.json';
 
 const variablesFile = '/run/muster-variables';
 
@@ -59,9 +64,6 @@ export function createArguments(
     secretsFolder === undefined
       ? []
       : [secret(secretFiles.files, secretsMountPath), secret(secretFiles.variables, variablesFile)];
-  const shared = Object.entries(launch.mounts ?? {}).map(
-    ([mountPath, path]) => [path, mountPath] as const,
-  );
   const { directory, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
   const { gpus = [], devices = [] } = launch;
   const nvidia = gpus.filter((uuid) => uuid.startsWith('GPU-') || uuid.startsWith('MIG-'));
@@ -69,12 +71,13 @@ export function createArguments(
     ...['create', '--name', name, '--label', `${directoryLabel}=${directory}`],
     ...['--log-driver', 'none', '--env-file', `${directory}/environment`],
     ...['--mount', bindOf(`${directory}/work`, '/work')],
-    ...mounts.flatMap(([source, target]) => ['--mount', bindOf(source, target)]),
-    ...[...readOnly, ...shared].flatMap(([source, target]) => [
+    ...mounts.binds.flatMap(({ source, target, isReadOnly }) => [
       '--mount',
-      `${bindOf(source, target)},readonly`,
+      bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
     ]),
-    ...(shared.length === 0 ? [] : readerOf(deviceGroups)),
+    ...readOnly.flatMap(([source, target]) => ['--mount', `${bindOf(source, target)},readonly`]),
+    ...(mounts.exposesPrivateFiles ? readerOf(launch, deviceGroups) : []),
+    ...(writesToHost(launch) ? withoutSetuid(directory) : []),
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
     ...['--security-opt', 'no-new-privileges', '--oom-score-adj', '500'],
@@ -110,9 +113,15 @@ function networkOf(name: string | undefined): string[] {
   return name === undefined ? [] : ['--network', name];
 }
 
-function readerOf(groups: readonly number[]): string[] {
+function withoutSetuid(directory: string): string[] {
+  const dropped = setuidCapabilities.flatMap((name) => ['--cap-drop', name]);
+  return ['--security-opt', `seccomp=${directory}/${profileFile}`, ...dropped];
+}
+
+function readerOf({ env }: Launch, groups: readonly number[]): string[] {
+  const home = env['HOME'] === undefined ? ['--env', 'HOME=/work'] : [];
   const groupArgs = groups.flatMap((gid) => ['--group-add', String(gid)]);
-  return ['--user', `${readerId}:${readerId}`, ...groupArgs];
+  return ['--user', `${readerId}:${readerId}`, ...home, ...groupArgs];
 }
 
 function workdirOf({ workdir }: Launch, { WorkingDir: imageWorkdir }: ImageConfig): string[] {

@@ -10,6 +10,8 @@ import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
+import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
 import type { AttemptNetworks } from '../network/network-namespaces.ts';
 import type {
   AttemptKey,
@@ -152,6 +154,7 @@ export class ExecDriver implements Driver {
   }
 
   async start(events: DriverEvents): Promise<DriverCapabilities> {
+    MountStage.removeStale();
     const { uidBase, programDirectories, clock, hiddenDirectories = [] } = this.#options;
     const attemptsDirectory = resolve(this.#options.attemptsDirectory);
     let host: ExecHost;
@@ -427,15 +430,17 @@ export class ExecDriver implements Driver {
     const volumes = Object.values(launch.volumes ?? {});
     let prepared: PreparedAttempt;
     try {
-      await this.#volumes.open(volumes, name, this.#uidOf(runner.slot));
+      using _ = await this.#volumes.lock(volumes);
+      await this.#volumes.open(volumes, name, this.#uidOf(runner.slot), readOnlyVolumes(launch));
       const deps = {
+        volumes: this.#volumes,
         host: this.#runtime.host,
         cgroups: this.#cgroups,
         outputs: this.#runtime.outputs,
       };
       prepared = await prepareAttempt(deps, launch, runner, launched.promise);
     } catch (error) {
-      await this.#volumes.close(volumes, name);
+      await this.#volumes.close(volumes, launch.directory);
       throw error;
     }
     if (this.#isStopped) {
@@ -503,6 +508,7 @@ export class ExecDriver implements Driver {
    */
   async #clearUnknown(directory: string): Promise<void> {
     await removeSecrets((await readLaunchRecord(directory))?.secretsFolder);
+    await this.#volumes.close([], directory);
     const slot = await this.#slotOfDirectory(directory);
     if (slot === undefined) return;
     await this.#runtime.pool.clean(slot);
@@ -515,7 +521,7 @@ export class ExecDriver implements Driver {
     if (slot !== undefined) this.#runtime.pool.reserve(slot);
     const uid = slot === undefined ? undefined : this.#uidOf(slot);
     if (record.cpuIds) this.#runtime.host.cpuPins.keep(attemptName(key), record.cpuIds);
-    this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key));
+    this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
     const launched = Promise.withResolvers<void>();
     launched.resolve();
     return new Attempt({

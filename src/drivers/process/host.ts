@@ -10,7 +10,7 @@ import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
-import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
+import { isSeccompArchitecture, seccompFilter, withoutSetuid } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
 import { CpuPins, usableCpus } from './cpu-pins.ts';
 import { findDaemonCgroups } from './daemon-cgroups.ts';
@@ -177,9 +177,13 @@ async function prepareSandbox(
     return none(`sandbox: there is no system call filter for ${process.arch}`);
   }
   const driverDirectory = join(attemptsDirectory, driverDirectoryName);
-  await replaceFile(join(driverDirectory, 'seccomp'), seccompFilter(process.arch, release()));
-  const enterFilter = seccompFilter(process.arch, release(), { allowSetns: true });
-  await replaceFile(join(attemptsDirectory, enterFilterFile), enterFilter);
+  for (const suffix of ['', withoutSetuid]) {
+    const forbidSetuid = suffix !== '';
+    const filter = seccompFilter(process.arch, release(), { forbidSetuid });
+    await replaceFile(join(driverDirectory, `seccomp${suffix}`), filter);
+    const enterFilter = seccompFilter(process.arch, release(), { forbidSetuid, allowSetns: true });
+    await replaceFile(join(attemptsDirectory, enterFilterFile + suffix), enterFilter);
+  }
   await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
   const system = await prepareSystemView(join(driverDirectory, 'etc'));
   const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);

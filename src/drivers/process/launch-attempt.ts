@@ -6,19 +6,25 @@ import { Directory } from '../../lib/linux/directory.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import { threadsByUid } from '../../lib/system/process-table.ts';
 import { driverLimits } from '../limits.ts';
+import {
+  fileMountPoints,
+  prepareBindMounts,
+  seedVolumes,
+  writesToHost,
+} from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
-import { checkNestedMounts } from './check-mounts.ts';
 import { diskBytesDefault } from './disk-usage.ts';
 import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord, Rlimits } from './launch-script.ts';
 import { logBytes } from './oldest-output.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory, openDirectory, wrappersOf, writeStartFiles } from './prepare-directory.ts';
-import { prepareImage, volumeDirectoriesOf } from './prepare-image.ts';
+import { prepareImage } from './prepare-image.ts';
 import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 import { StdinStream } from './stdin-stream.ts';
+import type { VolumeDirectories } from './volumes.ts';
 
 /** The initial lease of a leased attempt, if the launch does not specify one. */
 const firstLeaseMs = 30_000;
@@ -34,6 +40,7 @@ export interface PrepareDeps {
   readonly host: ExecHost;
   readonly cgroups: Cgroups | undefined;
   readonly outputs: OutputPipes | undefined;
+  readonly volumes: VolumeDirectories;
 }
 
 /**
@@ -44,7 +51,7 @@ export interface PrepareDeps {
  * @throws A system error, or CONFLICT if the directory has already been launched.
  */
 export async function prepareAttempt(
-  { host, cgroups, outputs }: PrepareDeps,
+  { host, cgroups, outputs, volumes }: PrepareDeps,
   launch: Launch,
   runner: Runner,
   launched: Promise<void>,
@@ -68,10 +75,16 @@ export async function prepareAttempt(
     output = outputs?.open(directory, runner, uid);
     if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
     const name = directoryName(host, directory);
-    const image = await prepareImage(host, launch, name, uid);
-    await checkNestedMounts(launch, volumeDirectoriesOf(host, launch));
+    const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
+    const image = await prepareImage(host, launch, name, uid, {
+      volumes: await seedVolumes(volumes, launch, mounter),
+      filePaths: fileMountPoints(volumes, launch),
+    });
+    const { binds, writable } = await prepareBindMounts(volumes, launch, mounter);
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
+      ...(writable.length > 0 && { writable }),
+      ...(writesToHost(launch) && { writesToHost: true }),
       ...(image && { stopSignal: image.stopSignal }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
@@ -79,7 +92,7 @@ export async function prepareAttempt(
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
     if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
     const { network } = runner;
-    await writeStartFiles({ host, launch, network, record, image, name, group, rlimits });
+    await writeStartFiles({ host, launch, network, record, image, binds, name, group, rlimits });
     await output?.ready;
     return { record, group, stdin };
   } catch (error) {
@@ -190,6 +203,8 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
     }
     if (value.includes('\0')) reject('a secret cannot contain a NUL byte', target);
   }
+  if ((launch.mounts ?? launch.files) && launch.isolationLevel < 2)
+    reject('mounts require a sandbox', `isolation level ${launch.isolationLevel}`);
   for (const [target, volume] of Object.entries(launch.volumes ?? {})) {
     if (launch.isolationLevel < 2) reject('volumes require a sandbox', volume);
     if (!/^\w[\w.-]*$/.test(volume)) reject('invalid volume name', volume);

@@ -230,6 +230,10 @@ export interface LaunchRecord {
   readonly secretsFolder?: string;
   /** Mount path → volume name. */
   readonly volumes?: Readonly<Record<string, string>>;
+  /** See `PreparedMounts`. */
+  readonly writable?: readonly string[];
+  /** Whether the attempt can write to a shared host directory. */
+  readonly writesToHost?: boolean;
   /** The processors that the attempt is pinned to. Absent: not pinned. */
   readonly cpuIds?: readonly number[];
   /** Whether a cgroup was created for the attempt. */

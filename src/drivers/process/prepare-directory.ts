@@ -9,9 +9,11 @@ import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
+import type { BindMount } from '../mounts/bind-mounts.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { bubblewrapArguments } from '../sandbox/bubblewrap.ts';
+import { withoutSetuid } from '../sandbox/seccomp.ts';
 import { sandboxUser } from '../sandbox/system-view.ts';
 import { currentUnixAccount } from '../unix-accounts.ts';
 import { attemptName } from './attempt.ts';
@@ -29,7 +31,6 @@ import { pipePathsOf } from './output-protocol.ts';
 import type { PreparedImage } from './prepare-image.ts';
 import { type RunnerNetwork, runnerDirectory } from './runner.ts';
 import { secretFiles, secretsMountPath } from './secret-files.ts';
-import { volumeFiles } from './volumes.ts';
 
 /** The PATH for tasks that do not set one. */
 const defaultPath = '/usr/local/bin:/usr/bin:/bin';
@@ -41,6 +42,7 @@ export interface DirectorySettings {
   readonly network: RunnerNetwork;
   readonly record: LaunchRecord;
   readonly image: PreparedImage | undefined;
+  readonly binds: readonly BindMount[];
   /** The directory's path relative to the attempts directory. */
   readonly name: string;
   readonly group: AttemptGroup | undefined;
@@ -130,7 +132,12 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
     rlimits,
     taskset: host.programs.taskset,
     wrapper: wrappersOf(host, launch).flat(),
-    ...(sandbox ? { sandbox } : {}),
+    ...(sandbox && {
+      sandbox: {
+        ...sandbox,
+        seccompFile: sandbox.seccompFile + (record.writesToHost ? withoutSetuid : ''),
+      },
+    }),
   });
   const texts = new Map([['start', script]]);
   if (sandbox) {
@@ -147,7 +154,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
       newNetwork: launch.network === 'none' && settings.network === 'host',
       devices: await openDevices(settings, visibleDirectory),
       readOnlyMounts: shownDirectories(record),
-      ...sandboxMounts(settings),
+      binds: visibleBinds(settings),
       supportsTmpfsSize: sandbox.supportsTmpfsSize,
       memoryBytes: launch.memoryBytes,
       workdir: work,
@@ -235,18 +242,14 @@ function numbersOf(device: number): { readonly major: number; readonly minor: nu
   };
 }
 
-/** Returns the sandbox's writable volumes and read-only mounts. */
-function sandboxMounts({ host, launch, record }: DirectorySettings) {
-  const { volumes = {} } = record;
-  const filesOf = (volume: string) => join(host.visibleDirectory, volumeFiles(volume));
-  return {
-    volumes: Object.entries(volumes).map(
-      ([mountPath, name]) => [filesOf(name), mountPath] as const,
-    ),
-    mounts: Object.entries(launch.mounts ?? {}).map(
-      ([mountPath, directory]) => [directory, mountPath] as const,
-    ),
-  };
+/** Returns the mounts with the paths at which the runner sees their sources. */
+function visibleBinds({ host, binds }: DirectorySettings): readonly BindMount[] {
+  const { attemptsDirectory, visibleDirectory } = host;
+  return binds.map((bind) =>
+    bind.source.startsWith(`${attemptsDirectory}/`)
+      ? { ...bind, source: visibleDirectory + bind.source.slice(attemptsDirectory.length) }
+      : bind,
+  );
 }
 
 /** Returns additional directories to expose in the sandbox, keyed by sandbox path. */

@@ -132,6 +132,14 @@ export class Directory implements Disposable {
     return fs.readdirSync(entryPath(directory.fd, '.'), 'buffer');
   }
 
+  /** Returns an O_PATH descriptor of a directory or a regular file. The caller must close it. */
+  openPath(path: RelativePath): number {
+    using held = this.#hold(path);
+    if (!held.stats.isFile() && !held.stats.isDirectory())
+      throw wrongType(path, 'a file or a directory');
+    return fs.openSync(held.path, pathOnly);
+  }
+
   /** Opens an existing regular file. */
   async openFile(path: RelativePath, flags: number = O_RDONLY): Promise<promises.FileHandle> {
     using held = this.#hold(path);

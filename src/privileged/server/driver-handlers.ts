@@ -49,16 +49,17 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       const rules = await readApprovedRules(home, config);
       const isContainer = launch.isolationLevel >= isolationLevels.container;
       const mounts: Record<string, string> = {};
-      for (const [mountPoint, path] of Object.entries(launch.mounts ?? {})) {
-        mounts[mountPoint] = await sharedDirectories.find(
-          path,
-          rules.directories ?? [],
-          isContainer,
-        );
+      const mountOptions = { ...launch.mountOptions };
+      for (const [target, source] of Object.entries(launch.mounts ?? {})) {
+        const { writable = false, create = false } = mountOptions[target] ?? {};
+        const request = { source, writable, create };
+        const { path, ...share } = await sharedDirectories.find(request, rules, isContainer);
+        mounts[target] = path;
+        mountOptions[target] = { writable, create, ...share };
       }
       const admitted = await admission.admit(launch, rules, clock.wallNow());
       try {
-        await driver.launch({ ...admitted, ...(launch.mounts && { mounts }) });
+        await driver.launch({ ...admitted, ...(launch.mounts && { mounts, mountOptions }) });
       } catch (error) {
         await admission.release(launch.key);
         throw error;

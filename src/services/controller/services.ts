@@ -37,11 +37,12 @@ import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.t
 import { mayRunElsewhere } from '../../tasks/model/scheduler/after-attempt.ts';
 import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { blobsOf } from '../../tasks/model/storage-spec.ts';
+import { blobsOf, hostMountsOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
 import { serviceLimits } from '../limits.ts';
 import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
 import {
+  dataNodeOf,
   type GroupMember,
   type ReplicaSlots,
   reconcile,
@@ -184,10 +185,13 @@ export class Services implements Reconciler {
       return;
     }
     const isUpdating = !isProven && earlier.length > 0;
-    const isExclusive = service.spec.volumes !== undefined;
+    const hasVolumes = writtenVolumesOf(service.spec).length > 0;
+    // The only writer of a shared directory must stop before its replacement starts.
+    const isWriter = hostMountsOf(service.spec).some(({ writable }) => writable);
+    const isExclusive = hasVolumes || (isWriter && (replicas <= 1 || service.isEach === true));
     const shape = { ...service, replicas: isStopped ? 0 : replicas, isUpdating, isExclusive };
     const members = membersOf(tasks, id, at).map((member) => {
-      if (service.isEach || !isExclusive) return member;
+      if (service.isEach || !hasVolumes) return member;
       const spec = tasks.task(member.taskId)?.spec ?? service.spec;
       const number = replicaNumberOf(service, spec);
       const hasEligibleNode =
@@ -197,7 +201,7 @@ export class Services implements Reconciler {
     const places = service.isEach
       ? placesOf(service, tasks)
       : { here: Array.from({ length: shape.replicas }, (_, index) => String(index + 1)), away: [] };
-    const each = service.isEach || isExclusive ? reconcileEach(shape, places, members) : null;
+    const each = service.isEach || hasVolumes ? reconcileEach(shape, places, members) : null;
     const spread = each ? null : this.#rebalance(at, tasks, service, members);
     const steps = each ?? { ...reconcile(shape, spread?.members ?? members), startOn: null };
     if (steps.failure !== null) {
@@ -211,9 +215,15 @@ export class Services implements Reconciler {
       nextReadyInMs(tasks, id, at),
     );
     if (Number.isFinite(reconcileAfterMs)) this.#due.set(id, at.nowMs + reconcileAfterMs);
-    if (steps.isSettled && !isProven && shape.replicas > 0) {
+    const running = members.find((member) => member.state === 'running');
+    const placedOn = running && tasks.task(running.taskId)?.nodeId;
+    const dataNode = dataNodeOf(service, placedOn ?? undefined);
+    const isNewlyProven = steps.isSettled && !isProven && shape.replicas > 0;
+    if (isNewlyProven || dataNode !== service.dataNode) {
+      const { dataNode: _earlier, ...rest } = service;
+      const proof = isNewlyProven && { isProven: true, provenAt: at.wallMs };
       out.steps.push(
-        this.#services.put(service.name, { ...service, isProven: true, provenAt: at.wallMs }),
+        this.#services.put(service.name, { ...rest, ...proof, ...(dataNode && { dataNode }) }),
       );
     }
     const group = { id, generation: service.generation };
@@ -228,7 +238,10 @@ export class Services implements Reconciler {
       const pin = service.isEach && home !== undefined && { requirements: pinned(spec, home) };
       const wanted = service.isEach
         ? { ...spec, ...pin }
-        : specForReplicaNumber(spec, Number(home ?? 1));
+        : {
+            ...specForReplicaNumber(spec, Number(home ?? 1)),
+            ...(dataNode && { requirements: pinned(spec, dataNode.nodeId) }),
+          };
       out.start.push({ owner, spec: wanted, group });
     }
     const reason =

@@ -13,7 +13,13 @@ import { taskLimits } from '../../tasks/limits.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
-import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
+import {
+  hostMountsOf,
+  mountedVolumesOf,
+  volumesOf,
+  writesToShare,
+  writtenVolumesOf,
+} from '../../tasks/model/storage-spec.ts';
 import type { ComposeProject } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 
@@ -46,6 +52,8 @@ export interface ServiceRecord extends ServiceVersion {
   readonly createdAt: number;
   readonly replicas: number;
   readonly isStopped: boolean;
+  /** The node that has the host directories to which the replicas write. See `dataNodeOf`. */
+  readonly dataNode?: { readonly nodeId: string; readonly sources: readonly string[] };
   /** Whether the gateway keeps each client on one replica. Absent means false. */
   readonly isSticky?: boolean;
   /** Whether this version is stable: all of its replicas have been ready at the same time. */
@@ -68,20 +76,45 @@ export interface ServiceRecord extends ServiceVersion {
   } | null;
 }
 
-/** The spec that replicas run. The image is pinned, so all replicas match even if its tag moves. */
+/**
+ * The spec that replicas run. The image is pinned, so all replicas match even if its tag moves. A replica
+ * that writes to a shared file system needs a lease, so that it never runs beside its replacement.
+ */
 export function replicaSpec({ spec, image }: ServiceVersion): TaskSpec {
-  return image ? { ...spec, image } : spec;
+  const fenced: TaskSpec = writesToShare(spec, 'named')
+    ? { ...spec, on_disconnect: 'exclusive' }
+    : spec;
+  return image ? { ...fenced, image } : fenced;
 }
 
 /**
  * The spec for the replica with this 1-based number. Each replica gets its own volumes, because two
  * processes would corrupt shared files. The first uses the declared name, such as `data`; the
- * second uses `data.2`.
+ * second uses `data.2`. A volume that is mounted only read-only is the same for all replicas.
  */
 export function specForReplicaNumber(spec: TaskSpec, number: number): TaskSpec {
   if (number === 1 || spec.volumes === undefined) return spec;
-  const volumes = volumesOf(spec).map((mount) => ({ ...mount, name: `${mount.name}.${number}` }));
+  const written = writtenVolumesOf(spec);
+  const volumes = volumesOf(spec).map((mount) =>
+    written.includes(mount.name) ? { ...mount, name: `${mount.name}.${number}` } : mount,
+  );
   return { ...spec, volumes };
+}
+
+/**
+ * Returns the node on which a service's replicas must run, because they have written to its directories.
+ * Another node may share the same paths, but has different files.
+ * @param placedOn The node of a running replica, which becomes the data node if there is none yet.
+ */
+export function dataNodeOf(service: ServiceRecord, placedOn?: string): ServiceRecord['dataNode'] {
+  const { spec, isEach, dataNode } = service;
+  const written = hostMountsOf(spec).filter(
+    ({ source, writable }) => writable && source.startsWith('/'),
+  );
+  const sources = written.map(({ source }) => source);
+  if (isEach || sources.length === 0 || spec.requirements?.node !== undefined) return undefined;
+  if (dataNode?.sources.some((source) => sources.includes(source))) return dataNode;
+  return placedOn === undefined ? undefined : { nodeId: placedOn, sources };
 }
 
 /**
@@ -109,7 +142,7 @@ export function replicaNumberOf(
   const numbers = mountedVolumesOf(task).flatMap((name) =>
     names.flatMap((volume) => numberOf(volume, name) ?? []),
   );
-  return numbers[0];
+  return numbers.length === 0 ? undefined : Math.max(...numbers);
 }
 
 /** Whether any replica uses the volume, in the current or the previous version. */

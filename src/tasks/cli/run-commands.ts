@@ -233,8 +233,14 @@ export function defineInputs(command: MusterCommand): void {
       'pass a secret as an environment variable (NAME or NAME=VAR) or file (NAME=/run/secrets/FILE)',
     )
     .repeated('--link <name:port>', 'make a service reachable by name, e.g. db:5432')
-    .repeated('--volume <name:path>', 'mount a persistent volume, e.g. data:/data')
-    .repeated('--mount <directory[:path]>', 'mount a shared directory read-only; see muster shares')
+    .repeated(
+      '--volume <name:path[:ro]>',
+      'mount a persistent volume, e.g. data:/data or data/logs:/logs:ro',
+    )
+    .repeated(
+      '--mount <source[:path][:rw]>',
+      'mount a shared directory or file, by default read-only; see muster shares',
+    )
     .repeated('--cache <name>', 'keep ~/.cache/NAME for your later tasks, e.g. pip')
     .option('--workdir <path>', 'directory to start in (default: the task’s work directory)')
     .repeated(

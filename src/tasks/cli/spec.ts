@@ -1,4 +1,5 @@
 /** Converts the flags of `muster run` to a task spec. */
+
 import { basename } from 'node:path';
 import { parseEnv } from 'node:util';
 import { invalidFlagValue } from '../../cli/command.ts';
@@ -13,6 +14,7 @@ import type {
   TaskSpec,
 } from '../model/spec.ts';
 import type { ScheduleView } from '../schedules/api.ts';
+import { parseMount, parseVolume } from './mount-flags.ts';
 import { normalizeGlob } from './outputs.ts';
 
 /** The parsed flags of `muster run`. */
@@ -190,30 +192,6 @@ function afterOf(flags: readonly string[]): NonNullable<TaskSpec['after']> {
   });
 }
 
-function volumesOf(flags: readonly string[]): Record<string, string> {
-  return recordOf(flags, (flag) => {
-    const [, name, path] = /^([^:/]+):(\/.*)$/s.exec(flag) ?? [];
-    if (name !== undefined && path !== undefined) return [name, path];
-    throw invalidFlagValue('--volume', flag, {
-      details:
-        'expected a volume name and an absolute mount path; for a host directory, use --mount',
-      suggestion: 'use the form --volume data:/data',
-    });
-  });
-}
-
-/** Parses `/mnt/models`, or `/mnt/models:/models` with a different path inside the task. */
-function mountsOf(flags: readonly string[]): Record<string, string> {
-  return recordOf(flags, (flag) => {
-    const [, path, target = path] = /^(\/[^:]*?)\/*(?::(\/.*))?$/s.exec(flag) ?? [];
-    if (path !== undefined && target !== undefined) return [path, target];
-    throw invalidFlagValue('--mount', flag, {
-      details: 'expected the absolute path of a shared directory; see: muster shares',
-      suggestion: 'use --mount /mnt/models or --mount /mnt/models:/models',
-    });
-  });
-}
-
 /** Parses `db:5432`. The default port is 80. */
 function linksOf(texts: readonly string[]): Record<string, number> {
   return recordOf(texts, (text) => {
@@ -258,8 +236,8 @@ export function taskSpec(
     name: options.name,
     env: definedFields(deps.env),
     secrets: options.secret && secretsOf(options.secret),
-    volumes: options.volume && volumesOf(options.volume),
-    mounts: options.mount && mountsOf(options.mount),
+    volumes: options.volume?.map(parseVolume),
+    mounts: options.mount?.map(parseMount),
     caches: options.cache && [...options.cache],
     workdir: options.workdir,
     notify: options.notify && [...options.notify],

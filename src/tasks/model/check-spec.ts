@@ -1,13 +1,14 @@
 /** Validates the rules of a task spec that its JSON schema cannot express. */
 
+import { shareNameOf, shareNamePattern } from '../../cluster/lending/model/shares.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
-import { checkMountPoints } from './mount-points.ts';
+import { checkMountPoints, syntaxProblem } from './mount-points.ts';
 import { needsSandbox } from './placement/demand.ts';
 import { parseNodeSelector } from './placement/selector.ts';
 import { inputOfImage, type TaskSpec } from './spec.ts';
-import { hostMountsOf, volumesOf } from './storage-spec.ts';
+import { hostMountsOf, volumesOf, writesToShare } from './storage-spec.ts';
 
 /** Excludes `__proto__`, which is unsafe as an object key. */
 const environmentName = /^(?!__proto__$)[A-Za-z_][A-Za-z0-9_]*$/;
@@ -203,11 +204,34 @@ function checkSecrets({ secrets, env = {} }: TaskSpec): Violation | undefined {
 }
 
 function checkVolumes(spec: TaskSpec): Violation | undefined {
-  const { volumes, mounts, image } = spec;
-  if (volumes === undefined && mounts === undefined) return undefined;
+  const { volumes, mounts, files = [], image } = spec;
+  if (volumes === undefined && mounts === undefined && files.length === 0) return undefined;
+  for (const { subpath, seed = [] } of volumesOf(spec)) {
+    if (subpath !== undefined && !isPlainPath(subpath))
+      return violation('volumes', `the subpath ${quote(subpath)} ${plainPath}`);
+    const problem = checkFiles({ command: [], inputs: seed })?.details;
+    if (problem !== undefined) return violation('volumes', `in the seed, ${problem}`);
+  }
+  for (const { source } of hostMountsOf(spec)) {
+    const name = shareNameOf(source);
+    if (name !== undefined && !new RegExp(shareNamePattern).test(name))
+      return violation('mounts', `${quote(source)} is neither an absolute path nor a share name`);
+    const problem = syntaxProblem(name === undefined ? source : `/${source}`);
+    if (problem !== undefined) return violation('mounts', `${quote(source)} ${problem}`);
+  }
+  const isFenced = spec.lifetime === 'service' && writesToShare(spec, 'named');
+  if (
+    isFenced &&
+    (spec.replace_after_ms !== undefined || (spec.on_disconnect ?? 'exclusive') !== 'exclusive')
+  )
+    return violation(
+      'on_disconnect',
+      'a service that writes to a shared file system is always exclusive',
+    );
   return checkMountPoints({
     volumes: volumesOf(spec).map(({ target }) => target),
     mounts: hostMountsOf(spec).map(({ target }) => target),
+    files: files.map(({ target }) => target),
     hasImage: image !== undefined,
   });
 }

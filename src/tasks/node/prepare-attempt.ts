@@ -13,8 +13,8 @@ import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
 import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
-import { hostMountsOf, volumesOf } from '../model/storage-spec.ts';
 import { feedStdin } from './feed-stdin.ts';
+import { mountsOf, uploadsOf } from './launch-mounts.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 export interface Preparation {
@@ -37,11 +37,8 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   const { directories, files, driver } = deps;
   const { assignment, directory, abort, fetched } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
-  const mounted = [...volumesOf(assignment.spec), ...hostMountsOf(assignment.spec)];
-  if (assignment.spec.files || mounted.some((mount) => Object.keys(mount).length > 2))
-    throw new MusterError('UNSATISFIABLE', 'this node does not support mount options or files');
   let archive: ImageSource['archive'];
-  for (const input of inputs) {
+  for (const input of [...inputs, ...uploadsOf(assignment)]) {
     throwIfAborted(abort);
     const fetch = () => files.fetchBlob(input.sha256, input.size_bytes);
     if (imageName !== undefined && input.path === inputOfImage(imageName)) {
@@ -97,12 +94,12 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       : (fetched.image ?? (await unlessAborted(abort, driver.pullImage(source, reportProgress))));
   const secrets = fetched.secrets ?? (await secretsOf(deps, assignment));
   throwIfAborted(abort);
-  const mounts = await mountsOf(deps, preparation);
+  const mounts = await mountsOf(deps, assignment, isolationLevel);
   const launch = {
     ...launchOf(deps, preparation, image),
     ...(account !== '' && { account }),
     ...(secrets && { secrets }),
-    ...(mounts && { mounts }),
+    ...mounts,
   };
   await driver.launch(launch);
   // If the attempt was stopped during the launch, signal it again: the first signal may have
@@ -150,21 +147,6 @@ function cachesOf({ account = '', spec }: Assignment): Readonly<Record<string, s
   return Object.fromEntries(
     (spec.caches ?? []).map((name) => [`${cacheDirectory}/${name}`, cacheOf(account, name)]),
   );
-}
-
-/** Resolves mounts at launch time, so that the node owner's current sharing settings apply. */
-async function mountsOf(
-  { sharedDirectory }: WorkerDeps,
-  { assignment, isolationLevel }: Preparation,
-): Promise<Launch['mounts']> {
-  const { mounts } = assignment.spec;
-  if (mounts === undefined) return undefined;
-  const isContainer = isolationLevel >= isolationLevels.container;
-  const found = hostMountsOf({ mounts }).map(
-    async ({ source: path, target: place }) =>
-      [place, await sharedDirectory(path, isContainer)] as const,
-  );
-  return Object.fromEntries(await Promise.all(found));
 }
 
 /**
@@ -244,11 +226,6 @@ function withPorts(argument: string, ports: Readonly<Record<string, string>>): s
   );
 }
 
-/** Inverts the map to volume names by mount path, the form that drivers use. */
-function volumesByPath(spec: Assignment['spec']): Readonly<Record<string, string>> {
-  return Object.fromEntries(volumesOf(spec).map(({ name, target }) => [target, name]));
-}
-
 function launchOf(
   { baseEnv, nodeName, gpus }: WorkerDeps,
   preparation: Preparation,
@@ -303,7 +280,6 @@ function launchOf(
     isolationLevel,
     network,
     devices: access.devices,
-    ...(spec.volumes && { volumes: volumesByPath(spec) }),
     ...(existingVolumes && { existingVolumes }),
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),
     ...(spec.workdir !== undefined && { workdir: posix.resolve('/work', spec.workdir) }),

@@ -3,9 +3,16 @@
  */
 
 import type { ApiRole } from '../../../accounts/model/roles.ts';
+import type { MountRequest } from '../../../cluster/lending/model/shares.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
-import { hostMountsOf, mountedVolumesOf } from '../storage-spec.ts';
+import {
+  hostMountsOf,
+  mountedVolumesOf,
+  usesMountLists,
+  type VolumeAccess,
+  volumeAccessOf,
+} from '../storage-spec.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
 import { defaultMemoryBytes, type GpuDemand, type Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
@@ -31,8 +38,9 @@ export interface Demand extends PolicyDemand {
   readonly features: readonly Feature[];
   /** Names of the volumes that the task uses. */
   readonly volumes: readonly string[];
-  /** Host paths of the shared directories that the task mounts. */
-  readonly mounts: readonly string[];
+  readonly volumeAccess: VolumeAccess;
+  /** The shared directories that the task mounts. */
+  readonly mounts: readonly MountRequest[];
   /** The caches that the task uses, as `account/name`. */
   readonly caches: readonly string[];
   /** Id of the group whose tasks are spread across nodes (anti-affinity), or null. */
@@ -63,6 +71,7 @@ export const features = [
   'image',
   'links',
   'mounts',
+  'files',
   'workdir',
   'caches',
   'memory_inputs',
@@ -78,9 +87,14 @@ function featuresOf(spec: TaskSpec): readonly Feature[] {
   // Most specs use none of these features. Looking up every feature would be the slowest part of
   // `demandOf`, so first check the few fields that the spec has.
   for (const name in spec) {
-    if (isFeature.has(name)) return features.filter((one) => spec[one] !== undefined);
+    if (isFeature.has(name)) return features.filter((one) => usesFeature(spec, one));
   }
   return none;
+}
+
+/** Support for `files` came together with the list form of `volumes` and `mounts`. */
+function usesFeature(spec: TaskSpec, feature: Feature): boolean {
+  return feature === 'files' ? usesMountLists(spec) : spec[feature] !== undefined;
 }
 
 /** A shared empty list, which avoids allocations in the common case. */
@@ -113,7 +127,8 @@ export function demandOf(
     driver: spec.driver ?? 'exec',
     features: featuresOf(spec),
     volumes: mountedVolumesOf(spec),
-    mounts: hostMountsOf(spec).map(({ source }) => source),
+    mounts: hostMountsOf(spec),
+    volumeAccess: volumeAccessOf(spec),
     caches: spec.caches?.map((name) => `${account}/${name}`) ?? none,
     group,
     isPacked: spec.placement === 'pack',
@@ -189,7 +204,8 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.driver,
     demand.features.join(),
     demand.volumes.join(),
-    demand.mounts.join('\u0000'),
+    demand.volumeAccess,
+    demand.mounts.map(({ source, writable }) => `${writable ? 'w' : 'r'}${source}`).join('\u0000'),
     demand.caches.join('\u0000'),
     demand.group,
     demand.isPacked,

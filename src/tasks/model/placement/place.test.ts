@@ -74,7 +74,7 @@ test('a task waits for the node that has its volume, and the explanation gives t
   const request = demand({ volumes: { data: '/data' } });
   const a = node('a', of);
   const b = node('b', of);
-  volumes.hold('first', ['data'], 'b');
+  volumes.hold('first', request, 'b');
   assert.equal(place([a, b], request), null);
   const why = 'name-b has volume data but cannot run the task now: ';
   assert.equal(explain([a, b], request).summary, `${why}task first is using volume data`);

@@ -1,4 +1,6 @@
 /** The placement rules: the filters that a node must pass to run a task. */
+
+import { missingShare } from '../../../cluster/lending/model/shares.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
@@ -36,14 +38,8 @@ export const hasCpus = ({ capacity, reserved }: Candidate, { resources }: Demand
 export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =>
   Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
 
-/**
- * Returns the first path that the node does not share, either directly or through a parent
- * directory.
- */
-const firstUnsharedPath = (node: Candidate, paths: readonly string[]) =>
-  paths.find(
-    (path) => !node.directories?.some((one) => path === one || path.startsWith(`${one}/`)),
-  );
+const firstMissingShare = ({ shares = {} }: Candidate, { mounts }: Demand) =>
+  mounts.find((mount) => missingShare(shares, mount) !== undefined);
 
 export const rules: readonly Rule[] = [
   {
@@ -172,11 +168,13 @@ export const rules: readonly Rule[] = [
   {
     name: 'mounts',
     isPermanent: true,
-    passes: (node, { mounts }) => firstUnsharedPath(node, mounts) === undefined,
-    describe: (node, { mounts }) => {
-      const path = firstUnsharedPath(node, mounts);
-      if (path === undefined) return 'the node shares all requested directories';
-      return `needs ${path}, the node shares ${list(node.directories ?? [])}: run muster shares create on that node`;
+    passes: (node, demand) => firstMissingShare(node, demand) === undefined,
+    describe: (node, demand) => {
+      const { shares = {} } = node;
+      const mount = firstMissingShare(node, demand);
+      if (mount === undefined) return 'the node shares all requested directories';
+      const needed = `${mount.source}${mount.writable ? ' for writing' : ''}`;
+      return `needs ${needed}, the node shares ${list(shares.directories ?? [])}: run ${missingShare(shares, mount)} on that node`;
     },
   },
   {
@@ -241,12 +239,12 @@ export const rules: readonly Rule[] = [
   {
     name: 'volumes in use',
     isPermanent: false,
-    passes: ({ volumes }, demand) => volumes?.inUse(demand.volumes) === undefined,
+    passes: ({ volumes }, demand) => volumes?.inUse(demand) === undefined,
     describe: ({ volumes }, demand) => {
-      const { name, taskId } = volumes?.inUse(demand.volumes) ?? {};
+      const { name, user } = volumes?.inUse(demand) ?? {};
       return name === undefined
         ? 'no requested volume is in use'
-        : `task ${taskId} is using volume ${name}`;
+        : `${user} is using volume ${name}`;
     },
   },
   {

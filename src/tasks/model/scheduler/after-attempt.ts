@@ -2,10 +2,12 @@
  * The retry policy: what happens to a task after an attempt ends, and when an attempt counts as
  * lost.
  */
+
 import { gossipLossMs, gossipSuspicionMs } from '../../../cluster/nodes/model/liveness.ts';
 import { taskLimits } from '../../limits.ts';
 import type { TaskRecord } from '../records.ts';
 import type { AttemptState } from '../states.ts';
+import { writesToShare } from '../storage-spec.ts';
 import type { Timing } from '../timing.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { FleetNode } from './fleet-node.ts';
@@ -119,11 +121,13 @@ function backOffMs(firstMs: number, timesBefore: number, timing: Timing): number
 type PlacedTask = Pick<ActiveTask, 'record' | 'demand'>;
 
 /**
- * Whether the task waits for its node, however long the node is absent. A task that uses a volume
- * or names its node cannot run anywhere else, so marking its attempt lost would only destroy work.
+ * Whether the task waits for its node, however long the node is absent. A task that uses a volume,
+ * writes to a directory of the node or names its node cannot run anywhere else, so
+ * marking its attempt lost would only destroy work.
  */
 function waitsForNode(node: Readonly<FleetNode>, { record, demand }: PlacedTask): boolean {
   if (record.spec.on_disconnect === 'wait') return true;
+  if (writesToShare(record.spec, 'local')) return true;
   return demand.volumes.length > 0 || demand.where?.names(node) === true;
 }
 
