@@ -15,6 +15,7 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __output: () => import('./drivers/process/copy-output.ts'),
   __files: () => import('./tasks/files/confined/main.ts'),
   __image: () => import('./drivers/images/confined/helper.ts'),
+  __mounts: () => import('./drivers/oci/mount-helper.ts'),
   __registry: () => import('./drivers/images/registry-helper.ts'),
   __scan: () => import('./daemon/scan/main.ts'),
   __program: async () => {

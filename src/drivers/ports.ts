@@ -1,7 +1,10 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
+
 import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
+import type { ContainerOptions } from './container/model/container-options.ts';
 import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
+import type { OciFeature } from './oci/model/oci-features.ts';
 import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 
 /** An attempt's identity on its node. */
@@ -25,6 +28,8 @@ export interface DriverCapabilities {
    * device.
    */
   readonly networkFeatures?: readonly NetworkFeature[];
+  /** Absent: at the sandbox level, images run in bubblewrap, without container settings. */
+  readonly ociFeatures?: readonly OciFeature[];
   /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
   readonly notes: readonly string[];
 }
@@ -110,6 +115,10 @@ export interface Launch {
   readonly entrypoint?: readonly string[];
   /** The image id returned by `Driver.pullImage`. Absent: the attempt uses the host file system. */
   readonly image?: string;
+  /** Requires an image, and a container engine or `DriverCapabilities.ociFeatures`. */
+  readonly container?: ContainerOptions;
+  /** Run the container as root on the host, even if no setting in `container` requires that. */
+  readonly privileged?: boolean;
   readonly env: Readonly<Record<string, string>>;
   /**
    * Secret values, keyed by environment variable name or by a file path under /run/secrets (which

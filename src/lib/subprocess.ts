@@ -13,6 +13,7 @@ export type Subprocess =
   | '__output'
   | '__files'
   | '__image'
+  | '__mounts'
   | '__registry'
   | '__scan'
   | '__program'

@@ -77,7 +77,7 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
   const directories = (rules.directories ?? []).filter(
     (path) => isTrusted || shared.includes(path),
   );
-  const { writable_directories: _writable, ...readOnly } = rules;
+  const { writable_directories: _writable, privileged: _privileged, ...readOnly } = rules;
   await approvedRulesFile(home).write({ ...(isTrusted ? rules : readOnly), directories });
   if (run.stat(legacySharesName)) await run.remove(legacySharesName);
 }

@@ -9,6 +9,7 @@ import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
 import type { SharedPath } from '../cluster/inventory/ports.ts';
 import type { LendingRules } from '../cluster/lending/model/rules.ts';
+import { ContainerOptions } from '../drivers/container/model/container-options.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
 import type {
   AttemptKey,
@@ -61,7 +62,8 @@ const launch = fields({
   key,
   directory,
   command: Texts,
-  env: Type.Record(matching('^[A-Za-z_][A-Za-z0-9_]*$'), Text),
+  /** The drivers validate the names. */
+  env: Type.Record(matching('^[^=\\s\\u0000]+$'), Text),
   stdin: Flag,
   isolationLevel: Count,
   network: Type.Enum([...networkModes]),
@@ -70,6 +72,8 @@ const launch = fields({
   ...optional({
     account: Text,
     entrypoint: Texts,
+    container: ContainerOptions,
+    privileged: Flag,
     image: matching('^[A-Za-z0-9][A-Za-z0-9:._-]*$'),
     secrets: Type.Record(
       matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),

@@ -1,4 +1,5 @@
 /** Tests the container driver against real Docker and Podman engines. */
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -24,6 +25,7 @@ import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { engineSkipReason, startEngine, type TestEngine } from '../support/test-engine.ts';
 import { startRegistry } from '../support/test-registry.ts';
 import { timeoutMs, until } from '../support/until.ts';
+import { defineContainerTests } from './container-settings.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
 import { openScreen } from './screen.ts';
@@ -108,6 +110,8 @@ describe('a container image', { skip: missing ?? false }, () => {
     await endSharedWorlds();
     await engine.stop();
   });
+
+  defineContainerTests(3, async (t) => (await start(t))?.world);
 
   test('runs again in the same directory with its log and volume, unless the volume is missing', async (t) => {
     const { world, at: base } = (await start(t, defaultImage, makeWorld)) ?? {};

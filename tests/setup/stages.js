@@ -42,6 +42,7 @@ const integrationTest = /\.integration\.test\.ts$/;
 const driverTests = [
   'tests/conformance/driver-exec.test.ts',
   'tests/conformance/driver-images.test.ts',
+  'tests/conformance/driver-oci.test.ts',
 ];
 /** @type {readonly PackageName[]} */
 const driverPackages = [
@@ -50,9 +51,14 @@ const driverPackages = [
   'busybox',
   'docker.io',
   'iproute2',
+  'nginx',
   'podman',
+  'postgresql',
   'python3',
+  'redis-server',
+  'runc',
   'slirp4netns',
+  'tini',
   'util-linux',
 ];
 

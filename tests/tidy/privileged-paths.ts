@@ -31,6 +31,10 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     "copies Muster's own code to a directory that root owns",
   'src/privileged/startup/supervisor.ts':
     'keeps one record in a directory that only root can write',
+  'src/drivers/oci/host-files.ts':
+    "reads /etc, and inspects devices that the machine's owner allows",
+  'src/drivers/oci/mount-helper.ts':
+    'writes to its own new tmpfs, and opens sources through Directory',
   'src/drivers/pty/libc.ts': 'opens terminal devices, after checking that they are on devpts',
   'src/drivers/pty/run-command.ts': 'opens files that the driver names, in its own directory',
 };

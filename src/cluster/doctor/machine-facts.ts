@@ -1,4 +1,5 @@
 /** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
+
 import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
 import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
@@ -9,7 +10,11 @@ import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { findEngine } from '../../drivers/container/engine.ts';
-import { defaultProgramDirectories } from '../../drivers/process/programs.ts';
+import { findOciRuntime } from '../../drivers/oci/support.ts';
+import {
+  defaultProgramDirectories,
+  findPrograms as findDriverPrograms,
+} from '../../drivers/process/programs.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -73,6 +78,7 @@ export async function readMachineFacts(
     ...disk,
     programs,
     ...engine,
+    ociProblem: await tryOciRuntime(home),
     sandboxProblem,
     canOpenTun: await succeeds(open('/dev/net/tun', 'r+').then((file) => file.close())),
     hasCgroups: cgroups,
@@ -93,6 +99,22 @@ async function tryEngine(
     return typeof found === 'string'
       ? { engine: null, engineProblem: found }
       : { engine: found?.program ?? null, engineProblem: null };
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+/** An unused uid just below those of attempts. */
+const probeUid = 1_999_999_999;
+
+/** Tests the OCI runtime as the daemon does, on the file system of the data directory if it exists. */
+async function tryOciRuntime(home: string): Promise<string | null> {
+  if (process.getuid?.() !== 0) return 'the node does not run as root';
+  const makeIn = (parent: string) => mkdtemp(join(parent, '.muster-doctor-'));
+  const directory = await makeIn(home).catch(() => makeIn(tmpdir()));
+  try {
+    const found = await findOciRuntime(await findDriverPrograms(), directory, probeUid);
+    return typeof found === 'string' ? found : null;
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

@@ -235,6 +235,12 @@ function changesShares(change: LendingChange): boolean {
 }
 
 function checkAdminMayChange({ admins }: LendingRules, change: LendingChange): void {
+  if (change.privileged !== undefined) {
+    throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
+      details: 'only the owner can allow or forbid privileged workloads',
+      suggestion: `on that machine: sudo muster lend set --privileged ${change.privileged ? 'on' : 'off'}`,
+    });
+  }
   if (admins && change.admins === undefined && !changesShares(change)) return;
   throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
     details: admins

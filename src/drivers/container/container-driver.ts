@@ -52,6 +52,7 @@ import {
 import type { ContainerState, Engine } from './engine.ts';
 import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
 import { throwImageNotFound } from './engine-images.ts';
+import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
 
 /** Limit on the size of `container.json`. */
@@ -200,6 +201,7 @@ export class ContainerDriver implements Driver {
     if (image === undefined) {
       throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
     }
+    assertContainerOptions(launch);
     checkMountPaths(launch);
     this.#options.volumes.assertExist(launch.existingVolumes);
     using attemptDirectory = Directory.open(directory);
@@ -312,7 +314,7 @@ export class ContainerDriver implements Driver {
       name,
       volumes: volumeNames,
       writable,
-      stopSignal: stopSignalOf(config.StopSignal),
+      stopSignal: stopSignalOf(launch.container?.stop_signal ?? config.StopSignal),
       ...(!isForMachine({ architecture }, process.arch) && { madeFor: architecture }),
       ...(secretsFolder !== undefined && { secretsFolder }),
     };

@@ -1,7 +1,7 @@
 /** Builds the `docker create` or `podman create` command line for an attempt. */
 
 import { MusterError } from '../../lib/errors.ts';
-import { commandOf } from '../images/model/documents.ts';
+import { commandOf, imageVariableName } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
 import { type PreparedMounts, writesToHost } from '../mounts/bind-mounts.ts';
 import { setuidCapabilities } from '../mounts/setuid-profile.ts';
@@ -10,6 +10,8 @@ import type { Launch } from '../ports.ts';
 import { terminalPlaceholder } from '../process/launch-script.ts';
 import { secretFiles, secretsMountPath } from '../process/secret-files.ts';
 import type { ImageConfig } from './engine.ts';
+import { isPrivileged } from './launch-options.ts';
+import { optionArguments } from './option-arguments.ts';
 
 /** Label that identifies Muster's containers. Its value is the attempt directory. */
 export const directoryLabel = 'muster.attempt';
@@ -65,7 +67,7 @@ export function createArguments(
       ? []
       : [secret(secretFiles.files, secretsMountPath), secret(secretFiles.variables, variablesFile)];
   const { directory, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
-  const { gpus = [], devices = [] } = launch;
+  const { gpus = [], devices = [], container = {} } = launch;
   const nvidia = gpus.filter((uuid) => uuid.startsWith('GPU-') || uuid.startsWith('MIG-'));
   return [
     ...['create', '--name', name, '--label', `${directoryLabel}=${directory}`],
@@ -76,20 +78,21 @@ export function createArguments(
       bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
     ]),
     ...readOnly.flatMap(([source, target]) => ['--mount', `${bindOf(source, target)},readonly`]),
-    ...(mounts.exposesPrivateFiles ? readerOf(launch, deviceGroups) : []),
-    ...(writesToHost(launch) ? withoutSetuid(directory) : []),
+    ...(mounts.exposesPrivateFiles && !isPrivileged(launch)
+      ? readerOf(launch, deviceGroups)
+      : userOf(launch)),
+    ...(writesToHost(launch) && !isPrivileged(launch) ? withoutSetuid(directory) : []),
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
-    ...['--security-opt', 'no-new-privileges', '--oom-score-adj', '500'],
-    // Forbid creating device files. The daemon opens files in the work directory, and merely
-    // opening a device such as a watchdog has side effects.
-    ...['--cap-drop', 'MKNOD'],
-    // Forbid raw sockets. Other users' containers share the bridge, and forged frames could
-    // intercept their traffic.
-    ...['--cap-drop', 'NET_RAW'],
+    ...['--oom-score-adj', '500'],
+    ...optionArguments(launch),
+    ...(container.host_paths ?? []).flatMap(({ source, target, read_only: isReadOnly }) => [
+      '--mount',
+      bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
+    ]),
     // Disable core dumps only on Docker. If any `--ulimit` is given, Podman discards the limits in
     // its own configuration.
-    ...(engine === 'podman' ? [] : ['--ulimit', 'core=0']),
+    ...(engine === 'podman' || container.ulimits?.core ? [] : ['--ulimit', 'core=0']),
     ...networkOf(network === 'outbound' ? networkName : network),
     ...hostsOf(launch.links ?? {}).flatMap(([host, address]) =>
       [host, `${host}.local`].flatMap((each) => ['--add-host', `${each}:${address}`]),
@@ -118,7 +121,21 @@ function withoutSetuid(directory: string): string[] {
   return ['--security-opt', `seccomp=${directory}/${profileFile}`, ...dropped];
 }
 
-function readerOf({ env }: Launch, groups: readonly number[]): string[] {
+function userOf({ container }: Launch): string[] {
+  return container?.user === undefined ? [] : ['--user', container.user];
+}
+
+function readerOf({ env, container = {} }: Launch, groups: readonly number[]): string[] {
+  if (container.user !== undefined || container.group_add?.length) {
+    throw new MusterError(
+      'UNSATISFIABLE',
+      'a container that mounts this shared directory cannot choose its user',
+      {
+        details:
+          'the node cannot hide the owners of its files, so that user could read private ones; use --isolation sandbox',
+      },
+    );
+  }
   const home = env['HOME'] === undefined ? ['--env', 'HOME=/work'] : [];
   const groupArgs = groups.flatMap((gid) => ['--group-add', String(gid)]);
   return ['--user', `${readerId}:${readerId}`, ...home, ...groupArgs];
@@ -146,6 +163,10 @@ function bindOf(source: string, target: string): string {
 /** Formats an `--env-file`, with one variable per line. */
 export function environmentFile(env: Launch['env']): string {
   const lines = Object.entries(env).map(([name, value]) => {
+    if (!imageVariableName.test(name))
+      throw new MusterError('INVALID_ARGUMENT', 'invalid environment variable name', {
+        details: name,
+      });
     if (!/[\r\n]/.test(value)) return `${name}=${value}\n`;
     throw new MusterError(
       'INVALID_ARGUMENT',

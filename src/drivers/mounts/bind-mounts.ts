@@ -1,4 +1,5 @@
 /** Turns the volumes, shared directories and files of a launch into the bind mounts that a driver makes. */
+
 import { fstatSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
@@ -11,6 +12,7 @@ import {
 } from '../../lib/linux/mount-api.ts';
 import { enclosingMount, uploadsDirectory } from '../../tasks/model/mount-points.ts';
 import { moveTree } from '../images/attempt-image.ts';
+import { containerIdMax } from '../images/model/accounts.ts';
 import type { Launch, MountOptions } from '../ports.ts';
 import { checkNestedMounts } from '../process/check-mounts.ts';
 import { isCache, type VolumeDirectories } from '../process/volumes.ts';
@@ -30,7 +32,12 @@ export type Mounter =
   /** `uid` is undefined on a node without root. `pid` is the runner that starts bubblewrap. */
   | { readonly kind: 'sandbox'; readonly uid: number | undefined; readonly pid: number }
   /** Docker or Podman, whose containers use the host's ids. It may be in another mount namespace. */
-  | { readonly kind: 'engine'; readonly seesStage: boolean };
+  | { readonly kind: 'engine'; readonly seesStage: boolean }
+  /**
+   * runc. `rootId` is the host id of the container's root. Shares are staged for that range of ids, and
+   * the caller maps the other mounts itself.
+   */
+  | { readonly kind: 'oci'; readonly rootId: number };
 
 export interface PreparedMounts {
   /** Outer mounts come before the mounts inside them. */
@@ -144,7 +151,7 @@ export async function prepareBindMounts(
     checked.push({ ...bind, source: hostPathOf(source), share: source.options.share });
   }
   await checkNestedMounts(launch.directory, checked, mounter.kind === 'sandbox');
-  if (mounter.kind !== 'engine') await stage?.showTo(mounter.pid);
+  if (mounter.kind === 'sandbox') await stage?.showTo(mounter.pid);
   return { binds, writable, exposesPrivateFiles };
 }
 
@@ -192,6 +199,7 @@ function sourcesOf(volumes: VolumeDirectories, launch: Launch): readonly Source[
 }
 
 function canStage(mounter: Mounter): boolean {
+  if (mounter.kind === 'oci') return true;
   return mounter.kind === 'engine' ? mounter.seesStage : mounter.uid !== undefined;
 }
 
@@ -269,16 +277,21 @@ async function stageSource(
   if (!canStage(mounter) || kind === 'file') return undefined;
   const staged = { fd, isReadOnly };
   if (kind === 'share' && options.share === undefined) {
-    // The user of a sandbox owns no files. No task can change a path in a read-only share.
-    if (mounter.kind === 'sandbox') return undefined;
+    // The users of a sandbox or of runc own no files. No task can change a path in a read-only share.
+    if (mounter.kind !== 'engine') return undefined;
     return await hideOwners(stageOf, fd);
   }
   const owner = ownerOf(source);
-  if (mounter.kind === 'engine' || (kind === 'volume' && source.isAssigned)) {
+  const isShifted = mounter.kind === 'oci' && mounter.rootId !== 0 && kind === 'share';
+  if (mounter.kind === 'sandbox' ? kind === 'volume' && source.isAssigned : !isShifted) {
     return kind === 'volume' && source.path === '' ? undefined : stageOf().add(staged);
   }
-  const { uid = 0 } = mounter;
-  const ids = { onDisk: owner, shownAs: { uid, gid: uid }, count: 1 };
+  const uid =
+    (mounter.kind === 'oci' ? mounter.rootId : mounter.kind === 'sandbox' && mounter.uid) || 0;
+  const range = isShifted
+    ? { onDisk: { uid: 0, gid: 0 }, count: containerIdMax + 1 }
+    : { onDisk: owner, count: 1 };
+  const ids = { ...range, shownAs: { uid, gid: uid } };
   const mapped = await stageOf().addMapped(staged, ids);
   if (mapped !== undefined) return mapped;
   const isFile = fstatSync(fd).isFile();

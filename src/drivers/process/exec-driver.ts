@@ -10,9 +10,12 @@ import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
+import { isContainerImage } from '../images/image-store.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import type { AttemptNetworks } from '../network/network-namespaces.ts';
+import { enterContainer, signalContainer } from '../oci/running-container.ts';
+import { availableOciFeatures } from '../oci/support.ts';
 import type {
   AttemptKey,
   Driver,
@@ -35,7 +38,7 @@ import {
   readLaunchRecord,
   supervisorPid,
 } from './attempt.ts';
-import { ownerOf } from './attempt-processes.ts';
+import { commandProcesses, ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMountPaths } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
@@ -101,6 +104,8 @@ export interface ExecDriverOptions {
   readonly networks?: AttemptNetworks;
   /** Directories to search for programs. Defaults to the standard Linux locations. */
   readonly programDirectories?: readonly string[];
+  /** False to run images in the sandbox even if the machine has an OCI runtime. */
+  readonly usesOciRuntime?: boolean;
 }
 
 /** The components that exist once the driver has started. */
@@ -164,6 +169,7 @@ export class ExecDriver implements Driver {
         uidBase,
         hiddenDirectories,
         programDirectories,
+        usesOciRuntime: this.#options.usesOciRuntime ?? true,
         clock,
       });
     } catch (error) {
@@ -205,7 +211,14 @@ export class ExecDriver implements Driver {
       ...(hasOutbound ? (['outbound'] as const) : []),
       ...(hasPorts ? (['ports'] as const) : []),
     ];
-    return { driver: this.name, ownUid, networkFeatures, ...tested };
+    const ociFeatures = host.oci && availableOciFeatures(host.programs);
+    return {
+      driver: this.name,
+      ownUid,
+      networkFeatures,
+      ...(ociFeatures && { ociFeatures }),
+      ...tested,
+    };
   }
 
   /**
@@ -431,7 +444,16 @@ export class ExecDriver implements Driver {
     let prepared: PreparedAttempt;
     try {
       using _ = await this.#volumes.lock(volumes);
-      await this.#volumes.open(volumes, name, this.#uidOf(runner.slot), readOnlyVolumes(launch));
+      // A container keeps the owners of its files, and images run as different users.
+      const isContainer = isContainerImage(launch.image);
+      await this.#volumes.open(
+        volumes,
+        name,
+        isContainer ? undefined : this.#uidOf(runner.slot),
+        readOnlyVolumes(launch),
+      );
+      for (const cache of isContainer ? Object.values(caches) : [])
+        await this.#volumes.makeWorldWritable(cache);
       const deps = {
         volumes: this.#volumes,
         host: this.#runtime.host,
@@ -680,6 +702,12 @@ export class ExecDriver implements Driver {
     const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
     const { stopSignal = 'SIGTERM' } = attempt.facts.record;
     const effective = signal === 'SIGTERM' ? stopSignal : signal;
+    if (attempt.facts.record.container) {
+      const { host } = this.#runtime;
+      const processes = () => commandProcesses(host, attempt);
+      const isSent = await signalContainer(host, this.#clock, attempt, effective, processes);
+      if (isSent || effective !== 'SIGKILL') return;
+    }
     const isImageSignal = effective !== signal;
     const stopped =
       isEnd && !isImageSignal
@@ -723,8 +751,14 @@ export class ExecDriver implements Driver {
   }
 
   /** See `Driver.enter`. Rejects with NOT_FOUND or UNSATISFIABLE. */
-  async enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand> {
+  async enter(
+    key: AttemptKey,
+    command: readonly string[],
+    hasTerminal = true,
+  ): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
+    if (attempt?.facts.record.container)
+      return await enterContainer(this.#runtime.host, this.#clock, attempt, command, hasTerminal);
     if (attempt) return await enterAttempt(this.#runtime.host, attempt, command, this.#clock);
     throw new MusterError('NOT_FOUND', 'this attempt is not running on this node', {
       details: attemptName(key),
@@ -734,7 +768,7 @@ export class ExecDriver implements Driver {
   async check(...args: Parameters<Driver['check']>): Promise<string | null> {
     const [key, command, timeoutMs] = args;
     try {
-      return await runCommand(await this.enter(key, command), timeoutMs);
+      return await runCommand(await this.enter(key, command, false), timeoutMs);
     } catch (error) {
       return toMusterError(error).message;
     }

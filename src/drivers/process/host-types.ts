@@ -50,6 +50,8 @@ export interface ExecHost {
   readonly cpuPins: CpuPins;
   readonly images: ImageStore;
   readonly sandbox: SandboxHost | undefined;
+  /** Undefined if images run in the sandbox and not as OCI containers. */
+  readonly oci: OciPrograms | undefined;
   /** Descriptions of missing features and how to enable them. */
   readonly notes: readonly string[];
 }
@@ -69,7 +71,18 @@ export const programNames = [
   'taskset',
   'slirp4netns',
   'ip',
+  'runc',
+  'prlimit',
+  'script',
+  'tini-static',
+  'catatonit',
+  'docker-init',
 ] as const;
 
 /** Paths of the programs that the driver uses. Undefined for those that are not installed. */
 export type Programs = Readonly<Record<(typeof programNames)[number], string | undefined>>;
+
+/** The programs that every OCI container needs. */
+export type OciPrograms = Readonly<
+  Record<'runc' | 'sh' | 'nsenter' | 'unshare' | 'setpriv' | 'setsid' | 'mkfifo', string>
+>;

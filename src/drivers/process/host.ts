@@ -1,4 +1,5 @@
 /** Inspects the host for the exec driver, and installs the files that runners and sandboxes need. */
+
 import { execFile } from 'node:child_process';
 import { chmod, mkdir, realpath, rm, writeFile } from 'node:fs/promises';
 import { release } from 'node:os';
@@ -10,6 +11,7 @@ import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
+import { findOciRuntime } from '../oci/support.ts';
 import { isSeccompArchitecture, seccompFilter, withoutSetuid } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
 import { CpuPins, usableCpus } from './cpu-pins.ts';
@@ -44,6 +46,8 @@ interface HostSettings {
   readonly hiddenDirectories: readonly string[];
   /** Directories to search for programs. Undefined: the standard locations. */
   readonly programDirectories: readonly string[] | undefined;
+  /** False to run images in the sandbox even if the machine has an OCI runtime. */
+  readonly usesOciRuntime: boolean;
   readonly clock: Clock;
 }
 
@@ -66,9 +70,20 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     firstSlot: await nextFirstSlot(join(driverDirectory, 'generation')),
     bootId: await readBootId(),
     programs,
-    images: new ImageStore(join(attemptsDirectory, imagesDirectory), settings.clock),
     cpuPins: new CpuPins(programs.taskset === undefined ? [] : usableCpus()),
     cgroups: await findDaemonCgroups(attemptsDirectory, settings.clock),
+  };
+  const imageRuntime = async (uid: number | undefined, notes: readonly string[]) => {
+    const found = settings.usesOciRuntime
+      ? await findOciRuntime(programs, driverDirectory, uid)
+      : 'the OCI runtime is disabled';
+    const oci = typeof found === 'string' ? undefined : found;
+    const directory = join(attemptsDirectory, imagesDirectory);
+    return {
+      oci,
+      images: new ImageStore(directory, settings.clock, { isForContainers: oci !== undefined }),
+      notes: typeof found === 'string' ? [...notes, `images: ${found}`] : notes,
+    };
   };
   if (!isRoot) {
     const { sandbox, notes } = await prepareSandbox(settings, programs, attemptsDirectory);
@@ -80,7 +95,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
       uidBase: undefined,
       runnerCommand,
       sandbox,
-      notes,
+      ...(await imageRuntime(undefined, notes)),
     };
   }
   const isClosed = findPrivateDirectory(dirname(await realpath(attemptsDirectory))) !== undefined;
@@ -99,7 +114,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     uidBase,
     runnerCommand,
     sandbox,
-    notes,
+    ...(await imageRuntime(uidBase + common.firstSlot, notes)),
   };
 }
 

@@ -1,10 +1,14 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
-import { basename, isAbsolute, relative } from 'node:path';
+
+import { basename, isAbsolute, join, relative } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import { threadsByUid } from '../../lib/system/process-table.ts';
+import { isPrivileged } from '../container/launch-options.ts';
+import { isContainerImage } from '../images/image-store.ts';
+import { imageVariableName } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
 import {
   fileMountPoints,
@@ -12,6 +16,12 @@ import {
   seedVolumes,
   writesToHost,
 } from '../mounts/bind-mounts.ts';
+import {
+  missingFeature,
+  type PreparedContainer,
+  prepareContainer,
+  withRuntimeOverhead,
+} from '../oci/prepare-container.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
 import { diskBytesDefault } from './disk-usage.ts';
@@ -68,34 +78,61 @@ export async function prepareAttempt(
   let stdin: StdinStream | undefined;
   let secretsFolder: string | undefined;
   let output: ReturnType<OutputPipes['open']> | undefined;
+  let container: PreparedContainer | undefined;
+  const containerImage = isContainerImage(launch.image) ? launch.image : undefined;
+  const limited = containerImage ? withRuntimeOverhead(launch) : launch;
   try {
-    const cgroupLimits = cgroups && groupLimits(launch);
+    const cgroupLimits = cgroups && groupLimits(limited);
     if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
     await openDirectory(directory, uid, outputs !== undefined);
     output = outputs?.open(directory, runner, uid);
-    if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
+    // A container reads its secret files as any user, like a container of an engine.
+    if (launch.secrets && containerImage)
+      secretsFolder = await writeSecrets({ ...launch, isolationLevel: 3 }, undefined);
+    else if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
     const name = directoryName(host, directory);
-    const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
-    const image = await prepareImage(host, launch, name, uid, {
-      volumes: await seedVolumes(volumes, launch, mounter),
-      filePaths: fileMountPoints(volumes, launch),
-    });
-    const { binds, writable } = await prepareBindMounts(volumes, launch, mounter);
+    const visibleDirectory = join(host.visibleDirectory, name);
+    const place = { host, volumes, runner, uid, group, visibleDirectory, secretsFolder };
+    if (containerImage)
+      container = await prepareContainer({
+        ...place,
+        launch: { ...launch, image: containerImage },
+      });
+    const { image, binds, writable } = container
+      ? { image: undefined, binds: [], writable: container.writable }
+      : await prepareSandbox(place, launch, name);
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
       ...(writable.length > 0 && { writable }),
       ...(writesToHost(launch) && { writesToHost: true }),
       ...(image && { stopSignal: image.stopSignal }),
+      ...(container && {
+        stopSignal: container.stopSignal,
+        container: { ...(container.launcher && { launcher: container.launcher }) },
+      }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
-    const rlimits = await processLimits(host, launch, group !== undefined, uid);
+    const rlimits = await processLimits(host, limited, group !== undefined, uid);
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
     if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
     const { network } = runner;
-    await writeStartFiles({ host, launch, network, record, image, binds, name, group, rlimits });
+    const containerCommand = container?.command;
+    await writeStartFiles({
+      host,
+      launch,
+      network,
+      record,
+      image,
+      binds,
+      name,
+      group,
+      rlimits,
+      containerCommand,
+    });
     await output?.ready;
     return { record, group, stdin };
   } catch (error) {
+    container?.holder[Symbol.dispose]();
     stdin?.abandon();
     if (output) await outputs?.finish(output.name);
     host.cpuPins.release(attemptName(launch.key));
@@ -104,6 +141,21 @@ export async function prepareAttempt(
     if (uid !== undefined) await closeDirectory(directory).catch(() => undefined);
     throw error;
   }
+}
+
+/** Prepares the image and the mounts of an attempt that is not an OCI container. */
+async function prepareSandbox(
+  place: Pick<PrepareDeps, 'host' | 'volumes'> & { runner: Runner; uid: number | undefined },
+  launch: Launch,
+  name: string,
+) {
+  const { host, volumes, runner, uid } = place;
+  const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
+  const image = await prepareImage(host, launch, name, uid, {
+    volumes: await seedVolumes(volumes, launch, mounter),
+    filePaths: fileMountPoints(volumes, launch),
+  });
+  return { image, ...(await prepareBindMounts(volumes, launch, mounter)) };
 }
 
 /**
@@ -116,6 +168,8 @@ export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork 
   // If runners cannot have empty namespaces, use a runner on the host network. bwrap then creates
   // an empty namespace for the attempt.
   if (!sandbox?.hasEmptyNetworks) return 'host';
+  // A network whose kernel parameters were changed must not be reused.
+  if (launch.container?.sysctls) return 'own';
   return launch.ports !== undefined || launch.links !== undefined ? 'own' : 'empty';
 }
 
@@ -189,6 +243,8 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
   if (launch.image !== undefined && launch.isolationLevel < 2) {
     reject('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
   }
+  if ((launch.container || isPrivileged(launch)) && !isContainerImage(launch.image))
+    throw missingFeature('container');
   if (launch.network === 'host' && (launch.ports ?? launch.links) !== undefined) {
     reject('port mappings and links need their own network namespace', 'the network is host');
   }
@@ -211,7 +267,8 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
     if (!target.startsWith('/') || target.includes('\0')) reject('invalid volume path', target);
   }
   for (const [variable, value] of Object.entries(launch.env)) {
-    if (!/^[A-Za-z_]\w*$/.test(variable)) reject('invalid environment variable name', variable);
+    const pattern = launch.image === undefined ? /^[A-Za-z_]\w*$/ : imageVariableName;
+    if (!pattern.test(variable)) reject('invalid environment variable name', variable);
     if (value.includes('\0')) reject('a variable cannot contain a NUL byte', variable);
   }
 }

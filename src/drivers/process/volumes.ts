@@ -96,6 +96,11 @@ export class VolumeDirectories {
     };
   }
 
+  /** Whether more than one attempt is using the volume. */
+  isShared(name: string): boolean {
+    return (this.#users.get(name)?.size ?? 0) > 1;
+  }
+
   isAssignedTo(name: string, attempt: string): boolean {
     return this.#users.get(name)?.get(attempt) === true;
   }

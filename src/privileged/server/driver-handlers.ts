@@ -7,7 +7,7 @@ import { Count, Type } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { isolationLevels } from '../../tasks/model/spec.ts';
 import { readApprovedRules } from '../approved-rules.ts';
-import { assertLaunchAllowed, assertOwnDirectory } from './owner-rules.ts';
+import { assertLaunchAllowed, assertOwnDirectory, assertPrivilegesAllowed } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 /**
@@ -47,6 +47,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       assertOwnDirectory(attemptsDirectory, launch);
       assertLaunchAllowed(config, launch);
       const rules = await readApprovedRules(home, config);
+      assertPrivilegesAllowed(rules, launch);
       const isContainer = launch.isolationLevel >= isolationLevels.container;
       const mounts: Record<string, string> = {};
       const mountOptions = { ...launch.mountOptions };

@@ -12,6 +12,7 @@ import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
+import { checkPrivilegedAccess } from '../../tasks/controller/privileged-access.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { servicesUse } from '../../tasks/controller/spec-references.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
@@ -312,6 +313,7 @@ export class ServiceOperations {
     related: readonly Step[] = [],
   ): Promise<ServiceView> {
     rejectEachNodeVolumes(service);
+    if (!service.isStopped && service.replicas > 0) checkPrivilegedAccess(caller, service.spec);
     if (!service.isStopped && service.replicas > 0)
       this.#deps.tasks.checkLinks(caller, service.spec);
     if (service.spec.volumes !== undefined && !service.isStopped) {
@@ -430,7 +432,7 @@ export class ServiceOperations {
  */
 function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
   const tables = [
-    ...(['env', 'secrets', 'resources', 'requirements', 'limits', 'health'] as const),
+    ...(['env', 'secrets', 'resources', 'requirements', 'limits', 'health', 'container'] as const),
   ];
   // HTTP and command health checks are mutually exclusive, so setting either one clears the other.
   const replacesProbe = change.health?.http !== undefined || change.health?.command !== undefined;

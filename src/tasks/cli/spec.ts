@@ -4,6 +4,7 @@ import { basename } from 'node:path';
 import { parseEnv } from 'node:util';
 import { invalidFlagValue } from '../../cli/command.ts';
 import type { Environment } from '../../cli/environment.ts';
+import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { parseHandle } from '../../memory/model/frames.ts';
 import type {
@@ -14,11 +15,12 @@ import type {
   TaskSpec,
 } from '../model/spec.ts';
 import type { ScheduleView } from '../schedules/api.ts';
+import { type ContainerFlags, containerOptionsOf } from './container-flags.ts';
 import { parseMount, parseVolume } from './mount-flags.ts';
 import { normalizeGlob } from './outputs.ts';
 
 /** The parsed flags of `muster run`. */
-export interface RunOptions {
+export interface RunOptions extends ContainerFlags {
   readonly node?: string;
   readonly tag?: readonly string[];
   readonly platform?: string;
@@ -143,12 +145,13 @@ export function taskEnvironment(
     const equals = flag.indexOf('=');
     const name = equals < 0 ? flag : flag.slice(0, equals);
     const value = equals < 0 ? callerEnv[name] : flag.slice(equals + 1);
-    if (!/^[A-Za-z_][A-Za-z0-9_]*$/.test(name)) {
+    // The server applies stricter rules to a task without an image.
+    if (!imageVariableName.test(name)) {
       throw new MusterError(
         'INVALID_ARGUMENT',
         `--env: invalid environment variable name '${name}'`,
         {
-          details: 'a name consists of letters, digits and _, and must not start with a digit',
+          details: 'a name must not be empty or contain spaces',
           suggestion: 'use --env NAME=VALUE, or --env NAME to pass on your own value',
         },
       );
@@ -268,7 +271,9 @@ export function taskSpec(
       tags: options.tag && [...options.tag],
     }),
     image: options.image,
-    entrypoint: options.entrypoint === undefined ? undefined : [options.entrypoint],
+    entrypoint: options.entrypoint === undefined ? undefined : [options.entrypoint].filter(Boolean),
+    container: containerOptionsOf(options),
+    allow_privileged: options.allowPrivileged,
     isolation: options.isolation,
     network: options.network,
     host_network: options.hostNetwork,

@@ -45,6 +45,7 @@ import {
 import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
 import { findTask } from './find-task.ts';
 import type { TaskNotifications } from './notifications.ts';
+import { checkPrivilegedAccess } from './privileged-access.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
 import { type servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
@@ -344,10 +345,19 @@ export class TaskOperations {
    */
   checkSpecAccess(
     caller: AuthenticatedCaller,
-    { secrets = {}, volumes = {}, links = {}, lifetime, isolation, host_network: isHost }: TaskSpec,
+    spec: TaskSpec,
     holder?: Owned,
     has: (kind: keyof typeof servicesUse, name: string) => boolean = () => false,
   ): void {
+    const {
+      secrets = {},
+      volumes = {},
+      links = {},
+      lifetime,
+      isolation,
+      host_network: isHost,
+    } = spec;
+    checkPrivilegedAccess(caller, spec);
     checkIsolationRole(caller, isolation);
     if (isHost) this.#checkHostNetwork(caller, holder);
     const { queue, identities } = this.#deps;

@@ -1,6 +1,9 @@
 /** Validates the rules of a task spec that its JSON schema cannot express. */
 
 import { shareNameOf, shareNamePattern } from '../../cluster/lending/model/shares.ts';
+import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
+import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
+import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
@@ -36,6 +39,7 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkCommand,
   checkNodeSelector,
   checkImage,
+  checkContainer,
   checkTerminal,
   checkHealth,
   checkPublished,
@@ -68,6 +72,11 @@ function checkCommand(spec: TaskSpec): Violation | undefined {
   if (spec.command.length === 0 && spec.image === undefined) {
     return violation('command', 'a command is required unless an image is set');
   }
+  if (spec.entrypoint?.[0] === '')
+    return violation(
+      'entrypoint/0',
+      'the program name is empty; an empty list removes the entrypoint',
+    );
   return spec.command[0] === '' ? violation('command/0', 'the program name is empty') : undefined;
 }
 
@@ -177,10 +186,34 @@ function checkImage({
   return violation('image', `there is no input ${quote(path)}`);
 }
 
+function checkContainer(spec: TaskSpec): Violation | undefined {
+  const { container, host_network: isHostNetwork = false } = spec;
+  if (container === undefined) return undefined;
+  if (spec.image === undefined)
+    return violation('container', 'container settings require an image; add --image');
+  const problem = checkContainerOptions(container, { isHostNetwork });
+  if (problem) return violation(`container/${problem.field}`, problem.details);
+  if (container.tty && (spec.terminal || spec.stdin === 'stream'))
+    return violation('container/tty', 'it cannot be combined with a terminal or streamed stdin');
+  const reasons = privilegedReasons(spec);
+  if (reasons.length === 0 || spec.allow_privileged) return undefined;
+  return violation(
+    'container',
+    `these settings give power over the node and need --allow-privileged: ${reasons.join(', ')}`,
+  );
+}
+
 function checkEnvironment(spec: TaskSpec): Violation | undefined {
   if (spec.env === undefined) return undefined;
   for (const name of Object.keys(spec.env)) {
     if (environmentName.test(name)) continue;
+    if (spec.image !== undefined) {
+      if (imageVariableName.test(name) && name.length <= 256) continue;
+      return violation(
+        'env',
+        `${quote(name)} is not a valid environment variable name: remove spaces and =`,
+      );
+    }
     return violation(
       'env',
       `${quote(name)} is not a valid environment variable name: use letters, digits and _, and do not start with a digit`,

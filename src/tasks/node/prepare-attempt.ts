@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { Readable } from 'node:stream';
+import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
@@ -253,6 +254,8 @@ function launchOf(
     command: spec.command.map((argument) => withPorts(argument, portNames)),
     ...(image === undefined ? {} : { image }),
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
+    ...(spec.container && { container: spec.container }),
+    ...(privilegedReasons(spec).length > 0 && { privileged: true }),
     env: {
       // An image defines its own PATH.
       ...(image === undefined && baseEnv),

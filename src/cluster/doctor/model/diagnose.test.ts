@@ -32,6 +32,7 @@ const healthyFacts: Facts = {
     engine: 'docker',
     engineProblem: null,
     sandboxProblem: null,
+    ociProblem: 'runc is not installed',
     sandboxSettings: [],
     hasCgroups: true,
     gpuDriver: null,
@@ -179,12 +180,17 @@ test('warns about a GPU without a driver', () => {
 
 test('a missing container prerequisite is a note with an install suggestion', () => {
   const none = findingFor('containers', { machine: { engine: null } });
-  assert.deepEqual([none.level, /dnf install podman/.test(none.suggestion ?? '')], ['note', true]);
+  assert.deepEqual([none.level, /dnf install runc/.test(none.suggestion ?? '')], ['note', true]);
   const machine = { hasNvidiaCard: true };
   assert.match(verdict(findingFor('containers', { machine })), /note: docker cannot pass GPUs/);
   const unresponsive = { engine: null, engineProblem: 'Is the docker daemon running?' };
   const { level, details } = findingFor('containers', { machine: unresponsive });
-  assert.deepEqual([level, details], ['note', ['Is the docker daemon running?']]);
+  assert.deepEqual(
+    [level, details?.slice(0, 2)],
+    ['note', ['Is the docker daemon running?', 'runc is not installed']],
+  );
+  const withRunc = findingFor('containers', { machine: { engine: null, ociProblem: null } });
+  assert.equal(verdict(withRunc), 'ok: images run in runc containers');
 });
 
 test('the clock check uses the NTP server with the shortest round trip', () => {

@@ -255,6 +255,9 @@ function gpuFindings({ gpuDriver, gpuProblems, hasNvidiaCard }: MachineFacts): r
   return [issue('warning', 'gpu', summary, fix, gpuProblems.length === 1 ? [] : gpuProblems)];
 }
 
+const sandboxedImages =
+  'in a sandbox, an image is read-only, has one user and cannot have container settings such as --user';
+
 /** Reports whether images run in containers or in sandboxes. */
 function containerFinding(machine: MachineFacts): Finding {
   const { engine, engineProblem, isRoot, programs, hasNvidiaCard, installCommand } = machine;
@@ -262,17 +265,23 @@ function containerFinding(machine: MachineFacts): Finding {
     return ok(
       'containers',
       'images run in sandboxes: containers require the daemon to run as root',
+      [sandboxedImages],
     );
+  const { ociProblem } = machine;
+  const fallback = ociProblem === null ? 'with runc' : 'in sandboxes';
+  const ociDetails = ociProblem === null ? [] : [ociProblem, sandboxedImages];
   if (engineProblem !== null) {
     const fix =
       'start or repair the container engine; Docker is detected automatically, Podman when Muster restarts';
-    const summary = 'the container engine is not responding, so images run in sandboxes';
-    return issue('note', 'containers', summary, fix, [engineProblem]);
+    const summary = `the container engine is not responding, so images run ${fallback}`;
+    return issue('note', 'containers', summary, fix, [engineProblem, ...ociDetails]);
   }
+  if (engine === null && ociProblem === null)
+    return ok('containers', 'images run in runc containers');
   if (engine === null) {
-    const fix = `to use containers: ${installCommand} podman; then restart Muster`;
+    const fix = `to use containers: ${installCommand} ${programs.runc ? 'podman' : 'runc'}; then restart Muster`;
     const summary = 'no container engine was found, so images run in sandboxes';
-    return issue('note', 'containers', summary, fix);
+    return issue('note', 'containers', summary, fix, ociDetails);
   }
   if (hasNvidiaCard && programs['nvidia-ctk'] !== true) {
     const fix = 'install the NVIDIA Container Toolkit (nvidia-container-toolkit)';

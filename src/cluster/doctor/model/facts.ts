@@ -17,6 +17,7 @@ export const programNames = [
   'setpriv',
   'slirp4netns',
   'ip',
+  'runc',
   'python3',
   'qemu-system-x86_64',
   'nvidia-ctk',
@@ -32,6 +33,8 @@ export interface MachineFacts {
   /** Why MUSTER_HOME is unusable, or null if it is usable. */
   readonly homeProblem: string | null;
   readonly diskFreeBytes: number | null;
+  /** Why images cannot run as OCI containers without an engine, or null if they can. */
+  readonly ociProblem: string | null;
   /** Whether each executable is installed. */
   readonly programs: Readonly<Partial<Record<ProgramName, boolean>>>;
   /** The container engine (Docker or Podman) that runs images, or null if there is none. */

@@ -55,6 +55,7 @@ interface RuleFlags extends NodeFlag {
   readonly cpus?: number | 'all';
   readonly memory?: number | 'all';
   readonly whenClosed?: LendingRules['when_closed'];
+  readonly privileged?: 'on' | 'off';
   readonly admins?: 'on' | 'off';
 }
 
@@ -69,6 +70,7 @@ export async function setLending(cli: Cli, _: Arguments, flags: RuleFlags): Prom
     ...(cpus !== undefined && { cpus: numberOf(cpus) }),
     ...(memory !== undefined && { memory_bytes: numberOf(memory) }),
     ...(whenClosed !== undefined && { when_closed: whenClosed }),
+    ...(flags.privileged !== undefined && { privileged: flags.privileged === 'on' }),
     ...(admins !== undefined && { admins: admins === 'on' }),
   };
   if (Object.keys(update).length === 0) {
@@ -179,6 +181,10 @@ const ruleColumns = columnsOf<Rules>({
   battery_min: { title: 'battery', as: (min) => `at least ${min} %`, none: 'off' },
   temperature_max: { title: 'temperature', as: (max) => `at most ${max} °C`, none: 'off' },
   when_closed: {},
+  privileged: {
+    value: ({ privileged }) => privileged ?? false,
+    text: ({ privileged }) => onOff(privileged ?? false),
+  },
   admins: { as: onOff },
   directories: {
     title: 'shares',

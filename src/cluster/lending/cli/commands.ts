@@ -135,6 +135,11 @@ function defineRules(lend: MusterCommand, run: Run): void {
       'what running tasks do when lending stops: finish, pause, or return to the queue',
       closeActions,
     )
+    .choice(
+      '--privileged <on|off>',
+      'allow cluster admins to run privileged containers, which gives them root here',
+      onOff,
+    )
     .choice('--admins <on|off>', 'allow cluster admins to change these rules', onOff)
     .option(...nodeFlag)
     .action(run(async () => (await import('./actions.ts')).setLending));

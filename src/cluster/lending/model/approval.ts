@@ -79,6 +79,11 @@ const comparisons: readonly Comparison[] = [
     command: 'lend set --when-closed ACTION',
   },
   {
+    name: 'privileged',
+    isWithin: (rules, approved) => !rules.privileged || approved.privileged === true,
+    command: 'lend set --privileged on',
+  },
+  {
     name: 'directories',
     isWithin: ({ directories = [] }, approved) =>
       directories.every((path) => approved.directories?.includes(path)),
@@ -128,7 +133,7 @@ export function corrections(
   const writable_directories = rules.writable_directories?.filter((path) =>
     approved.writable_directories?.includes(path),
   );
-  const values = { ...approved, directories, writable_directories };
+  const values = { privileged: false, ...approved, directories, writable_directories };
   const names = looserRules(rules, approved, wallMs).flatMap(({ name }) =>
     name === 'is_on' ? [name, 'off_until' as const] : [name],
   );

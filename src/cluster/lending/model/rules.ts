@@ -83,6 +83,10 @@ const fields = {
     description:
       'maps the name of a file system that several nodes share to its entry in `directories`',
   }),
+  privileged: Type.Boolean({
+    description:
+      'whether admins may run privileged containers, which gives them root on the machine; only the owner can change this',
+  }),
   admins: Type.Boolean({
     description:
       'whether cluster admins may also change these rules; only the owner can change this',
@@ -99,6 +103,8 @@ export const LendingRules = Type.Object({
   directories: Type.Optional(fields.directories),
   writable_directories: Type.Optional(fields.writable_directories),
   named_directories: Type.Optional(fields.named_directories),
+  /** Absent until the owner first sets it. */
+  privileged: Type.Optional(fields.privileged),
   /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
   off_until: orNull(WallMs),
 });
@@ -126,6 +132,7 @@ export const LendingChange = Type.Object(
     directories: Type.Optional(fields.directories),
     writable_directories: Type.Optional(fields.writable_directories),
     named_directories: Type.Optional(fields.named_directories),
+    privileged: Type.Optional(fields.privileged),
     admins: Type.Optional(fields.admins),
   },
   { additionalProperties: false },

@@ -86,7 +86,11 @@ export function registration(
  */
 export function policyOf(
   config: Config,
-  { ownUid, networkFeatures = [] }: Pick<DriverCapabilities, 'ownUid' | 'networkFeatures'>,
+  {
+    ownUid,
+    networkFeatures = [],
+    ociFeatures,
+  }: Pick<DriverCapabilities, 'ownUid' | 'networkFeatures' | 'ociFeatures'>,
   roles: readonly string[],
 ): NodePolicy {
   const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
@@ -94,6 +98,7 @@ export function policyOf(
     min_role: apiRoles.find((role) => role === config['worker.min_role'].text) ?? defaultRole,
     host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
     network_features: [...networkFeatures],
+    ...(ociFeatures && { oci_features: [...ociFeatures] }),
   };
 }
 

@@ -2,7 +2,7 @@
  * The schema of `spec.container`: the settings of a container, with the names and meanings that
  * they have in Docker. `check-options.ts` validates the values that a schema cannot describe well.
  */
-import { optional, type Static, Type } from '../../../lib/schema.ts';
+import { optional, Type, type Wire } from '../../../lib/schema.ts';
 
 const closed = { additionalProperties: false } as const;
 const text = (maxLength: number, description?: string) =>
@@ -20,7 +20,7 @@ const Path = text(4096);
 const Limit = Type.Integer({ minimum: -1, maximum: 2 ** 53 - 1, description: '-1 is unlimited' });
 const entries = (description: string) => ({ maxProperties: 64, description });
 
-export const ContainerOptions = Type.Object(
+const Settings = Type.Object(
   {
     ...optional({
       user: text(256, 'USER or USER:GROUP, by name or id; default: the image’s user'),
@@ -46,7 +46,9 @@ export const ContainerOptions = Type.Object(
         entries('in-memory file systems, by mount point'),
       ),
       cap_drop: texts('capabilities to remove, such as CHOWN, or ALL'),
-      no_new_privileges: flag('ignore setuid bits and file capabilities; default true'),
+      no_new_privileges: flag(
+        'ignore setuid bits and file capabilities; default true, and false is privileged',
+      ),
       ulimits: Type.Record(
         Type.String(),
         Type.Object({ soft: Limit, hard: Limit }, closed),
@@ -99,4 +101,5 @@ export const ContainerOptions = Type.Object(
       'container settings, as in Docker; requires an image, and `allow_privileged` for those marked as privileged',
   },
 );
-export type ContainerOptions = Static<typeof ContainerOptions>;
+export type ContainerOptions = Wire<typeof Settings>;
+export const ContainerOptions = Type.Unsafe<ContainerOptions>(Settings);

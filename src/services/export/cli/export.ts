@@ -1,9 +1,11 @@
 /** Handler for `muster services export`, and generators for Caddy and HAProxy configuration. */
+
 import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { addressText } from '../../../lib/ip-address.ts';
 import type { ServiceView } from '../../api.ts';
+import { podSettingsOf } from './container-settings.ts';
 
 export interface ExportOptions {
   readonly format: 'caddy' | 'haproxy' | 'kubernetes';
@@ -76,6 +78,11 @@ async function forKubernetes(
     await cli.note(`skipped ${service.name}: Kubernetes can only run images from a registry`);
   }
   const exported = services.filter(isExportable);
+  for (const { name, spec } of exported) {
+    const { omitted } = podSettingsOf(spec?.container);
+    if (omitted.length > 0)
+      await cli.note(`${name}: Kubernetes has no equivalent of: ${omitted.join(', ')}`);
+  }
   const linkedAt = (name: string) => exported.flatMap(({ spec }) => spec?.links?.[name] ?? []);
   const linkedBy = (name: string) =>
     exported.filter(({ spec }) => Object.hasOwn(spec?.links ?? {}, name)).map((one) => one.name);

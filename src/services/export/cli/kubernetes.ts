@@ -14,6 +14,7 @@ import type { Ingress, NetworkPolicy } from 'kubernetes-types/networking/v1.js';
 import { stringify } from 'yaml';
 import { mountedVolumesOf, volumesOf } from '../../../tasks/model/storage-spec.ts';
 import type { ServiceView } from '../../api.ts';
+import { podSettingsOf } from './container-settings.ts';
 
 type Spec = NonNullable<ServiceView['spec']>;
 
@@ -42,6 +43,7 @@ export function kubernetesObjects(
   const labels = { app: name };
   const ports = portsOf(spec);
   const entry = ports.find(({ isPrivate }) => !isPrivate);
+  const settings = podSettingsOf(spec.container);
   const pod = {
     replicas,
     selector: { matchLabels: labels },
@@ -55,8 +57,9 @@ export function kubernetesObjects(
           nodeSelector: { 'kubernetes.io/arch': architectureOf(spec.requirements.architecture) },
         }),
         ...(spec.host_network && { hostNetwork: true }),
+        ...settings.pod,
         containers: [containerOf(name, spec, ports)],
-        ...ifNotEmpty('volumes', secretVolumesOf(spec)),
+        ...ifNotEmpty('volumes', [...secretVolumesOf(spec), ...settings.volumes]),
       },
     },
   };
@@ -111,7 +114,9 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ...(resources.memory_bytes !== undefined && { memory: String(resources.memory_bytes) }),
     ...(resources.gpus !== undefined && { 'nvidia.com/gpu': String(resources.gpus) }),
   };
+  const settings = podSettingsOf(spec.container);
   const mounts: VolumeMount[] = [
+    ...settings.mounts,
     ...volumesOf(spec).map((mount) => ({
       name: nameOf(mount.name),
       mountPath: mount.target,
@@ -141,6 +146,7 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ),
     ...(Object.keys(limits).length > 0 && { resources: { limits } }),
     ...(first !== undefined && { readinessProbe: probeOf(spec, first) }),
+    ...settings.container,
     ...ifNotEmpty('volumeMounts', mounts),
   };
 }

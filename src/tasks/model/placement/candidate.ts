@@ -48,6 +48,8 @@ export interface Candidate {
   /** The locations of all volumes in the cluster. Absent if there are none. */
   readonly volumes?: VolumeLocations;
   readonly shares?: Shares;
+  /** Whether the node's owner allows privileged workloads. */
+  readonly allowsPrivileged?: boolean;
   /** Caches known to be on the node, as `account/name`. */
   readonly caches?: ReadonlySet<string>;
   /** Number of tasks on the node, by the id of their service, job array or schedule. */

@@ -13,6 +13,7 @@ import {
   type VolumeAccess,
   volumeAccessOf,
 } from '../storage-spec.ts';
+import { type ContainerDemand, containerDemandOf } from './container-demand.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
 import { defaultMemoryBytes, type GpuDemand, type Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
@@ -55,6 +56,7 @@ export interface Demand extends PolicyDemand {
   readonly tags: readonly string[];
   /** Whether the task listens on a port below 1024, which requires its own network namespace. */
   readonly hasSystemPort: boolean;
+  readonly container: ContainerDemand | null;
   /** Null if the task may run on an untrusted node. */
   readonly trustNeed: TrustNeed | null;
 }
@@ -69,6 +71,8 @@ export const features = [
   'secrets',
   'volumes',
   'image',
+  'container',
+  'allow_privileged',
   'links',
   'mounts',
   'files',
@@ -141,6 +145,7 @@ export function demandOf(
     isolationLevels: levelsOf(spec),
     network: networkDemandOf(spec),
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
+    container: containerDemandOf(spec),
     trustNeed: trustNeedOf(spec),
   };
 }
@@ -213,6 +218,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.hasSystemPort,
     demand.role,
     demand.network && Object.values(demand.network).join(),
+    demand.container && Object.values(demand.container).join(),
     demand.trustNeed,
     demand.platform,
     demand.architecture,

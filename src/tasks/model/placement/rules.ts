@@ -4,6 +4,7 @@ import { missingShare } from '../../../cluster/lending/model/shares.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
+import { containerRefusal, privilegeRefusal } from './container-demand.ts';
 import type { Demand } from './demand.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
 import type { GpuDemand } from './resources.ts';
@@ -107,12 +108,27 @@ export const rules: readonly Rule[] = [
     },
   },
   {
+    name: 'container',
+    isPermanent: true,
+    passes: (node, demand) => containerRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      containerRefusal(node, demand) ?? 'the node supports all requested container settings',
+  },
+  {
+    name: 'privileged',
+    isPermanent: true,
+    passes: (node, demand) => privilegeRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      privilegeRefusal(node, demand) ?? 'the node allows all requested privileges',
+  },
+  {
     name: 'system port',
     isPermanent: true,
     // A task can listen on a port below 1024 only in its own network namespace. A container has
     // one. So does any task on a node that supports `links`, unless the task uses the host network.
     passes: ({ features, isolationLevels: levels }, demand) =>
       !demand.hasSystemPort ||
+      demand.container?.isPrivileged === true ||
       (features.has('links') && !demand.network?.isHost) ||
       (demand.isolationLevels?.includes(isolationLevels.container) === true &&
         levels.has(isolationLevels.container)),

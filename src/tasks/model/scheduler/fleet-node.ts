@@ -388,6 +388,10 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.changed();
   }
 
+  get allowsPrivileged(): boolean {
+    return this.lending?.rules.privileged ?? false;
+  }
+
   get shares(): Shares {
     return this.lending?.rules ?? {};
   }
