@@ -633,6 +633,26 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     secrets: { TOKEN: 'hidden' },
   });
   assert.deepEqual([ended.exit.exitCode, ended.stdout, ended.stderr], [7, 'a b hidden\n', 'err\n']);
+  const container = {
+    user: 'web',
+    hostname: 'app',
+    read_only: true,
+    tmpfs: { '/cache': { mode: 0o1777 } },
+    cap_drop: ['ALL'],
+    extra_hosts: { nas: ['10.0.0.9'] },
+  };
+  const probeSettings =
+    'echo $$ $(id -u) $(hostname) $(grep nas /etc/hosts) $(grep CapBnd /proc/self/status); touch /cache/a';
+  const set = await world.run(['sh', '-c', probeSettings], {
+    ...base,
+    container,
+    network: 'outbound',
+  });
+  assert.deepEqual(
+    [set.stdout, set.exit.exitCode],
+    [`1 33 app 10.0.0.9 nas CapBnd: ${'0'.repeat(16)}\n`, 0],
+    set.exit.reason,
+  );
   await checkSharedVolumes(world, { ...base });
   await checkWritableShare(t, world, { ...base }, { fileSystem: 'local', createdUid: 0 });
 

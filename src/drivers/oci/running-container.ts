@@ -34,7 +34,8 @@ const ancestorsMax = 8;
 const defaultShell = ['/bin/sh', '-c', '[ -x /bin/bash ] && exec /bin/bash -i; exec sh -i'];
 
 export function runcCommand({ runc }: OciPrograms, isPrivileged: boolean): string[] {
-  return [runc, '--root', stateDirectory, `--rootless=${!isPrivileged}`];
+  // Warnings would appear in the task's output. runc still writes a fatal error to stderr.
+  return [runc, '--log', '/dev/null', '--root', stateDirectory, `--rootless=${!isPrivileged}`];
 }
 
 /** Renders the shell commands that join a cgroup. */

@@ -131,8 +131,10 @@ async function startProblem(
   if (report.failed) return (await errorText()).replace(scriptPosition, '');
   if (record.container) {
     if (report.status !== 1 || wasCreated(files)) return undefined;
-    const text = await errorText();
-    return /level=error msg="(.*?)"?$/m.exec(text)?.[1]?.replaceAll('\\"', '"') ?? text;
+    return (await errorText()).replace(
+      /^runc run failed: (unable to start container process: )?/,
+      '',
+    );
   }
   // bwrap and the other wrappers fail with statuses that the command could also return, so look for
   // other evidence that the command never ran.
