@@ -1,6 +1,7 @@
 /** The form that deploys a service. */
 
 import { signal } from '@preact/signals';
+import { withPublishedPorts } from '../../src/services/model/publish-option.ts';
 import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { navigate } from '../api/location.ts';
@@ -33,6 +34,7 @@ const optionalFields = [
     'A number, or a name to get a free port in $PORT. Leave empty for no public port.',
   ],
   ['expose', 'expose', 'Private ports', 'e.g. 5432. Reachable only by linked services.'],
+  ['publish', 'publish', 'Published ports', 'e.g. 2222:22 53/udp. Open on every node.'],
   ['health', 'health', 'Health check', 'HTTP path, e.g. /ready'],
   ['memory', 'memory_bytes', 'Memory', 'e.g. 2g'],
   ['node', 'node', 'Node', 'Leave empty for any node.'],
@@ -50,10 +52,10 @@ function applyTemplate(template: ServiceTemplate): void {
 }
 
 async function deploy(): Promise<void> {
-  const { name, port, expose, health, replicas, secrets, volume, ...task } = draft.value;
+  const { name, port, expose, publish, health, replicas, secrets, volume, ...task } = draft.value;
   // Do not wrap the command in `sh -c` for a container image, because some images have no shell.
   const parsed = specOf({ ...emptyForm, ...task, isShell: task.image === '' });
-  const ports = portsOf(port, expose);
+  const ports = withPublishedPorts(portsOf(port, expose), publish.split(/[\s,]+/).filter(Boolean));
   const spec = {
     ...unwrapForm(parsed).spec,
     ...(selectedTemplate.value?.form.image === task.image && selectedTemplate.value.extraSpec),

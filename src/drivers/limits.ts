@@ -9,6 +9,14 @@ export const driverLimits = {
    * as root.
    */
   processesDefault: 2048,
+  /** Host names of one member of a project network. */
+  networkNamesPerTaskMax: 32,
+  /** Networks of a project that one task can join. */
+  networksPerTaskMax: 16,
+  /** Total length of a task's project name, host names and network names. */
+  networkNamesLengthMax: 800,
+  /** Replicas of one service that members of its project on other nodes can reach. */
+  projectReplicasMax: 256,
   /** Files and directories in one container image. An image with more is rejected. */
   imageFilesMax: 2_000_000,
   /** Total size of the files in one container image. A larger image is rejected. */

@@ -4,6 +4,8 @@ import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
 import type { ContainerOptions } from './container/model/container-options.ts';
 import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
+import type { ProjectNetwork } from './network/projects/model/project-network.ts';
+import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { OciFeature } from './oci/model/oci-features.ts';
 import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 
@@ -96,6 +98,16 @@ export interface MountOptions {
   readonly share?: string;
 }
 
+/** A network namespace that was prepared for an attempt. Its DNS resolver is `projectResolver`. */
+export interface JoinedNetwork {
+  /** A process in the namespace. */
+  readonly pid: number;
+  /** The address of its interface. */
+  readonly address: string;
+  /** The Docker container that owns the namespace, if there is one. */
+  readonly container?: string;
+}
+
 export interface Launch {
   readonly key: AttemptKey;
   /**
@@ -171,6 +183,10 @@ export interface Launch {
   readonly ports?: readonly { readonly host: number; readonly container: number }[];
   /** Services reachable from the attempt's network, as service name → port. */
   readonly links?: Readonly<Record<string, number>>;
+  /** The project networks that the attempt joins. Requires a sandbox. */
+  readonly project?: ProjectNetwork;
+  /** The namespace to run in, which replaces `network`. Only `withProjectNetworks` sets it. */
+  readonly joinedNetwork?: JoinedNetwork;
   /** UUIDs of the GPUs assigned to the attempt. */
   readonly gpus?: readonly string[];
   /** Device files, such as those of GPUs, to expose in the sandbox. */
@@ -301,11 +317,17 @@ export interface Driver {
   ownerOf(pid: number): Promise<AttemptKey | undefined>;
 }
 
+/** The part of a driver that maintains project networks. */
+export interface ProjectDriver {
+  /** Updates the routers of this node's projects. */
+  setProjectRoutes(routes: NodeRoutes): Promise<void>;
+}
+
 /**
  * The part of a driver that the daemon uses. `enter` returns a command that needs the driver's
  * privileges, so the daemon uses `Terminals` instead.
  */
-export type WorkerDriver = Omit<Driver, 'enter'>;
+export type WorkerDriver = Omit<Driver, 'enter'> & Partial<ProjectDriver>;
 
 export interface TerminalRequest {
   /** The attempt to enter. Absent: the command runs on the node itself. */

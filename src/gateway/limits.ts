@@ -7,8 +7,17 @@ export const gatewayLimits = {
    * Further services are rejected with HTTP 429.
    */
   servicesMax: 500,
-  /** Published TCP ports, which every gateway forwards to services. */
-  publishedPortsMax: 500,
+  /** Published TCP and UDP ports, which every gateway forwards to services. */
+  publishedPortsMax: 1000,
+  /**
+   * UDP sessions per gateway, for its own clients and again for those of other gateways. At the limit,
+   * the longest idle session is evicted, preferably one whose client has sent nothing since a reply.
+   */
+  udpSessionsMax: 1024,
+  /** Time after a client's last datagram at which its UDP session ends. */
+  udpIdleMsMax: 120_000,
+  /** Concurrent DNS queries of a project member for external names. Further ones fail with SERVFAIL. */
+  dnsQueriesMax: 64,
   /**
    * Client connections per gateway. At the limit, the oldest connection from the address with the
    * most connections is closed.

@@ -2,8 +2,8 @@
 import type { Socket } from 'node:net';
 import { MachineLoopback } from '../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
+import { openNetworkAccess } from '../drivers/network/network-access.ts';
 import type { NetworkAccess } from '../drivers/network/network-namespaces.ts';
-import { openNetworkAccess } from '../drivers/network/socket-client.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { handOverPorts } from '../lib/net/reuse-port.ts';
 import { createSystemClock } from '../lib/system/clock.ts';

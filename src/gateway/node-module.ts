@@ -13,7 +13,7 @@ import { NodeGateway, serviceCertificate } from './node.ts';
 
 export function gatewayModule(
   context: NodeContext,
-  { gateways, serviceKeys, gatewayStore }: NodeWorkerDeps,
+  { gateways, serviceKeys, gatewayStore, driver }: NodeWorkerDeps,
   { link, worker }: { readonly link: LinkClient; readonly worker: Worker },
 ) {
   const { config, clock, log, credentials, identity } = context;
@@ -44,6 +44,12 @@ export function gatewayModule(
     },
     certify: (service) => prefetch.get(service),
     authFailed: authFailureReporter(context, 'tunnel', () => link),
+    projectsChanged: (routes) =>
+      void driver
+        .setProjectRoutes?.({ nodeId: identity.nodeId, routes })
+        .catch((error: unknown) => {
+          log.warn('failed to update the project networks', { problem: String(error) });
+        }),
     portChanged: () => link.renew(),
   });
   const module: NodeModule = {

@@ -2,11 +2,13 @@
  * The daemon's side of the gateway: starts, configures, upgrades and stops the gateway process, and
  * obtains certificates for services.
  */
+
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { credentialsOf, validityOf } from '../cluster/identity/node/membership.ts';
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import { isValidAt, renewalDue } from '../cluster/pki/model/certificates.ts';
+import type { ProjectRoute } from '../drivers/network/projects/model/project-network.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
@@ -49,6 +51,8 @@ export interface NodeGatewayDeps {
   credentials(): TlsCredentials;
   /** Returns the certificate for a service. Rejects if none is available at the moment. */
   certify(service: string): Promise<ServiceCertificate>;
+  /** Called with the project routes of each new table. */
+  projectsChanged?(routes: readonly ProjectRoute[]): void;
   /** Called when the gateway listens on a different port than before. */
   portChanged(): void;
   /** Called when the gateway rejects a tunnel from this address. */
@@ -167,10 +171,12 @@ export class NodeGateway {
 
   #applyRoutes(): void {
     if (this.#routes === null) return;
+    this.#deps.projectsChanged?.(this.#routes.projects ?? []);
     void this.#enqueue(async () => {
       const routes = this.#currentRoutes();
       if (this.#current !== null) this.#current.send({ kind: 'routes', routes });
-      if (routes.services.length === 0 && !routes.links?.length) this.#retire();
+      if (routes.services.length === 0 && !routes.links?.length && !routes.projects?.length)
+        this.#retire();
       else if (this.#current === null) await this.#launch(null);
     });
   }

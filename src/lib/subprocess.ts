@@ -11,6 +11,7 @@ export type Subprocess =
   | '__terminal'
   | '__accounts'
   | '__output'
+  | '__sockets'
   | '__files'
   | '__image'
   | '__mounts'

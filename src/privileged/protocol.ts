@@ -11,6 +11,10 @@ import type { SharedPath } from '../cluster/inventory/ports.ts';
 import type { LendingRules } from '../cluster/lending/model/rules.ts';
 import { ContainerOptions } from '../drivers/container/model/container-options.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
+import {
+  ProjectNetwork,
+  ProjectRoutes,
+} from '../drivers/network/projects/model/project-network.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -95,6 +99,7 @@ const launch = fields({
     terminal: Flag,
     ports: Type.Array(fields({ host: Port, container: Port, ...optional({ name: Name }) })),
     links: Type.Record(Name, Port),
+    project: ProjectNetwork,
     gpus: Type.Array(Name),
     devices: Type.Array(AbsolutePath),
     memoryBytes: Amount,
@@ -105,7 +110,8 @@ const launch = fields({
     diskBytes: Amount,
     leaseMs: Amount,
   }),
-} satisfies Record<keyof Launch, TSchema>);
+  // The daemon must not choose a namespace to join.
+} satisfies Record<Exclude<keyof Launch, 'joinedNetwork'>, TSchema>);
 
 /** The privileged process stores an assignment for the next daemon, and reads only its key. */
 const assignment = Type.Unsafe<Assignment>(Type.Object({ taskId: TaskId, attempt: Count }));
@@ -172,6 +178,9 @@ export const privilegedOperations = {
   'driver.check': operation(fields({ key, command: Texts, timeoutMs: Amount })).returns<
     string | null
   >(),
+  'driver.setProjectRoutes': operation(
+    fields({ nodeId: Text, routes: ProjectRoutes }),
+  ).returns<void>(),
   'driver.ownerOf': operation(fields({ pid: Count })).returns<AttemptKey | undefined>(),
   'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),

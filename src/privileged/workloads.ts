@@ -2,6 +2,7 @@
  * Creates the adapters that run workloads. They live in the privileged process on a node that was started
  * as root, and in the daemon on any other node.
  */
+
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import type { SharedDirectories } from '../cluster/inventory/ports.ts';
@@ -9,6 +10,8 @@ import { HostDirectories } from '../cluster/lending/shared-directories.ts';
 import { ContainerDriver, containerLevel } from '../drivers/container/container-driver.ts';
 import { routedDriver } from '../drivers/container/routed-driver.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
+import { withProjectNetworks } from '../drivers/network/projects/project-driver.ts';
+import { ProjectRecords } from '../drivers/network/projects/records.ts';
 import type { Terminals, WorkerDriver } from '../drivers/ports.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
 import { VolumeDirectories } from '../drivers/process/volumes.ts';
@@ -54,8 +57,14 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
     hiddenDirectories: [home],
   });
   const containers = { ...common, directory: join(home, 'containers'), env: process.env };
-  const driver =
-    levelMax < containerLevel ? exec : routedDriver(exec, new ContainerDriver(containers));
+  const container = levelMax < containerLevel ? undefined : new ContainerDriver(containers);
+  const driver = withProjectNetworks(container ? routedDriver(exec, container) : exec, {
+    clock,
+    log,
+    attemptsDirectory,
+    containers: container,
+    records: new ProjectRecords(home),
+  });
   const ptys = new HelperPtys({ clock, newMark: randomUUID });
   const isShellAllowed = textOf(config, 'worker.shell') === 'on';
   return {

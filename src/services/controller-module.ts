@@ -1,7 +1,7 @@
 /** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
 
 import type { Gateways } from '../gateway/controller/reports.ts';
-import { tunnelRoutes } from '../gateway/model/routes.ts';
+import { tunnelRoutes, withoutPortOptions } from '../gateway/model/routes.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
@@ -37,10 +37,11 @@ export function servicesModule(
   function routesFor(nodeId: string): OutgoingMessage[] {
     const { routes } = services;
     if (routes === null) return [];
-    const isUntrusted = later().queue.dispatcher.node(nodeId)?.isUntrusted !== false;
-    return [
-      { message_type: 'service_routes', data: isUntrusted ? tunnelRoutes(routes, nodeId) : routes },
-    ];
+    const node = later().queue.dispatcher.node(nodeId);
+    if (node?.isUntrusted !== false)
+      return [{ message_type: 'service_routes', data: tunnelRoutes(routes, nodeId) }];
+    const data = node.features.has('port_options') ? routes : withoutPortOptions(routes);
+    return [{ message_type: 'service_routes', data }];
   }
 
   function sendRoutes(nodeId: string): void {

@@ -173,10 +173,6 @@ export const taskLimits = {
   retainedFileReadersMax: 8,
   /** Services that one task can reach by name. */
   linksPerTaskMax: 32,
-  /** Host names of one member of a project network. */
-  networkNamesPerTaskMax: 32,
-  /** Networks of a project that one task can join. */
-  networksPerTaskMax: 16,
   /** Length of a secret name. */
   secretNameLengthMax: 64,
   /**

@@ -54,6 +54,7 @@ import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-hos
 import { throwImageNotFound } from './engine-images.ts';
 import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
+import { startNetworkContainer } from './network-container.ts';
 
 /** Limit on the size of `container.json`. */
 const recordBytesMax = 1 << 20;
@@ -635,6 +636,19 @@ export class ContainerDriver implements Driver {
 
   ownerOf(): Promise<undefined> {
     return Promise.resolve(undefined);
+  }
+
+  /** See `NetworkContainers`. */
+  async startNetworkContainer(launch: Launch, address: string) {
+    const { engine } = this.#host;
+    if (launch.isolationLevel < containerLevel || engine?.program !== 'docker') return undefined;
+    const name = `${nameOf(launch.directory)}-network`;
+    return { name, pid: await startNetworkContainer(engine, name, launch, address) };
+  }
+
+  /** If the engine is unavailable, its next start removes the container as an orphan. */
+  async removeNetworkContainer(name: string): Promise<void> {
+    await this.#host.engine?.remove(name).catch(() => undefined);
   }
 
   /** Whether this driver manages the attempt. */

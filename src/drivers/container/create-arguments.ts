@@ -6,7 +6,8 @@ import { driverLimits } from '../limits.ts';
 import { type PreparedMounts, writesToHost } from '../mounts/bind-mounts.ts';
 import { setuidCapabilities } from '../mounts/setuid-profile.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
-import type { Launch } from '../ports.ts';
+import { splitNetworkOptions } from '../network/projects/model/container-network.ts';
+import type { JoinedNetwork, Launch } from '../ports.ts';
 import { terminalPlaceholder } from '../process/launch-script.ts';
 import { secretFiles, secretsMountPath } from '../process/secret-files.ts';
 import type { ImageConfig } from './engine.ts';
@@ -85,7 +86,11 @@ export function createArguments(
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
     ...['--oom-score-adj', '500'],
-    ...optionArguments(launch),
+    ...optionArguments(
+      launch.joinedNetwork?.container === undefined
+        ? launch
+        : { ...launch, container: splitNetworkOptions(container).others },
+    ),
     ...(container.host_paths ?? []).flatMap(({ source, target, read_only: isReadOnly }) => [
       '--mount',
       bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
@@ -93,7 +98,9 @@ export function createArguments(
     // Disable core dumps only on Docker. If any `--ulimit` is given, Podman discards the limits in
     // its own configuration.
     ...(engine === 'podman' || container.ulimits?.core ? [] : ['--ulimit', 'core=0']),
-    ...networkOf(network === 'outbound' ? networkName : network),
+    ...(launch.joinedNetwork
+      ? joinedNetworkOf(engine, launch.joinedNetwork)
+      : networkOf(network === 'outbound' ? networkName : network)),
     ...hostsOf(launch.links ?? {}).flatMap(([host, address]) =>
       [host, `${host}.local`].flatMap((each) => ['--add-host', `${each}:${address}`]),
     ),
@@ -110,6 +117,18 @@ export function createArguments(
     ...(launch.stdin ? ['--interactive'] : []),
     ...[launch.image, ...(keepsEntrypoint ? command : args)],
   ];
+}
+
+function joinedNetworkOf(engine: string, { pid, container }: JoinedNetwork): string[] {
+  if (container !== undefined) return networkOf(`container:${container}`);
+  if (engine === 'podman') return networkOf(`ns:/proc/${pid}/ns/net`);
+  throw new MusterError(
+    'UNSATISFIABLE',
+    'a Docker container cannot share the network of a sandbox',
+    {
+      suggestion: 'run both services with the same isolation level',
+    },
+  );
 }
 
 function networkOf(name: string | undefined): string[] {

@@ -12,6 +12,8 @@ export interface SandboxHost {
   readonly seccompFile: string;
   /** resolv.conf for attempts with their own network and outbound access, as runners see it. */
   readonly resolverFile: string;
+  /** resolv.conf for the members of a project network, as runners see it. */
+  readonly projectResolverFile: string;
   readonly hiddenDirectories: readonly string[];
   /**
    * Whether runners can stay in an empty network namespace. Otherwise each sandbox creates one,
@@ -77,6 +79,8 @@ export const programNames = [
   'tini-static',
   'catatonit',
   'docker-init',
+  'nft',
+  'sleep',
 ] as const;
 
 /** Paths of the programs that the driver uses. Undefined for those that are not installed. */

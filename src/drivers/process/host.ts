@@ -11,6 +11,7 @@ import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
+import { projectResolver } from '../network/projects/model/topology.ts';
 import { findOciRuntime } from '../oci/support.ts';
 import { isSeccompArchitecture, seccompFilter, withoutSetuid } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
@@ -200,6 +201,10 @@ async function prepareSandbox(
     await replaceFile(join(attemptsDirectory, enterFilterFile + suffix), enterFilter);
   }
   await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
+  await replaceFile(
+    join(driverDirectory, 'project-resolv.conf'),
+    `nameserver ${projectResolver}\n`,
+  );
   const system = await prepareSystemView(join(driverDirectory, 'etc'));
   const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
   const processCountWrapper = await findProcessCountWrapper(programs);
@@ -214,6 +219,7 @@ async function prepareSandbox(
       system: { ...system, etcDirectory: join(visibleDriverDirectory, 'etc') },
       seccompFile: join(visibleDriverDirectory, 'seccomp'),
       resolverFile: join(visibleDriverDirectory, 'resolv.conf'),
+      projectResolverFile: join(visibleDriverDirectory, 'project-resolv.conf'),
       hiddenDirectories: [...hiddenDirectories, attemptsDirectory],
       hasEmptyNetworks: await canMakeNetworks(programs),
       processCountWrapper,

@@ -164,6 +164,7 @@ async function prepareSandbox(
  */
 export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork {
   if (launch.isolationLevel < 2 || launch.network === 'host') return 'host';
+  if (launch.joinedNetwork) return launch.joinedNetwork;
   if (launch.network === 'outbound') return 'online';
   // If runners cannot have empty namespaces, use a runner on the host network. bwrap then creates
   // an empty namespace for the attempt.

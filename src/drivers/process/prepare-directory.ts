@@ -153,8 +153,12 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
       temporaryDirectory: join(visibleDirectory, 'tmp'),
       groupDirectory: group?.exposedDirectory,
       env,
-      network: launch.network !== 'none',
-      resolverFile: settings.network === 'online' ? sandbox.resolverFile : undefined,
+      network: launch.network !== 'none' || launch.joinedNetwork !== undefined,
+      resolverFile: launch.joinedNetwork
+        ? sandbox.projectResolverFile
+        : settings.network === 'online'
+          ? sandbox.resolverFile
+          : undefined,
       hostsFile: launch.links && join(visibleDirectory, 'hosts'),
       newNetwork: launch.network === 'none' && settings.network === 'host',
       devices: await openDevices(settings, visibleDirectory),

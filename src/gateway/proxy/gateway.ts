@@ -2,6 +2,7 @@
  * The reverse proxy of one node. It terminates TLS, selects certificates by SNI, and dispatches
  * each connection to HTTP/1.1, HTTP/2 or a tunnel from another gateway.
  */
+
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import {
@@ -11,6 +12,8 @@ import {
 } from 'node:net';
 import type { SecureContext, Server, TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
+import type { Protocol } from '../../drivers/network/model/network-mode.ts';
+import type { ProjectAccess } from '../../drivers/network/projects/sockets.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import {
   ConnectionLimit,
@@ -33,8 +36,10 @@ import type { ProxyError } from './error-response.ts';
 import { Http1Connection } from './http1-connection.ts';
 import type { Http2Connections } from './http2-connections.ts';
 import { LoadBalancer } from './load-balancer.ts';
+import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
 import { Tunnels, tunnelProtocol } from './tunnels.ts';
+import { UdpProxy } from './udp-proxy.ts';
 
 /** Interval of the timeout sweep, which runs only while there are connections. */
 const sweepMs = 1000;
@@ -47,12 +52,12 @@ export interface GatewayDeps {
   readonly nodeId: string;
   readonly credentials: TlsCredentials;
   readonly loopback: Loopback;
-  readonly networks: LinkedNetworks;
+  readonly networks: LinkedNetworks & ProjectAccess;
   /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
   /** Called when a client that is not a trusted node tries to open a tunnel. */
   tunnelRejected(address: string): void;
-  isPortTaken(host: string, port: number): Promise<boolean>;
+  isPortTaken(host: string, port: number, protocol: Protocol): Promise<boolean>;
   /**
    * Steers new connections to the other listeners on the same ports. Resolves when these servers
    * may close.
@@ -102,6 +107,8 @@ export class Gateway {
   readonly #tunnels: Tunnels;
   readonly #published: PublishedPorts;
   readonly #linked: LinkedPorts;
+  readonly #udp: UdpProxy;
+  readonly #projects: ProjectProxy;
   #cancelSweep: (() => void) | null = null;
   #onDrained: (() => void) | null = null;
   #isTunnelOnly = false;
@@ -121,8 +128,12 @@ export class Gateway {
     this.replicas = new LoadBalancer({ clock, ownNodeId, connections });
     const trackConnection = (socket: Socket) => this.#track(socket);
     const shared = { clock, replicas: this.replicas, trackConnection };
+    const tunnels = this.#tunnels;
+    this.#udp = new UdpProxy({ ...shared, ownNodeId, loopback, tunnels });
+    this.#projects = new ProjectProxy({ clock, ownNodeId, tunnels, networks: deps.networks });
     this.#published = new PublishedPorts({
       ...shared,
+      udp: this.#udp,
       failed: deps.publishFailed,
       isPortTaken: deps.isPortTaken,
       isOwnHost: (host) =>
@@ -170,7 +181,7 @@ export class Gateway {
     await listening(server);
     this.#server = server;
     this.#published.listen(host, [this.port, ...ownPorts], published);
-    await this.#linked.listen();
+    await Promise.all([this.#linked.listen(), this.#projects.listen()]);
   }
 
   /**
@@ -196,7 +207,11 @@ export class Gateway {
       for (const client of this.#clients.values()) client.retire();
     }
     this.replicas.setRoutes(routes);
-    this.#published.setPorts(routes.services.flatMap(({ port }) => port ?? []));
+    this.#published.setPorts(
+      routes.services.flatMap(({ port, ...more }) => (port === undefined ? [] : { port, ...more })),
+    );
+    this.#udp.sweep();
+    this.#projects.setRoutes(routes.projects ?? []);
     this.accessLog.pruneServices((name) => this.replicas.has(name));
     for (const name of this.#serviceContexts.keys()) {
       if (!this.replicas.has(name)) this.#serviceContexts.delete(name);
@@ -261,6 +276,8 @@ export class Gateway {
     this.#plainServer?.close();
     this.#published.close();
     this.#linked.close();
+    this.#udp.close();
+    this.#projects.close();
     this.#server = null;
     this.#plainServer = null;
   }
@@ -390,7 +407,12 @@ export class Gateway {
   #accept(socket: TLSSocket): boolean {
     if (socket.alpnProtocol === tunnelProtocol) {
       const address = addressOf(socket);
-      const isAllowed = this.#tunnels.serve(socket, this.replicas);
+      const isAllowed = this.#tunnels.serve(
+        socket,
+        this.replicas,
+        (kind, target) =>
+          this.#udp.acceptTunnel(kind, target) ?? this.#projects.acceptTunnel(kind, target),
+      );
       if (!isAllowed) this.#deps.tunnelRejected(address);
       return isAllowed;
     }

@@ -2,6 +2,7 @@
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   chooseReplica,
+  publishedPortKey,
   type ReplicaLoad,
   type ServiceReplica,
   type ServiceRoute,
@@ -24,9 +25,6 @@ const probeIntervalMs = 5000;
  * minutes.
  */
 const responseTimeoutMs = 10 * 60_000;
-
-/** The routing key of a published port. It cannot collide with a host name. */
-export const publishedPortKey = (port: number) => `:${port}`;
 
 interface MutableReplicaLoad extends ReplicaLoad {
   outstanding: number;
@@ -120,11 +118,13 @@ export class LoadBalancer {
         replicas,
       ]),
     );
-    const keyOf = ({ name, port }: ServiceRoute) =>
-      port === undefined ? name : publishedPortKey(port);
+    const keyOf = ({ name, port, ...more }: ServiceRoute) =>
+      port === undefined ? name : publishedPortKey({ port, ...more });
     this.#services = new Map(services.map((route) => [keyOf(route), route.replicas]));
     this.#published = new Map(
-      services.flatMap(({ name, port }) => (port === undefined ? [] : [[port, name]])),
+      services.flatMap(({ name, port, protocol }) =>
+        port === undefined || protocol ? [] : [[port, name]],
+      ),
     );
     this.#stopped = new Set(services.flatMap((one) => (one.is_stopped ? [keyOf(one)] : [])));
     this.#sticky = new Set(services.flatMap((one) => (one.is_sticky ? [keyOf(one)] : [])));
@@ -132,6 +132,11 @@ export class LoadBalancer {
       [...services, ...links].flatMap(({ replicas }) => replicas.map(({ id }) => id)),
     );
     this.sweep();
+  }
+
+  /** Whether the routing table lists the replica. */
+  isRouted(replicaId: string): boolean {
+    return this.#ids.has(replicaId);
   }
 
   isSticky(service: string): boolean {

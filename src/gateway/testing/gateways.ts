@@ -1,4 +1,5 @@
 /** Test helpers that run gateways and upstream servers in the test process. */
+
 import { once } from 'node:events';
 import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -9,6 +10,7 @@ import { createCertificateRequest } from '../../cluster/pki/x509/certificate-req
 import { MachineLoopback } from '../../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../../drivers/network/free-port.ts';
 import { AttemptNetworks } from '../../drivers/network/network-namespaces.ts';
+import { ProjectRecords } from '../../drivers/network/projects/records.ts';
 import { handOverPorts } from '../../lib/net/reuse-port.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
@@ -65,6 +67,8 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
         networks: {
           linkedNetworks: () => [],
           watch() {},
+          projects: new ProjectRecords('/nowhere'),
+          openProjectSocket: () => Promise.reject(new Error('no projects')),
           listen: () => Promise.reject(new Error('no links')),
         },
         publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),

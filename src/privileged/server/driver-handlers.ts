@@ -85,6 +85,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.usage': ({ key }) => driver.usage(key),
     'driver.load': ({ key }) => driver.load(key),
     'driver.check': ({ key, command, timeoutMs }) => driver.check(key, command, timeoutMs),
+    'driver.setProjectRoutes': async (routes) => await driver.setProjectRoutes?.(routes),
     'driver.ownerOf': ({ pid }) => driver.ownerOf(pid),
     'driver.removeVolume': ({ name }) => driver.removeVolume(name),
     'driver.removeCache': ({ name }) => driver.removeCache(name),

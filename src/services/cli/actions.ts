@@ -17,6 +17,7 @@ import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { AccessLogEntryView, ServiceView } from '../api.ts';
+import { withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady } from './deployment.ts';
 
@@ -86,7 +87,7 @@ export async function updateService(
 
 async function serviceSpec(cli: Cli, command: Arguments, options: DeployOptions) {
   const spec = await prepareSpec(cli, command, options, false);
-  const open = options.publish ? publishedPorts(spec.ports, options.publish) : spec.ports;
+  const open = options.publish ? withPublishedPorts(spec.ports, options.publish) : spec.ports;
   const ports = options.expose ? withPrivatePorts(open, options.expose) : open;
   return { ...spec, ...(ports && { ports }), ...healthOf(options) };
 }
@@ -97,7 +98,9 @@ function withPrivatePorts(
   texts: readonly string[],
 ): NonNullable<TaskSpec['ports']> {
   const ports = { ...open };
-  const published = Object.values(open).flatMap(({ publish }) => publish ?? []);
+  const published = Object.values(open).flatMap(({ number, publish, protocol }) =>
+    publish === undefined || protocol === 'udp' ? [] : (number ?? publish),
+  );
   for (const [name, port] of Object.entries(portsOf(texts, '--expose'))) {
     if (Object.hasOwn(open, name) || published.includes(port.number ?? 0)) {
       const problem = `port ${port.number ?? name} cannot be both public and private`;
@@ -106,25 +109,6 @@ function withPrivatePorts(
       });
     }
     ports[name] = { ...port, private: true };
-  }
-  return ports;
-}
-
-/** Applies `--publish`: `5432:tcp` maps to the port with that number, or else to the first port. */
-function publishedPorts(
-  existing: NonNullable<TaskSpec['ports']> = {},
-  texts: readonly string[],
-): NonNullable<TaskSpec['ports']> {
-  const ports = { ...existing };
-  for (const text of texts) {
-    const number = Number(/^(\d{1,5})(?::tcp)?$/.exec(text)?.[1]);
-    if (!(number >= 1 && number <= 65_535)) {
-      throw invalidFlagValue('--publish', text, { suggestion: 'use the form --publish 5432:tcp' });
-    }
-    const names = Object.keys(ports);
-    const name = names.find((each) => ports[each]?.number === number) ?? names[0];
-    if (name === undefined) ports[`port_${number}`] = { number, publish: number };
-    else ports[name] = { ...ports[name], publish: number };
   }
   return ports;
 }

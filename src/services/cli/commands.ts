@@ -165,7 +165,8 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       'fixed port and HTTP health check',
     ],
     ['muster deploy site --image nginx:1 --port 80', 'run a container image'],
-    ['muster deploy db --publish 5432:tcp -- ./db', 'TCP port 5432 on every node'],
+    ['muster deploy db --publish 5432 -- ./db', 'TCP port 5432 on every node'],
+    ['muster deploy dns --publish 53:5353/udp -- ./dns', 'UDP port 53, forwarded to port 5353'],
     ['muster deploy db --expose 5432 -- ./db', 'private: reachable with --link db:5432'],
     ['muster deploy bot --env TOKEN -- ./bot', 'a service without ports'],
     ['muster deploy -f compose.yaml', 'all services of a Compose file, or the named ones'],
@@ -177,7 +178,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       word: 'each',
       parse: (text) => parseNumber(text, replicasRange),
     })
-    .repeated('--publish <port:tcp>', 'publish a TCP port on every node, e.g. for a database')
+    .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]')
     .option('--sticky', 'keep each client on one replica with a cookie (sticky sessions)')
     .option('--no-sticky', 'turn sticky sessions off again')
     .option('--adopt', 'take over services and volumes that do not belong to this Compose project')

@@ -5,6 +5,7 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
+import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -29,6 +30,11 @@ import {
 } from '../compose/controller.ts';
 import { inProject, isSameProject } from '../compose/model/project.ts';
 import {
+  checkPublishAddresses,
+  checkPublishedPorts,
+  publishedPortsOf,
+} from '../model/published-ports.ts';
+import {
   earlierVersions,
   type GroupMember,
   rolledBack,
@@ -39,7 +45,8 @@ import {
   withNewVersion,
 } from '../model/service.ts';
 import type { Volumes } from '../volumes/controller.ts';
-import { desiredReplicaCount, membersOf, publishedPortsOf, type Services } from './services.ts';
+import { checkProjectAddress } from './project-routes.ts';
+import { desiredReplicaCount, membersOf, type Services } from './services.ts';
 
 /**
  * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
@@ -218,9 +225,10 @@ export class ServiceOperations {
     await this.#deps.tasks.check(spec);
     this.#checkReferences(caller, spec, known);
     const alreadyPublished =
-      known === undefined ? [] : publishedPortsOf(known.spec).map(({ port }) => port);
+      known === undefined ? [] : publishedPortsOf(known.spec).map(publishedPortKey);
     const privileged = publishedPortsOf(spec).find(
-      ({ port }) => port < firstUnprivilegedPort && !alreadyPublished.includes(port),
+      (one) =>
+        one.port < firstUnprivilegedPort && !alreadyPublished.includes(publishedPortKey(one)),
     );
     if (privileged !== undefined && !hasRole(caller.principal.role, 'operator')) {
       throw privilegedPort(privileged.port);
@@ -325,33 +333,21 @@ export class ServiceOperations {
     return this.#view(service);
   }
 
-  /**
-   * Throws if a published port is already in use, or if the cluster has too many published ports.
-   */
-  #checkPublishedPorts({ name, spec }: ServiceRecord): void {
-    const own = publishedPortsOf(spec).map(({ port }) => port);
-    if (own.length === 0) return;
-    const others = this.#deps.services.all.filter((other) => other.name !== name);
-    const taken = others.flatMap((other) =>
-      publishedPortsOf(other.spec).map(({ port }) => ({ port, by: other.name })),
+  /** Throws if the service's published ports or project address conflict with those of another service. */
+  #checkPublishedPorts(service: ServiceRecord): void {
+    const { services, queue } = this.#deps;
+    const others = services.all.filter((other) => other.name !== service.name);
+    checkPublishedPorts(service.spec, others);
+    checkProjectAddress(service, others);
+    const known = services.find(service.name);
+    if (known?.spec === service.spec) return;
+    const interfaces = [...queue.dispatcher.nodes()].flatMap(
+      ({ registration }) => registration?.hardware_specs.network_interfaces ?? [],
     );
-    const duplicate = own.find((port, at) => own.indexOf(port) !== at);
-    const conflict = taken.find(({ port }) => own.includes(port));
-    if (conflict !== undefined || duplicate !== undefined) {
-      throw new MusterError(
-        'CONFLICT',
-        `port ${conflict?.port ?? duplicate} is already published`,
-        {
-          details: `the port forwards to ${conflict?.by ?? 'another port of this service'}`,
-          suggestion: 'publish a different port',
-        },
-      );
-    }
-    if (own.length + taken.length > gatewayLimits.publishedPortsMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'too many published ports', {
-        details: `the limit is ${gatewayLimits.publishedPortsMax}`,
-      });
-    }
+    checkPublishAddresses(
+      service.spec,
+      interfaces.map(({ address }) => address),
+    );
   }
 
   /**
@@ -360,11 +356,11 @@ export class ServiceOperations {
    */
   async #viewsWithPorts(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
     const isPublished = services.some(({ spec }) => publishedPortsOf(spec).length > 0);
-    const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<number, string>();
+    const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<string, string>();
     return services.map((service) => {
       const view = this.#view(service);
       const [problem = null] = publishedPortsOf(service.spec).flatMap(
-        ({ port }) => taken.get(port) ?? [],
+        (port) => taken.get(portText(port)) ?? [],
       );
       return { ...view, reason: view.reason ?? problem };
     });

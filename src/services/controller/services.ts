@@ -40,6 +40,7 @@ import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { blobsOf, hostMountsOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
 import { serviceLimits } from '../limits.ts';
+import { publishedPortsOf } from '../model/published-ports.ts';
 import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
 import {
   dataNodeOf,
@@ -55,6 +56,7 @@ import {
   type ServiceRecord,
   specForReplicaNumber,
 } from '../model/service.ts';
+import { projectRoutesOf, replicaEquivalents } from './project-routes.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */
 const queueFullRetryMs = 10_000;
@@ -293,10 +295,14 @@ export class Services implements Reconciler {
   /** Rebuilds the routing table and publishes it if it has changed. */
   #route(at: Moment, tasks: Dispatcher): void {
     const services = this.all.filter(({ spec }) => spec.ports !== undefined);
-    const pending = services.flatMap(({ id, name }) =>
+    const routed = this.all.filter(
+      ({ spec }) => (spec.ports ?? spec.project_network) !== undefined,
+    );
+    const pending = routed.flatMap(({ id, name }) =>
       this.#hasReplicaReports(at, tasks, id) ? [] : [name],
     );
-    let left: number = serviceLimits.routedReplicasMax;
+    const projects = projectRoutesOf(this.all, tasks, (nodeId) => this.#gatewayOf(tasks, nodeId));
+    let left = serviceLimits.routedReplicasMax - replicaEquivalents(projects);
     const routes: ServiceRoute[] = [];
     const links: LinkRoute[] = [];
     for (const { id, name, spec, isStopped, isSticky, replicas: wanted } of services) {
@@ -315,16 +321,26 @@ export class Services implements Reconciler {
         const replicas = replicasAt((replica) => gatewayPortName(spec, replica));
         routes.push({ name, replicas, ...stopped, ...(isSticky && { is_sticky: true }) });
       }
-      for (const { name: portName, port } of publishedPortsOf(spec)) {
-        const replicas = replicasAt((it) => (isPrivatePort(it, portName) ? undefined : portName));
-        routes.push({ name, port, replicas, ...stopped });
+      for (const { name: portName, ...published } of publishedPortsOf(spec)) {
+        const replicas = replicasAt((it) =>
+          isPrivatePort(it, portName) ||
+          (it.ports?.[portName]?.protocol ?? 'tcp') !== (published.protocol ?? 'tcp')
+            ? undefined
+            : portName,
+        );
+        routes.push({ name, ...published, replicas, ...stopped });
       }
       const specs = [spec, ...serving.map(({ record }) => record.spec)];
-      if (specs.some(({ ports = {} }) => Object.values(ports).some((port) => port.private))) {
+      if (
+        specs.some(({ ports = {} }) =>
+          Object.values(ports).some((port) => port.private || port.publish_address),
+        )
+      ) {
         links.push({ name, replicas: replicasAt(linkedPortName) });
       }
-      for (const { number: port } of Object.values(spec.ports ?? {}).slice(1)) {
-        if (port === undefined || serving.length === 0 || left === 0) continue;
+      for (const { number: port, protocol } of Object.values(spec.ports ?? {}).slice(1)) {
+        if (port === undefined || protocol === 'udp' || serving.length === 0 || left === 0)
+          continue;
         // The routing table must fit in one message, so its number of replicas is limited. This
         // extra route takes space too, so count it as one replica.
         left -= 1;
@@ -334,6 +350,7 @@ export class Services implements Reconciler {
     const next = {
       services: routes,
       ...(links.length > 0 && { links }),
+      ...(projects.length > 0 && { projects }),
       ...(pending.length > 0 && { pending }),
     };
     if (isDeepStrictEqual(next, this.#routes)) return;
@@ -354,11 +371,15 @@ export class Services implements Reconciler {
     const port = portName === undefined ? undefined : task.readiness?.ports[portName];
     if (port === undefined || nodeId === null || cancelReason !== null) return [];
     if (!isTrustedFor(tasks.node(nodeId) ?? {}, task.record.spec)) return [];
+    const gateway = this.#gatewayOf(tasks, nodeId);
+    return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway }];
+  }
+
+  #gatewayOf(tasks: Dispatcher, nodeId: string): { readonly gateway?: string } {
     const host = this.#deps.addressOf(nodeId);
     const gatewayPort = tasks.node(nodeId)?.registration?.gateway_port;
     const isReached = host !== undefined && gatewayPort !== undefined;
-    const gateway = isReached ? { gateway: addressText({ host, port: gatewayPort }) } : {};
-    return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway }];
+    return isReached ? { gateway: addressText({ host, port: gatewayPort }) } : {};
   }
 
   newId(): string {
@@ -376,20 +397,6 @@ function gatewayPortName(service: TaskSpec, replica: TaskSpec): string | undefin
   );
   return publicPortNames(replica).find(
     (name) => !isPrivatePort(service, name) && !hidden.includes(replica.ports?.[name]?.number ?? 0),
-  );
-}
-
-interface PublishedPort {
-  readonly name: string;
-  readonly port: number;
-}
-
-/**
- * The gateway ports that a spec publishes, each with the name of the task port that it forwards to.
- */
-export function publishedPortsOf({ ports = {} }: TaskSpec): readonly PublishedPort[] {
-  return Object.entries(ports).flatMap(([name, { publish: port }]) =>
-    port === undefined ? [] : [{ name, port }],
   );
 }
 

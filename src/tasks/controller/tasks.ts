@@ -46,6 +46,7 @@ import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
 import { findTask } from './find-task.ts';
 import type { TaskNotifications } from './notifications.ts';
 import { checkPrivilegedAccess } from './privileged-access.ts';
+import { checkProjectAccess } from './project-access.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
 import { type servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
@@ -390,6 +391,8 @@ export class TaskOperations {
       if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
         this.checkNoDisclosure(caller, first, `the volume ${name}`, 'choose another name');
     }
+    if (spec.project_network)
+      this.#checkProjectAccess(caller, spec.project_network.project, holder);
     this.checkLinks(caller, { links });
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
@@ -436,6 +439,20 @@ export class TaskOperations {
         suggestion: 'link to a service of your own, or ask an operator to run this work',
       });
     }
+  }
+
+  #checkProjectAccess(caller: AuthenticatedCaller, project: string, holder?: Owned): void {
+    const access = {
+      isOperator: hasRole(caller.principal.role, 'operator'),
+      owns: (thing: Owned) => this.isOwner(caller, thing),
+      trusts: (thing: Owned) => this.#mayShareWith(caller, thing),
+    };
+    checkProjectAccess(
+      { ...this.#deps, tasks: this.#deps.queue.dispatcher },
+      project,
+      access,
+      holder,
+    );
   }
 
   /**

@@ -7,6 +7,7 @@ import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
+import { checkPortOptions, checkProjectNetwork } from './check-network.ts';
 import { checkMountPoints, syntaxProblem } from './mount-points.ts';
 import { needsSandbox } from './placement/demand.ts';
 import { parseNodeSelector } from './placement/selector.ts';
@@ -44,6 +45,8 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkHealth,
   checkPublished,
   checkPrivatePorts,
+  checkPortOptions,
+  checkProjectNetwork,
   checkLinks,
   checkHostNetwork,
   checkEnvironment,
@@ -123,7 +126,10 @@ function checkPublished({ lifetime, ports }: TaskSpec): Violation | undefined {
 
 function checkPrivatePorts({ ports = {} }: TaskSpec): Violation | undefined {
   const entries = Object.entries(ports);
-  for (const [index, [name, { number, publish, private: isPrivate }]] of entries.entries()) {
+  for (const [
+    index,
+    [name, { number, publish, protocol = 'tcp', private: isPrivate }],
+  ] of entries.entries()) {
     if (!isPrivate) continue;
     const field = `ports/${name}`;
     if (publish !== undefined) {
@@ -135,7 +141,12 @@ function checkPrivatePorts({ ports = {} }: TaskSpec): Violation | undefined {
         `this port needs a number so that links can select it, such as ${name}=9000`,
       );
     }
-    if (number !== undefined && entries.some(([, it]) => it.number === number && !it.private)) {
+    if (
+      number !== undefined &&
+      entries.some(
+        ([, it]) => it.number === number && (it.protocol ?? 'tcp') === protocol && !it.private,
+      )
+    ) {
       return violation(field, `port ${number} is both public and private; list it only once`);
     }
   }

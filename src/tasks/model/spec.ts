@@ -4,10 +4,10 @@
  * is used in the API, the store and the control link.
  */
 import { ContainerOptions } from '../../drivers/container/model/container-options.ts';
+import { ProjectNetwork } from '../../drivers/network/projects/model/project-network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { memoryLimits } from '../../memory/limits.ts';
 import { taskLimits } from '../limits.ts';
-import { ProjectNetwork } from './project-network.ts';
 
 export const priorities = { low: 1, normal: 2, high: 3, urgent: 4 } as const;
 export type PriorityName = keyof typeof priorities;

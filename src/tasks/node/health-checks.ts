@@ -5,11 +5,13 @@
  * ready within `start_ms`, or if three consecutive probes fail after it was ready. At most one
  * probe runs at a time.
  */
+
 import type { Driver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Readiness } from '../model/outcome.ts';
+import { firstTcpPortName } from '../model/port-spec.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 
@@ -66,14 +68,17 @@ export class HealthWatch {
   async #probe(): Promise<void> {
     const { taskId, attempt, spec, ports = {} } = this.#assignment;
     const settings = healthSettings(spec);
-    const [[name, port] = ['', 0]] = Object.entries(ports);
+    const name = firstTcpPortName(spec) ?? '';
+    const port = ports[name] ?? 0;
     const { ports: ownPorts, driver, directory } = this.#deps;
     const { command, http, timeout_ms: timeoutMs } = settings;
     const found =
       (await ownPorts.findPortConflict(Object.values(ports), directory)) ??
       (command
         ? await driver.check({ taskId, attempt }, command, timeoutMs)
-        : await ownPorts.probe(port, timeoutMs, http));
+        : port === 0
+          ? null
+          : await ownPorts.probe(port, timeoutMs, http));
     // Report the port number that the program listens on, not the mapped host port.
     const programPort = spec.ports?.[name]?.number ?? port;
     const problem = found?.replace(`port ${port}`, `port ${programPort}`) ?? null;

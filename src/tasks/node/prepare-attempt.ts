@@ -192,10 +192,10 @@ function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>
 /**
  * Environment variables that specify where to listen. They are also expanded in command arguments.
  */
-function portVariables(ports: readonly Port[]): Readonly<Record<string, string>> {
+function portVariables(ports: readonly Port[], host: string): Readonly<Record<string, string>> {
   const [first] = ports;
   if (first === undefined) return {};
-  const variables: Record<string, string> = { HOST: '127.0.0.1', PORT: String(first.container) };
+  const variables: Record<string, string> = { HOST: host, PORT: String(first.container) };
   for (const { name, container } of ports) {
     variables[`MUSTER_PORT_${name.toUpperCase()}`] = String(container);
   }
@@ -239,7 +239,9 @@ function launchOf(
   const isContainer = isolationLevel >= isolationLevels.container;
   const ports = portsOf(preparation.assignment, hasOwnNetwork);
   // Programs listen on loopback. Only the gateway exposes them to the network.
-  const portNames = portVariables(ports);
+  // The members of a project also connect to each other.
+  const { project_network: project } = spec;
+  const portNames = portVariables(ports, project ? '0.0.0.0' : '127.0.0.1');
   const leaseMs = preparation.leaseLeftMs();
   if (leaseMs <= 0) {
     throw new MusterError('UNAVAILABLE', "the attempt's lease expired before its process started");
@@ -288,6 +290,7 @@ function launchOf(
     ...(spec.workdir !== undefined && { workdir: posix.resolve('/work', spec.workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),
     ...(spec.links && { links: spec.links }),
+    ...(project && { project: { ...project, internal: network === 'none' } }),
     ...(isContainer && { gpus: reserved }),
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
     ...(cpus === undefined ? {} : { cpus }),

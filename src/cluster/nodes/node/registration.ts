@@ -67,7 +67,9 @@ export function registration(
     capabilities: [...new Set([...listOf(config, 'worker.tags'), ...tags])].slice(0, tagsMax),
     drivers: [runs.driver],
     features: features.filter(
-      (name) => name !== 'links' || runs.policy.network_features.includes('ports'),
+      (name) =>
+        (name !== 'links' || runs.policy.network_features.includes('ports')) &&
+        (name !== 'project_network' || runs.policy.network_features.includes('projects')),
     ),
     isolation_levels: [...runs.isolationLevels],
     policy: runs.policy,

@@ -31,5 +31,6 @@ export function hostsText(
   extraHosts: readonly (readonly [name: string, address: string])[],
 ): string {
   const extra = extraHosts.map(([name, address]) => `${address} ${name}`);
-  return [base.trimEnd(), ...extra, `127.0.0.1 ${hostname}`, ''].join('\n');
+  const own = extraHosts.some(([name]) => name === hostname) ? [] : [`127.0.0.1 ${hostname}`];
+  return [base.trimEnd(), ...extra, ...own, ''].join('\n');
 }

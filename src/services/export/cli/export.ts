@@ -82,6 +82,10 @@ async function forKubernetes(
     const { omitted } = podSettingsOf(spec?.container);
     if (omitted.length > 0)
       await cli.note(`${name}: Kubernetes has no equivalent of: ${omitted.join(', ')}`);
+    if (spec?.project_network === undefined) continue;
+    await cli.note(
+      `${name}: its project network is not exported; in Kubernetes, other services reach it only as ${name}, on its declared ports`,
+    );
   }
   const linkedAt = (name: string) => exported.flatMap(({ spec }) => spec?.links?.[name] ?? []);
   const linkedBy = (name: string) =>

@@ -12,6 +12,7 @@ import type {
 } from 'kubernetes-types/core/v1.js';
 import type { Ingress, NetworkPolicy } from 'kubernetes-types/networking/v1.js';
 import { stringify } from 'yaml';
+import { publishAddressOf } from '../../../tasks/model/port-spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../tasks/model/storage-spec.ts';
 import type { ServiceView } from '../../api.ts';
 import { podSettingsOf } from './container-settings.ts';
@@ -42,8 +43,8 @@ export function kubernetesObjects(
   if (spec === undefined) throw new Error('the service has no spec');
   const labels = { app: name };
   const ports = portsOf(spec);
-  const entry = ports.find(({ isPrivate }) => !isPrivate);
   const settings = podSettingsOf(spec.container);
+  const entry = ports.find(isRoutable);
   const pod = {
     replicas,
     selector: { matchLabels: labels },
@@ -87,6 +88,8 @@ interface NamedPort {
   readonly name: string;
   readonly number: number;
   readonly isPrivate: boolean;
+  /** Absent: TCP. */
+  readonly protocol?: 'UDP';
 }
 
 /**
@@ -96,17 +99,32 @@ interface NamedPort {
 function portsOf({ ports = {} }: Spec): readonly NamedPort[] {
   let free = firstPort;
   const taken = new Set(Object.values(ports).map(({ number }) => number));
-  return Object.entries(ports).map(([name, { number, private: isPrivate = false }]) => {
+  return Object.entries(ports).map(([name, port]) => {
+    const isPrivate = port.private === true || publishAddressOf(port) !== undefined;
     // A public port must not get the number of a private port.
     while (taken.has(free)) free++;
-    return { name, number: number ?? free++, isPrivate };
+    return {
+      name,
+      number: port.number ?? free++,
+      isPrivate,
+      ...(port.protocol === 'udp' && { protocol: 'UDP' }),
+    };
   });
+}
+
+function protocolOf({ protocol }: NamedPort) {
+  return protocol && { protocol };
+}
+
+function isRoutable({ isPrivate, protocol }: NamedPort): boolean {
+  return !isPrivate && protocol === undefined;
 }
 
 function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Container {
   const { image = '', entrypoint = [], command, resources = {} } = spec;
   const numbers = new Map(ports.map((port) => [`MUSTER_PORT_${port.name.toUpperCase()}`, port]));
   const [first] = ports;
+  const probed = ports.find(({ protocol }) => protocol === undefined);
   if (first !== undefined) numbers.set('PORT', first);
   const known = [...numbers].map(([variable, port]) => [variable, String(port.number)] as const);
   const limits = {
@@ -142,11 +160,15 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ],
     ...ifNotEmpty(
       'ports',
-      ports.map((port) => ({ name: portName(port), containerPort: port.number })),
+      ports.map((port) => ({
+        name: portName(port),
+        containerPort: port.number,
+        ...protocolOf(port),
+      })),
     ),
     ...(Object.keys(limits).length > 0 && { resources: { limits } }),
-    ...(first !== undefined && { readinessProbe: probeOf(spec, first) }),
     ...settings.container,
+    ...(probed !== undefined && { readinessProbe: probeOf(spec, probed) }),
     ...ifNotEmpty('volumeMounts', mounts),
   };
 }
@@ -199,7 +221,12 @@ function serviceOf(
   linkedAt: readonly number[],
 ): Service {
   const declared = ports.map((port) => {
-    return { name: portName(port), port: servicePortOf(port, ports), targetPort: port.number };
+    return {
+      name: portName(port),
+      port: servicePortOf(port, ports),
+      targetPort: port.number,
+      ...protocolOf(port),
+    };
   });
   const others = new Set(linkedAt.filter((port) => !declared.some((one) => one.port === port)));
   const linked = [...others].map((port) => {
@@ -216,7 +243,7 @@ function serviceOf(
 
 /** The first public port is port 80 of the Service, unless another port has that number. */
 function servicePortOf(port: NamedPort, ports: readonly NamedPort[]): number {
-  const isEntry = port === ports.find(({ isPrivate }) => !isPrivate);
+  const isEntry = port === ports.find(isRoutable);
   return isEntry && !ports.some(({ number }) => number === 80) ? 80 : port.number;
 }
 
@@ -226,7 +253,9 @@ function policyOf(
   ports: readonly NamedPort[],
   linkedBy: readonly string[],
 ): NetworkPolicy {
-  const open = ports.flatMap(({ number, isPrivate }) => (isPrivate ? [] : [{ port: number }]));
+  const open = ports.flatMap((port) =>
+    port.isPrivate ? [] : [{ port: port.number, ...protocolOf(port) }],
+  );
   const from = linkedBy.map((app) => ({ podSelector: { matchLabels: { app } } }));
   return {
     apiVersion: 'networking.k8s.io/v1',

@@ -82,6 +82,8 @@ export const features = [
   'memory_outputs',
   'host_network',
   'project_network',
+  // Not a field: the `protocol` and `publish_address` of a port.
+  'port_options',
 ] as const;
 export type Feature = (typeof features)[number];
 
@@ -98,7 +100,11 @@ function featuresOf(spec: TaskSpec): readonly Feature[] {
 
 /** Support for `files` came together with the list form of `volumes` and `mounts`. */
 function usesFeature(spec: TaskSpec, feature: Feature): boolean {
-  return feature === 'files' ? usesMountLists(spec) : spec[feature] !== undefined;
+  if (feature === 'files') return usesMountLists(spec);
+  if (feature !== 'port_options') return spec[feature] !== undefined;
+  return Object.values(spec.ports ?? {}).some(
+    (port) => port.protocol === 'udp' || port.publish_address !== undefined,
+  );
 }
 
 /** A shared empty list, which avoids allocations in the common case. */
@@ -171,7 +177,7 @@ export function levelsOf(spec: TaskSpec): readonly number[] | null {
   const { sandbox, container } = isolationLevels;
   const { isolation, image } = spec;
   if (isolation !== undefined) return [isolationLevels[isolation]];
-  const isLinked = spec.links !== undefined;
+  const isLinked = (spec.links ?? spec.project_network) !== undefined;
   if (image === undefined) return isLinked || needsSandbox(spec) ? [sandbox] : null;
   return [sandbox, container];
 }

@@ -90,6 +90,8 @@ export const rules: readonly Rule[] = [
       // upgrade would not help then, so give different advice.
       if (missing.includes('links'))
         return 'links require a node that runs as root and has a sandbox: run muster doctor on it';
+      if (missing.includes('project_network'))
+        return 'project networks require a current node with a sandbox, slirp4netns and nftables: run muster doctor on it';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
     },
   },
@@ -125,10 +127,12 @@ export const rules: readonly Rule[] = [
     name: 'system port',
     isPermanent: true,
     // A task can listen on a port below 1024 only in its own network namespace. A container has
-    // one. So does any task on a node that supports `links`, unless the task uses the host network.
+    // one. So does a member of a project, and any task on a node that supports `links` unless the task
+    // uses the host network.
     passes: ({ features, isolationLevels: levels }, demand) =>
       !demand.hasSystemPort ||
       demand.container?.isPrivileged === true ||
+      demand.network?.isInProject === true ||
       (features.has('links') && !demand.network?.isHost) ||
       (demand.isolationLevels?.includes(isolationLevels.container) === true &&
         levels.has(isolationLevels.container)),
