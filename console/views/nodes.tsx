@@ -42,6 +42,9 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
           <a class="button" href="/members">
             Members
           </a>
+          <a class="button" href="/settings/controllers">
+            Controllers
+          </a>
           <a class="button narrow" href="/memory">
             Memory
           </a>

@@ -12,6 +12,7 @@ import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
 import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
 import { lookUpHost } from '../gateway/mdns-lookup.ts';
+import { MdnsResponder } from '../gateway/mdns-responder.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
 import { parseDuration } from '../lib/duration.ts';
 import type { CommandLine } from '../lib/ports/process.ts';
@@ -117,6 +118,8 @@ export async function openControllerDeps(
     },
     address: () => controllerAddressOf(context),
     leadership: role,
+    nameResponder: (options) =>
+      new MdnsResponder({ ...options, clock, bind: textOf(config, 'bind'), random: Math.random }),
     holdsLease: () => role.holdsLease,
     gossipKeys: () => gossipKeys(config, membership()),
     isGossipKeyPinned: isKeyPinned(config),

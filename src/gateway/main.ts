@@ -221,7 +221,7 @@ class RunningGateway {
       clock: createSystemClock(),
       bind: place.host,
       random: Math.random,
-      isService: (name) => gateway.replicas.has(name),
+      isPublished: (name) => gateway.replicas.has(name),
     });
     await this.#mdns.start();
   }

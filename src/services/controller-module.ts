@@ -57,6 +57,7 @@ export function servicesModule(
         volumes,
         clock,
         imageByDigest,
+        stableName: context.stableName,
       });
       endpoints.add(serviceEndpoints, operations.endpoints);
     },

@@ -207,6 +207,11 @@ export const taskLimits = {
    */
   stdinBufferBytesMax: 64 << 20,
   /**
+   * Streamed stdin that the client keeps in memory to send again after a change of leader. If more
+   * has been sent and the stream is still open, the task is cancelled.
+   */
+  stdinReplayBytesMax: 16 << 20,
+  /**
    * How long a process that reads streamed stdin waits for the sender. After this time, the task is
    * cancelled.
    */

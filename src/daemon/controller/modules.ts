@@ -109,7 +109,10 @@ export function createControllerModules(
   const controllerSet = controllersModule(context, {
     events,
     later: () => ({ enrolment, queue, broadcastClusterInfo }),
+    isService: (name): boolean => services.services.find(name) !== undefined,
+    onFailover: (description): void => alerts.alerts.onFailover(description),
   });
+  const controllerStates = () => controllerSet.controllers.view();
   const accounts = accountsModule(context, { ca, enrolment, later: () => ({ queue }) });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
 
@@ -191,6 +194,7 @@ export function createControllerModules(
     queue,
     services: services.services,
     certificates: gateway.certificates,
+    controllerStates,
   });
   const cluster = clusterModule(context, {
     ca,
@@ -198,6 +202,7 @@ export function createControllerModules(
     queue,
     controllers,
     backup,
+    controllerStates,
     alerts: alerts.alerts,
     retention: tasks.retention,
     uploads: tasks.uploads,
@@ -207,6 +212,7 @@ export function createControllerModules(
     queue,
     events,
     status: cluster.status,
+    controllerStates,
     services: services.services,
     alerts: alerts.alerts,
     gateways: gateway.gateways,

@@ -1,5 +1,6 @@
 /** Minimal controller adapters for tests. */
 
+import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -92,6 +93,7 @@ export async function testControllerDeps(
     address: () => address,
     leadership: singleController(address),
     holdsLease: () => true,
+    nameResponder: () => assert.fail('a single controller publishes no name'),
     gossipCounts: () => testGossipCounts,
     gossipKeys: () => [membership.gossip_key],
     isGossipKeyPinned: true,

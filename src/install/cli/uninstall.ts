@@ -35,6 +35,7 @@ export async function uninstall(
 ): Promise<number> {
   const membership = await readLocalMembership(cli);
   const node = await inspectLocalNode(cli, membership);
+  if (!force && membership) assertNotOneOfSeveralControllers(membership);
   if (!force) assertSafeToRemove(node);
   const hasData = await succeeds(stat(cli.home));
   const program = await inspectInstallation();
@@ -70,7 +71,7 @@ async function printList(cli: Cli, heading: string, lines: readonly string[]): P
 
 interface LocalNode {
   readonly isUp: boolean;
-  /** Whether this is the cluster's only controller, which holds all of its state. */
+  /** Whether this is a controller, which holds the cluster's state. */
   readonly isController: boolean;
   /** Names of the other nodes, or null if the controller is unreachable. */
   readonly otherNodeNames: readonly string[] | null;
@@ -99,6 +100,14 @@ async function inspectLocalNode(cli: Cli, membership: Membership | null): Promis
     if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
     return { ...unknown, isUp: true };
   }
+}
+
+function assertNotOneOfSeveralControllers({ node, controllers = [] }: Membership): void {
+  if (controllers.length <= 1 || !controllers.some(({ node_id: id }) => id === node.id)) return;
+  throw new MusterError('CONFLICT', 'this node is one of the cluster’s controllers', {
+    details: 'the other controllers would keep counting on it',
+    suggestion: `first run: ${commandName()} controllers remove ${printable(node.name)}`,
+  });
 }
 
 function assertSafeToRemove({ isController, otherNodeNames: others, tasks }: LocalNode): void {

@@ -1,5 +1,6 @@
 /** Controller module for alerts. */
 
+import type { ControllersView } from '../../cluster/controllers/api.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Certificates } from '../../gateway/controller/certificates.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
@@ -25,11 +26,12 @@ interface AlertsModuleDeps {
   readonly services: Services;
   readonly certificates: Certificates;
   backup(this: void): ReadingInputs['backup'];
+  controllerStates(): ControllersView;
 }
 
 export function alertsModule(
   context: ControllerContext & AlertsAdapters,
-  { events, queue, services, certificates, backup }: AlertsModuleDeps,
+  { events, queue, services, certificates, backup, controllerStates }: AlertsModuleDeps,
 ) {
   const { store, clock, random, log, cluster, alertChannels, consoleOrigin } = context;
   const alerts = new Alerts({
@@ -43,6 +45,7 @@ export function alertsModule(
     services: () => serviceCounts(services, queue.dispatcher, clock.wallNow()),
     certificates: () => certificates.expiries,
     backup,
+    controllers: controllerStates,
     publishEvents: (all) => events.record(all),
     consoleOrigin,
   });

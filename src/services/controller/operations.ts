@@ -61,6 +61,7 @@ export interface ServiceOperationsDeps {
   readonly tasks: TaskOperations;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
+  stableName(): string | null;
   readonly queue: {
     readonly dispatcher: DispatcherView;
     nodes(): readonly { readonly id: string; readonly name: string }[];
@@ -301,7 +302,10 @@ export class ServiceOperations {
     const { services, queue, clock } = this.#deps;
     checkOwnerQuota('services', services.all, owner, gatewayLimits.servicesMax);
     if (queue.nodes().some((node) => node.name === name)) throw namedLikeNode(name);
-    const why = reservedNames.get(name);
+    const why =
+      name === this.#deps.stableName()
+        ? `${name}.local resolves to the cluster's leader`
+        : reservedNames.get(name);
     if (why !== undefined) throw reservedName(name, why);
     queue.checkSatisfiable(version.spec, owner);
     const about = { id: services.newId(), name, owner, createdAt: clock.wallNow(), replicas: 1 };

@@ -29,6 +29,8 @@ const controllerView = viewOf<ControllerStateView>('name', {
 async function show(cli: Cli, view: ControllersView): Promise<void> {
   await cli.showList(controllerView, view.controllers, 'no controllers');
   await cli.note(`Survives the loss of any one controller: ${yesNo(view.survives_failure)}`);
+  if (view.stable_name !== null)
+    await cli.note(`The leader is reachable as ${printable(view.stable_name)}`);
   for (const warning of view.warnings) await cli.note(printable(warning));
   if (view.controllers.length === 1)
     await cli.note('For automatic failover, add two nodes: muster controllers add NODE NODE');

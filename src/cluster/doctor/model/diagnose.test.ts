@@ -350,3 +350,16 @@ test('reports only the first problem with a peer', () => {
   assert.match(of({ servers: early }), /^blocker: the clock of nas .* behind the local clock/);
   assert.match(of({ canReachLocalPort: null }), /^ok: .* not tested/);
 });
+
+test('with several controllers, missing etcd is a blocker and an outage suggests a promotion', () => {
+  const etcdProblem = { message: 'etcd is not installed', suggestion: 'apt install etcd-server' };
+  const controllers = { etcdProblem, warnings: ['These settings differ'] };
+  const { findings } = diagnose({ ...healthyFacts, controllers, outage: [] });
+  const find = (name: string) => findings.find(({ check }) => check === name);
+  assert.deepEqual(
+    [find('etcd')?.level, find('etcd')?.suggestion],
+    ['blocker', etcdProblem.suggestion],
+  );
+  assert.deepEqual(find('controllers')?.details, controllers.warnings);
+  assert.match(find('controller')?.suggestion ?? '', /muster promote/);
+});

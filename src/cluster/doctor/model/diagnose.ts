@@ -8,6 +8,7 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import { isValidAt } from '../../pki/model/certificates.ts';
 import {
   type ClockFacts,
+  type ControllerFacts,
   type Facts,
   type HostSigninFacts,
   type IdentityProblem,
@@ -18,15 +19,36 @@ import {
 } from './facts.ts';
 
 /** Evaluates the facts and returns the report. */
-export function diagnose({ machine, clock, network, outage }: Facts): DoctorReport {
+export function diagnose({ machine, clock, network, outage, controllers }: Facts): DoctorReport {
   const isOtherUser = machine.identityProblem?.isForbidden === true;
   const findings = [
     ...diagnoseMachine(machine),
     ...diagnoseClock(clock),
     ...diagnoseNetwork(network),
-    ...(outage ? [outageFinding(outage)] : []),
+    ...(controllers ? diagnoseControllers(controllers) : []),
+    ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
+}
+
+function diagnoseControllers({ etcdProblem: etcd, warnings }: ControllerFacts): readonly Finding[] {
+  const summary = 'the controllers need attention';
+  return [
+    ...(etcd === null ? [] : [issue('blocker', 'etcd', etcd.message, etcd.suggestion ?? null)]),
+    ...(warnings.length === 0
+      ? []
+      : [issue('warning', 'controllers', summary, 'see: muster controllers list', warnings)]),
+  ];
+}
+
+function noLeaderFinding(details: readonly string[]): Finding {
+  return issue(
+    'blocker',
+    'controller',
+    'no leader is reachable: this node keeps its replicas running, but gets no new work',
+    'start Muster on the controllers (muster up), or check the network; if most of them are permanently lost, run muster promote on a remaining one',
+    details,
+  );
 }
 
 function outageFinding(details: readonly string[]): Finding {

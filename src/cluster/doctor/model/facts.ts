@@ -8,6 +8,18 @@ export interface Facts {
   readonly network: NetworkFacts;
   /** Details of the outage if the running daemon cannot reach a controller. */
   readonly outage?: readonly string[] | null;
+  /** Absent unless the cluster has several controllers. */
+  readonly controllers?: ControllerFacts | undefined;
+}
+
+export interface ControllerFacts {
+  /** Why this machine cannot run etcd. Null if it can, or does not need to. */
+  readonly etcdProblem: {
+    readonly message: string;
+    readonly suggestion: string | undefined;
+  } | null;
+  /** The leader's warnings about the controllers, such as settings that differ. */
+  readonly warnings: readonly string[];
 }
 
 /** Executables that the drivers use to run tasks. Only `sh` is required. */
