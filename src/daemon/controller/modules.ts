@@ -157,7 +157,13 @@ export function createControllerModules(
   });
   const terminals = terminalsModule(context, { audit, queue, tasks: tasks.operations.tasks });
   const gateway = gatewayModule(context, { ca, enrolment, queue, services: services.services });
-  const memory = memoryModule(context, { ca, enrolment, identities, queue });
+  const memory = memoryModule(context, {
+    ca,
+    controllers: controllerSet.controllers,
+    enrolment,
+    identities,
+    queue,
+  });
 
   const nodes = nodesModule(context, {
     ca,
