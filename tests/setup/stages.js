@@ -156,6 +156,7 @@ export const stages = [
       'busybox',
       'cargo',
       'docker.io',
+      'e2fsprogs',
       'etcd-server',
       'faketime',
       'g++',
@@ -238,6 +239,7 @@ export const stages = [
     startsMuster: true,
     root: true,
     needs: ['bubblewrap', 'iproute2', 'nftables', 'util-linux'],
+    wants: ['e2fsprogs', 'etcd-server', 'postgresql', 'python3'],
     // A single test may use half of this, and the longest takes 30 minutes by design.
     minutesMax: 90,
   },
