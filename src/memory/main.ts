@@ -228,6 +228,7 @@ class RunningMemory {
     this.#ended.resolve();
   }
 
+  /** Never rejects. */
   async #updateLossMarker(): Promise<void> {
     const regions = this.#regions;
     if (regions) await this.#lossMarker?.update(regions.count > regions.persistent.count);

@@ -255,7 +255,8 @@ export class Enrolment {
       const found = find();
       // Verify the claims outside the mutex, so that network probes do not block other operations.
       const own = found instanceof Promise ? await found : found;
-      const shared = this.#member(nodeId).roles.includes('controller') && this.#deps.stableName?.();
+      const isController = this.#registry.get(nodeId)?.roles.includes('controller');
+      const shared = isController && this.#deps.stableName?.();
       const named = shared ? await this.#withStableName(own, shared) : own;
       return await this.#exclusive.run(() => this.#admission.renew(nodeId, request, named));
     } finally {
