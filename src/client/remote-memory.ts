@@ -86,7 +86,10 @@ export class RemoteMemory {
     this.#connections.clear();
   }
 
-  /** Allocates a zero-filled region. Resolves with its handle, the name of its node, and a warning if the region depends on the only controller. */
+  /**
+   * Allocates a zero-filled region. Resolves with its handle, the name of its node, and a warning if the
+   * region depends on the only controller.
+   */
   async allocate(
     sizeBytes: number,
     {

@@ -335,7 +335,8 @@ export class Memory {
   }
 
   /**
-   * Returns null if no primary is serving the region. Rejects with NOT_FOUND if the region was freed, and with DATA_LOSS if it is lost.
+   * Returns null if no primary is serving the region. Rejects with NOT_FOUND if the region was freed, and
+   * with DATA_LOSS if it is lost.
    */
   async #primaryOf(handle: string, principal: string): Promise<Found | null> {
     const { replicas } = this.#deps;

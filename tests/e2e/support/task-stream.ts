@@ -1,4 +1,7 @@
-/** A continuous stream of tasks with inputs, outputs and secrets, and checks that none is lost or completed twice. */
+/**
+ * A continuous stream of tasks with inputs, outputs and secrets, and checks that none is lost or completed
+ * twice.
+ */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { chmodSync, readFileSync, writeFileSync } from 'node:fs';
