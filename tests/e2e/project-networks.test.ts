@@ -121,6 +121,10 @@ describe('project networks', () => {
     assert.equal(await describeNetwork(server), hostNetwork);
   });
 
+  test('clients of a member do not come from its loopback address', async () => {
+    assert.equal(await act('web', 'client'), memberAddress(await replicaOf('web'), 1));
+  });
+
   test('separate networks and projects cannot reach each other', async () => {
     const addressesOf = async (name: string) => [
       serviceAddress({ project: 'shop', names: [name] }),

@@ -86,9 +86,11 @@ function persistentOptionsOf({
   links,
   ports,
   terminal,
-}: Launch): Pick<ContainerRecord, 'losesOldest' | 'links' | 'ports' | 'terminal'> {
+  joinedNetwork,
+}: Launch): Pick<ContainerRecord, 'address' | 'losesOldest' | 'links' | 'ports' | 'terminal'> {
   return {
     ...(ports && { ports }),
+    ...(joinedNetwork && { address: joinedNetwork.address }),
     ...(losesOldest && { losesOldest }),
     ...(links && { links }),
     ...(terminal && { terminal }),
@@ -116,6 +118,8 @@ interface ContainerRecord
   readonly startedAt: number;
   readonly links?: Readonly<Record<string, number>>;
   readonly ports?: Launch['ports'];
+  /** The container's address in its project network. */
+  readonly address?: string;
   /**
    * The image's architecture, if it differs from the host's. Some hosts can run it under emulation.
    */
@@ -441,10 +445,10 @@ export class ContainerDriver implements Driver {
    * Connects the container to its linked services and forwards its ports. Muster does not use the
    * engine's port publishing, because published ports are open to every local process.
    */
-  #connect({ links, ports = [] }: ContainerRecord, pid: number): void {
+  #connect({ links, ports = [], address }: ContainerRecord, pid: number): void {
     const { networks } = this.#options;
     if (links) networks.link(pid, links);
-    for (const { host, container } of ports) networks.mapPort(host, pid, container);
+    for (const { host, container } of ports) networks.mapPort(host, pid, container, address);
   }
 
   /** Whether the driver has stopped and left the attempt for the next daemon to adopt. */

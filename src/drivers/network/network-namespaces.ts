@@ -28,6 +28,8 @@ interface PortTarget {
   readonly pid: number;
   readonly startTicks: number;
   readonly port: number;
+  /** Undefined: the loopback addresses. */
+  readonly address: string | undefined;
 }
 
 /** Access to attempts' networks, either directly or through the privileged process. */
@@ -40,8 +42,8 @@ export interface NetworkAccess extends LinkedNetworks, ProjectAccess {
 
 /**
  * Port mappings for attempts that have their own network namespace. Nothing listens on these node
- * ports in the host network. Each mapping is a symbolic link `NUMBER → PID:START:PORT`, which the
- * daemon and the gateway read for every connection, so that either can run without the other.
+ * ports in the host network. Each mapping is a symbolic link `NUMBER → PID:START:PORT[:ADDRESS]`, which
+ * the daemon and the gateway read for every connection, so that either can run without the other.
  * Opening a socket requires root; see socket-server.ts.
  */
 export class AttemptNetworks implements NetworkAccess {
@@ -56,10 +58,12 @@ export class AttemptNetworks implements NetworkAccess {
 
   /**
    * Maps node port `number` to `port` in the process's namespace, for the lifetime of the process.
+   * @param address The address of a project's member. Connections then do not come from a loopback
+   *   address, which images such as PostgreSQL's trust without a password.
    */
-  mapPort(number: number, pid: number, port: number): void {
+  mapPort(number: number, pid: number, port: number, address?: string): void {
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
-    this.#write(String(number), `${pid}:${startTicks}:${port}`);
+    this.#write(String(number), [pid, startTicks, port, ...(address ? [address] : [])].join(':'));
   }
 
   has(number: number): boolean {
@@ -184,10 +188,12 @@ export class AttemptNetworks implements NetworkAccess {
   connect(number: number, protocol: Protocol = 'tcp'): number | undefined {
     const target = this.targetOf(number);
     if (target === undefined) return undefined;
-    const { pid, startTicks, port } = target;
+    const { pid, startTicks, port, address } = target;
     // The program may listen on IPv4 or IPv6 loopback, or on all addresses.
     const reach = () =>
-      socketTo(ipv4(port, '127.0.0.1'), protocol) ?? socketTo(ipv6(port), protocol);
+      address === undefined
+        ? (socketTo(ipv4(port, '127.0.0.1'), protocol) ?? socketTo(ipv6(port), protocol))
+        : socketTo(ipv4(port, address), protocol);
     const socket = within(pid, startTicks, reach);
     if (socket === undefined) throw notListeningError(port);
     return socket;
@@ -195,8 +201,9 @@ export class AttemptNetworks implements NetworkAccess {
 
   /** Returns the port in an attempt's network to which a node port is mapped. */
   targetOf(number: number): PortTarget | undefined {
-    const [pid = 0, startTicks = 0, port = 0] = this.#read(String(number)).split(':').map(Number);
-    return isRunning(pid, startTicks) ? { pid, startTicks, port } : undefined;
+    const fields = this.#read(String(number)).split(':');
+    const [pid = 0, startTicks = 0, port = 0] = fields.map(Number);
+    return isRunning(pid, startTicks) ? { pid, startTicks, port, address: fields[3] } : undefined;
   }
 }
 

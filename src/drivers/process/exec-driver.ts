@@ -388,7 +388,12 @@ export class ExecDriver implements Driver {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
         for (const { host, container } of launch.ports ?? [])
-          this.#options.networks?.mapPort(host, runner.pid, container);
+          this.#options.networks?.mapPort(
+            host,
+            runner.pid,
+            container,
+            launch.joinedNetwork?.address,
+          );
         if (launch.links) await this.#link(runner, launch.links);
         this.#runtime.watch.wake();
         this.#execute(attempt, runner);

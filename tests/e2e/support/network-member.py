@@ -2,6 +2,7 @@
 
 An HTTP request for /tcp/HOST/PORT, /udp/HOST/PORT or /dns/HOST makes it contact another host, and
 returns the result. /flow/HOST/PORT is like /udp, but always sends from the same source port.
+/client returns the address from which the request came.
 """
 import http.server, os, socket, struct, sys, threading, urllib.request
 
@@ -42,7 +43,7 @@ class Handler(http.server.BaseHTTPRequestHandler):
     def do_GET(self):
         action, *args = self.path[1:].split("/")
         try:
-            body = actions[action](*args)
+            body = self.client_address[0].encode() if action == "client" else actions[action](*args)
         except OSError as error:
             body = f"failed: {error}".encode()
         self.send_response(200)
