@@ -15,7 +15,10 @@ export const driverLimits = {
   networksPerTaskMax: 16,
   /** Total length of a task's project name, host names and network names. */
   networkNamesLengthMax: 800,
-  /** Replicas of one service that members of its project on other nodes can reach. */
+  /**
+   * Replicas of one service that are connected to the members of its project on other nodes. The limit is
+   * also at most 1,000 divided by the number of services in all projects.
+   */
   projectReplicasMax: 256,
   /** Files and directories in one container image. An image with more is rejected. */
   imageFilesMax: 2_000_000,

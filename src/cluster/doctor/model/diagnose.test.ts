@@ -27,7 +27,7 @@ const healthyFacts: Facts = {
     home: '/var/lib/muster',
     homeProblem: null,
     diskFreeBytes: 2 ** 40,
-    programs: { bwrap: true, slirp4netns: true, ip: true },
+    programs: { bwrap: true, slirp4netns: true, ip: true, nft: true },
     canOpenTun: true,
     engine: 'docker',
     engineProblem: null,
@@ -148,6 +148,8 @@ test('reports what is missing for tasks to get their own network', () => {
   );
   assert.match(text({ programs: { bwrap: true } }), /"warning".*dnf install slirp4netns/);
   assert.match(text({ programs: { bwrap: true, slirp4netns: true } }), /"warning".*iproute2/);
+  const withoutNft = { bwrap: true, slirp4netns: true, ip: true };
+  assert.match(text({ programs: withoutNft }), /"warning".*dnf install nftables/);
   assert.match(text({ canOpenTun: false }), /"warning".*chmod 666 \/dev\/net\/tun/);
 });
 

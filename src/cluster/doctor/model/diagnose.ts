@@ -253,6 +253,10 @@ function taskNetworkFindings(machine: MachineFacts): readonly Finding[] {
       `run ${sudo}modprobe tun && ${sudo}chmod 666 /dev/net/tun; in a container, add --device /dev/net/tun`,
     );
   }
+  if (programs.nft !== true) {
+    const fix = `install it with ${installCommand} nftables, then restart the node`;
+    return [issue('warning', 'task network', 'Compose projects cannot run: nft is missing', fix)];
+  }
   return [
     ok(
       'task network',

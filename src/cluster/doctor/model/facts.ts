@@ -29,6 +29,7 @@ export const programNames = [
   'setpriv',
   'slirp4netns',
   'ip',
+  'nft',
   'runc',
   'python3',
   'qemu-system-x86_64',
