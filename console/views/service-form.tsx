@@ -5,8 +5,9 @@ import { withPublishedPorts } from '../../src/services/model/publish-option.ts';
 import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { navigate } from '../api/location.ts';
-import { bindField, Checkbox, Form, TextField } from '../components/form.tsx';
+import { bindField, Form, TextField } from '../components/form.tsx';
 import { Panel } from '../components/panel.tsx';
+import { changedSettings, emptyGatewayForm } from '../model/gateway-form.ts';
 import { portsOf } from '../model/service-ports.ts';
 import {
   emptyService,
@@ -14,6 +15,7 @@ import {
   serviceTemplates,
 } from '../model/service-templates.ts';
 import { emptyForm, specOf } from '../model/task-form.ts';
+import { GatewayFields } from './gateway-fields.tsx';
 import { AllowUntrusted } from './node-trust.tsx';
 
 /**
@@ -22,7 +24,7 @@ import { AllowUntrusted } from './node-trust.tsx';
  */
 const draft = signal(emptyService);
 const allowUntrusted = signal(false);
-const sticky = signal(false);
+const gatewayDraft = signal(emptyGatewayForm);
 const field = (key: keyof typeof emptyService) => bindField(draft, key);
 
 /** The optional fields: form key, API field name, label and hint. */
@@ -65,10 +67,12 @@ async function deploy(): Promise<void> {
     ...(allowUntrusted.value && { allow_untrusted: true }),
     ...(health !== '' && { health: { http: health } }),
   };
-  await request('POST /services', { name, replicas: Number(replicas), sticky: sticky.value, spec });
+  // Untouched fields are omitted, so that redeploying a service does not turn off its sign-in.
+  const settings = changedSettings(gatewayDraft.value);
+  await request('POST /services', { name, replicas: Number(replicas), ...settings, spec });
   draft.value = emptyService;
   allowUntrusted.value = false;
-  sticky.value = false;
+  gatewayDraft.value = emptyGatewayForm;
   selectedTemplate.value = null;
   navigate(`/services/${name}`);
 }
@@ -111,17 +115,11 @@ export function DeployPanel() {
             pattern="\d+"
           />
         </div>
+        <GatewayFields draft={gatewayDraft} />
         <AllowUntrusted
           isOn={allowUntrusted.value}
           onChange={(isOn) => {
             allowUntrusted.value = isOn;
-          }}
-        />
-        <Checkbox
-          label="Sticky sessions: keep each client on one replica"
-          isOn={sticky.value}
-          onChange={(isOn) => {
-            sticky.value = isOn;
           }}
         />
       </Form>

@@ -43,7 +43,7 @@ const retryMs = 2000;
 /** The role is checked when the controller set changes, so the periodic check can be rare. */
 const checkMs = 3_600_000;
 /** The settings that only the leader applies, and that should therefore be equal on all controllers. */
-const leaderSettings = /^(alerts|pam|files|controllers)\./;
+const leaderSettings = /^(alerts|pam|oidc|files|controllers|console|gateway|acme)\./;
 
 export interface LocalControllerDeps {
   readonly home: string;

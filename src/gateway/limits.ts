@@ -32,6 +32,19 @@ export const gatewayLimits = {
   gatewayHeadMsMax: 30_000,
   /** Idle timeout of a keep-alive connection to a gateway. */
   gatewayIdleMsMax: 120_000,
+  /** Time for which a gateway holds a client while a sleeping service starts. It then returns HTTP 503. */
+  gatewayHoldMsMax: 5 * 60_000,
+  /** Users and API keys that one service admits by name (`--auth-user`). */
+  admittedUsersMax: 16,
+  /**
+   * API keys and sessions that gateways accept, half of each. At the limit, the oldest ones of the user
+   * who has the most are omitted.
+   */
+  gatewayCredentialsMax: 2400,
+  /** Domains given with `--domain`, and separately, certificates obtained by ACME. */
+  domainsMax: 100,
+  /** Size of a certificate chain from an ACME server. All chains must fit in one control link message. */
+  acmeChainBytesMax: 6 << 10,
   /** Custom TLS certificates uploaded for services. Further uploads are rejected with HTTP 429. */
   customCertificatesMax: 16,
   /** Size of a custom certificate chain, and separately of its private key. */

@@ -28,6 +28,10 @@ export function gatewayModule(
         return (await link.request('certify_service', request)).certificate_pem;
       }),
   });
+  const authFailures = {
+    tunnel: authFailureReporter(context, 'tunnel', () => link),
+    gateway: authFailureReporter(context, 'gateway', () => link),
+  };
   const gateway: NodeGateway = new NodeGateway({
     store: gatewayStore,
     servingPort: (key, routedPort) => worker.servingPort(key, routedPort),
@@ -43,7 +47,8 @@ export function gatewayModule(
       port: port === null ? null : Number(port),
     },
     certify: (service) => prefetch.get(service),
-    authFailed: authFailureReporter(context, 'tunnel', () => link),
+    authFailed: (listener, address) => authFailures[listener](address),
+    serviceUsed: (name) => link.send({ message_type: 'service_used', data: { name } }),
     projectsChanged: (routes) =>
       void driver
         .setProjectRoutes?.({ nodeId: identity.nodeId, routes })
@@ -61,6 +66,7 @@ export function gatewayModule(
         void prefetch.run();
       },
       custom_certificates: (certificates) => gateway.setCustomCertificates(certificates),
+      gateway_credentials: (table) => gateway.setAccessTable(table),
       async access_log_request({ lines: count, service }) {
         const report = await gateway.report();
         if (report === null) return { connections: 0, services: {}, lines: [] };

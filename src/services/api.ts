@@ -1,5 +1,6 @@
 /** API schemas and endpoints for services and the access log. */
 import { gatewayLimits } from '../gateway/limits.ts';
+import { GatewaySettings } from '../gateway/model/settings.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
   actionEndpointsFor,
@@ -29,7 +30,7 @@ export const Service = namedObject('Service', {
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
   replicas: Type.Integer({ minimum: 0, description: 'desired number of replicas' }),
   each_node: Type.Boolean({ description: 'whether one replica runs on every matching node' }),
-  sticky: Type.Boolean({ description: 'whether a cookie keeps each client on one replica' }),
+  ...GatewaySettings.properties,
   ready: Type.Integer({ minimum: 0, description: 'number of ready replicas' }),
   url: nullable(Type.String({ description: 'null if the service has no public port' })),
   private_ports: Type.Array(Type.String(), {
@@ -139,17 +140,13 @@ export const services = defineEndpoints('services', {
     summary: 'Create or update a service',
     description:
       'If the service exists, this starts a rolling update, which is rolled back if the new replicas do not ' +
-      'become ready. An unchanged spec has no effect.',
+      'become ready. An unchanged spec has no effect. Omitted gateway settings, such as `auth`, keep their values.',
     role: 'owner',
     input: {
       name,
       replicas: Type.Optional(replicas),
       each_node: Type.Optional(eachNode),
-      sticky: Type.Optional(
-        Type.Boolean({
-          description: 'keep each client on one replica with a cookie; default: unchanged',
-        }),
-      ),
+      ...optional(GatewaySettings.properties),
       spec: refTo(Spec),
       project: Type.Optional(ComposeProject),
       adopt: Type.Optional(adopt),
@@ -199,11 +196,11 @@ export const services = defineEndpoints('services', {
   }),
   update: endpoint({
     route: 'POST /services/:id/update',
-    summary: 'Update part of a service spec',
+    summary: 'Update part of a service spec, or its gateway settings',
     description:
       'Omitted fields keep their values. Environment variables, resources and requirements are merged by key.',
     role: 'owner',
-    input: { id: Id, change: SpecChange },
+    input: { id: Id, ...optional({ change: SpecChange, ...GatewaySettings.properties }) },
     output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.update', subject: id }),
   }),

@@ -1,13 +1,20 @@
 /** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
 
-import type { Gateways } from '../gateway/controller/reports.ts';
-import { tunnelRoutes, withoutPortOptions } from '../gateway/model/routes.ts';
+import {
+  tunnelRoutes,
+  withoutPortOptions,
+  withoutProtectedRoutes,
+} from '../gateway/model/routes.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
-import type { TaskOperations } from '../tasks/controller/tasks.ts';
 import { services as serviceEndpoints } from './api.ts';
-import { type ImageByDigest, ServiceOperations } from './controller/operations.ts';
+import {
+  type ImageByDigest,
+  ServiceOperations,
+  type ServiceOperationsDeps,
+} from './controller/operations.ts';
 import { Services } from './controller/services.ts';
 import type { Volumes } from './volumes/controller.ts';
 
@@ -17,12 +24,16 @@ export interface ServicesAdapters {
 
 interface ServicesDeps {
   readonly volumes: Volumes;
-  later(): { readonly queue: Queue; readonly tasks: TaskOperations; readonly gateways: Gateways };
+  onRoutesChanged(this: void): void;
+  later(): { readonly queue: Queue } & Pick<
+    ServiceOperationsDeps,
+    'tasks' | 'gateways' | 'hosts' | 'acme'
+  >;
 }
 
 export function servicesModule(
   context: ControllerContext & ServicesAdapters,
-  { volumes, later }: ServicesDeps,
+  { volumes, onRoutesChanged, later }: ServicesDeps,
 ) {
   const { store, clock, random, imageByDigest } = context;
   const services = new Services({
@@ -31,16 +42,23 @@ export function servicesModule(
     random,
     wake: () => later().queue.wake(),
     addressOf: (nodeId) => later().queue.addressOf(nodeId),
-    publishRoutes: () => later().queue.links.nodeIds.forEach(sendRoutes),
+    publishRoutes() {
+      later().queue.links.nodeIds.forEach(sendRoutes);
+      onRoutesChanged();
+    },
   });
 
-  function routesFor(nodeId: string): OutgoingMessage[] {
+  function routesFor(
+    nodeId: string,
+    registration = later().queue.dispatcher.node(nodeId)?.registration,
+  ): OutgoingMessage[] {
     const { routes } = services;
     if (routes === null) return [];
-    const node = later().queue.dispatcher.node(nodeId);
-    if (node?.isUntrusted !== false)
+    if (later().queue.dispatcher.node(nodeId)?.isUntrusted !== false)
       return [{ message_type: 'service_routes', data: tunnelRoutes(routes, nodeId) }];
-    const data = node.features.has('port_options') ? routes : withoutPortOptions(routes);
+    const features = registration?.features ?? [];
+    const guarded = features.includes(gatewayAuthFeature) ? routes : withoutProtectedRoutes(routes);
+    const data = features.includes('port_options') ? guarded : withoutPortOptions(guarded);
     return [{ message_type: 'service_routes', data }];
   }
 
@@ -61,6 +79,7 @@ export function servicesModule(
       });
       endpoints.add(serviceEndpoints, operations.endpoints);
     },
+    linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
     onRegister: routesFor,
     onMemberChanged: ({ id }) => sendRoutes(id),
   };

@@ -33,6 +33,7 @@ export const systemPackages = /** @type {const} */ ({
   nginx: 'nginx',
   openssl: 'openssl',
   parallel: 'parallel',
+  pebble: 'pebble',
   pgbouncer: 'pgbouncer',
   podman: 'podman',
   postgresql: 'pg_ctlcluster',

@@ -27,6 +27,8 @@ export interface ControllerDeps
       'store' | 'cluster' | 'consoleOrigin' | 'stableName' | 'hasSeveralControllers'
     >,
     ControllerAdapters {
+  /** The `console.url` setting. */
+  readonly consoleUrl: string | null;
   /**
    * Opens the cluster's certificate authority. Returns null if the CA key is not on this machine.
    */
@@ -60,7 +62,7 @@ export async function openController(store: Store, deps: ControllerDeps): Promis
       suggestion: 'restore a backup: muster restore DIRECTORY',
     });
   }
-  const consoleOrigin = () => `https://${deps.address().https}`;
+  const consoleOrigin = () => deps.consoleUrl ?? `https://${deps.address().https}`;
   const stableName = () => stableNameOf(cluster.name, deps.leadership.knownSet());
   const hasSeveralControllers = () => deps.leadership.knownSet().controllers.length > 1;
   const context = { ...deps, store, cluster, consoleOrigin, stableName, hasSeveralControllers };

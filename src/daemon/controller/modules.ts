@@ -113,7 +113,12 @@ export function createControllerModules(
     onFailover: (description): void => alerts.alerts.onFailover(description),
   });
   const controllerStates = () => controllerSet.controllers.view();
-  const accounts = accountsModule(context, { ca, enrolment, later: () => ({ queue }) });
+  const accounts = accountsModule(context, {
+    ca,
+    enrolment,
+    onCredentialsChanged: () => gateway.access.refresh(),
+    later: () => ({ queue }),
+  });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
 
   const notifier = notificationsModule(context, { events });
@@ -125,7 +130,13 @@ export function createControllerModules(
   });
   const services = servicesModule(context, {
     volumes: volumes.volumes,
-    later: () => ({ ...scheduling(), gateways: gateway.gateways }),
+    onRoutesChanged: () => gateway.onServicesChanged(),
+    later: () => ({
+      ...scheduling(),
+      gateways: gateway.gateways,
+      hosts: gateway.hosts,
+      acme: gateway.acme,
+    }),
   });
   const arrays = arraysModule(context, { notifications, later: scheduling });
   const schedules = schedulesModule(context, { later: scheduling });
@@ -156,7 +167,13 @@ export function createControllerModules(
     volumes: volumes.volumes,
   });
   const terminals = terminalsModule(context, { audit, queue, tasks: tasks.operations.tasks });
-  const gateway = gatewayModule(context, { ca, enrolment, queue, services: services.services });
+  const gateway = gatewayModule(context, {
+    ca,
+    enrolment,
+    queue,
+    accounts,
+    services: services.services,
+  });
   const memory = memoryModule(context, {
     ca,
     controllers: controllerSet.controllers,
@@ -199,7 +216,7 @@ export function createControllerModules(
     events,
     queue,
     services: services.services,
-    certificates: gateway.certificates,
+    certificates: gateway.certificateExpiries,
     controllerStates,
   });
   const cluster = clusterModule(context, {

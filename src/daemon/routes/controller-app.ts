@@ -9,6 +9,7 @@ import { addInventoryRoutes } from '../../cluster/inventory/routes.ts';
 import { addClusterRoutes } from '../../cluster/routes.ts';
 import { addHypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
 import { addTextRoutes } from '../../compat/retire-cluster/routes.ts';
+import { addGatewayRoutes } from '../../gateway/routes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
@@ -93,6 +94,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addInventoryRoutes(context, modules.inventory);
   addWebRoutes(context, modules.web, deps.console, apiDocument);
   addAccountRoutes(context, modules.accounts);
+  addGatewayRoutes(context, modules.gateway);
   addEnrolmentRoutes(
     context,
     modules.joining,

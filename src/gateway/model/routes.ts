@@ -6,6 +6,8 @@ import { platformLimits } from '../../platform/limits.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { gatewayLimits } from '../limits.ts';
+import { AccessRule } from './access.ts';
+import { hostLengthMax } from './custom-certificates.ts';
 
 /**
  * A replica in the routing table. Only ready replicas are listed. A service without any keeps its
@@ -40,6 +42,16 @@ export const ServiceRoute = Type.Object({
   is_stopped: Type.Optional(Type.Boolean()),
   /** Whether a cookie keeps each client on one replica. */
   is_sticky: Type.Optional(Type.Boolean()),
+  /**
+   * Present if clients must sign in. Cookies are bound to the id, so a new service of this name gets none.
+   */
+  auth: Type.Optional(
+    Type.Object({ service_id: Type.String({ maxLength: 64 }), rule: AccessRule }),
+  ),
+  /** Host names that select the service regardless of their first label. */
+  domains: Type.Optional(
+    Type.Array(Type.String({ maxLength: hostLengthMax }), { maxItems: gatewayLimits.domainsMax }),
+  ),
 });
 export type ServiceRoute = Static<typeof ServiceRoute>;
 
@@ -77,6 +89,12 @@ export const ServiceRoutes = Type.Object({
    * entries may be incomplete; see `mergeRoutes`.
    */
   pending: Type.Optional(Type.Array(Type.String(), { maxItems: gatewayLimits.servicesMax })),
+  /** The services that scale to zero. Gateways report their use, and hold clients while they start. */
+  idle: Type.Optional(
+    Type.Array(Type.Object({ name: ServiceRoute.properties.name, timeout_ms: Type.Integer() }), {
+      maxItems: gatewayLimits.servicesMax,
+    }),
+  ),
   /** The node is untrusted, so its gateway serves only tunnels from the gateways of trusted nodes. */
   is_tunnel_only: Type.Optional(Type.Boolean()),
 });
@@ -101,6 +119,17 @@ export function tunnelRoutes(
   return { services: [], links: routes, ...(pending && { pending }), is_tunnel_only: true };
 }
 
+/** The table for an older gateway, which would ignore `auth`. Only links reach the protected services. */
+export function withoutProtectedRoutes(routes: ServiceRoutes): ServiceRoutes {
+  const links = routes.links ?? [];
+  const hidden = routes.services
+    .filter(({ auth }) => auth !== undefined)
+    .filter(({ name }) => !links.some((link) => link.name === name && link.port === undefined))
+    .map(({ name, replicas }) => ({ name, replicas }));
+  const services = routes.services.filter(({ auth }) => auth === undefined);
+  return { ...routes, services, ...(hidden.length > 0 && { links: [...links, ...hidden] }) };
+}
+
 /**
  * Returns the table that a node uses after it has received `next`. Pending services keep their previous
  * replicas, so a restart of the controller interrupts no traffic.
@@ -118,8 +147,11 @@ export function mergeRoutes(previous: ServiceRoutes | null, next: ServiceRoutes)
   const projects = keptOf(previous.projects);
   return {
     ...next,
-    // Only the new table decides which routes are public.
-    services: next.services.map((route) => services.get(keyOf(route)) ?? route),
+    // Only the new table decides which routes are public, and who is admitted.
+    services: next.services.map((route) => ({
+      ...route,
+      replicas: (services.get(keyOf(route)) ?? route).replicas,
+    })),
     links: [...(next.links ?? []).filter((route) => !links.has(keyOf(route))), ...links.values()],
     ...(next.projects && {
       projects: next.projects.map((route) => projects.get(keyOf(route)) ?? route),

@@ -29,8 +29,10 @@ import type { GatewayReport } from '../model/access-log.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
-import type { ServiceCertificate } from '../ports.ts';
+import type { GatewayListener, ServiceCertificate } from '../ports.ts';
+import { AccessControl } from './access-control.ts';
 import { AccessLog, type AccessRecord } from './access-log.ts';
+import type { AdmittedRequest, AnsweredRequest } from './connection-context.ts';
 import { ReplicaConnections } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
 import { Http1Connection } from './http1-connection.ts';
@@ -55,8 +57,10 @@ export interface GatewayDeps {
   readonly networks: LinkedNetworks & ProjectAccess;
   /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
-  /** Called when a client that is not a trusted node tries to open a tunnel. */
-  tunnelRejected(address: string): void;
+  /** Called when a client that is not a trusted node opens a tunnel, or sends an invalid API key. */
+  authFailed(listener: GatewayListener, address: string): void;
+  /** Called at intervals while a service that scales to zero is in use. */
+  serviceUsed(service: string): void;
   isPortTaken(host: string, port: number, protocol: Protocol): Promise<boolean>;
   /**
    * Steers new connections to the other listeners on the same ports. Resolves when these servers
@@ -84,6 +88,7 @@ interface OpenClient {
 export class Gateway {
   readonly replicas: LoadBalancer;
   readonly accessLog = new AccessLog();
+  readonly accessControl: AccessControl;
   readonly #deps: GatewayDeps;
   #credentials: TlsCredentials;
   #nodeContext: SecureContext;
@@ -112,6 +117,7 @@ export class Gateway {
   #cancelSweep: (() => void) | null = null;
   #onDrained: (() => void) | null = null;
   #isTunnelOnly = false;
+  #acmeThumbprint: string | undefined;
 
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
@@ -125,7 +131,16 @@ export class Gateway {
       loopback,
       openTunnel: (replica, timeoutMs) => this.#tunnels.open(replica, timeoutMs),
     });
-    this.replicas = new LoadBalancer({ clock, ownNodeId, connections });
+    this.replicas = new LoadBalancer({
+      clock,
+      ownNodeId,
+      connections,
+      serviceUsed: deps.serviceUsed,
+    });
+    this.accessControl = new AccessControl({
+      clock,
+      keyRejected: (address) => deps.authFailed('gateway', address),
+    });
     const trackConnection = (socket: Socket) => this.#track(socket);
     const shared = { clock, replicas: this.replicas, trackConnection };
     const tunnels = this.#tunnels;
@@ -222,7 +237,8 @@ export class Gateway {
   }
 
   /** Sets the custom certificates. They apply to new connections. */
-  setCustomCertificates({ certificates }: CustomCertificates): void {
+  setCustomCertificates({ certificates, acme_thumbprint: thumbprint }: CustomCertificates): void {
+    this.#acmeThumbprint = thumbprint;
     this.#customContexts = certificates.map(
       ({ hosts, certificate_pem: certificatePem, key_pem: keyPem }) => ({
         hosts,
@@ -298,17 +314,34 @@ export class Gateway {
   }
 
   /**
-   * Creates the access log record for a new request. Its service is null if no service matches the
-   * host.
+   * Selects the service of a request and checks the client's access to it. Every request passes through
+   * here, whatever its protocol.
+   * @param isSecure False for plain HTTP, which is never forwarded.
    */
-  beginAccessRecord(
+  admit(
+    request: RequestHead,
+    address: string,
+    isSecure: boolean,
+  ): AdmittedRequest | AnsweredRequest {
+    const route = this.replicas.routeOfHost(request.host);
+    const accessRecord = this.#beginAccessRecord(route?.name ?? null, request, address);
+    if (route === undefined) return { accessRecord, response: this.#notFoundError(request.host) };
+    if (!isSecure) return { accessRecord, response: this.#plainResponse(request) };
+    const { name: service, auth } = route;
+    if (auth === undefined) return { service, request, accessRecord, client: { address } };
+    const result = this.accessControl.check(request, auth, address);
+    if ('status' in result) return { accessRecord, response: result };
+    return { service, request, accessRecord, client: { address, user: result } };
+  }
+
+  #beginAccessRecord(
     service: string | null,
     { method, target }: RequestHead,
     address: string,
   ): AccessRecord {
     const { clock } = this.#deps;
     return {
-      service: service !== null && this.replicas.has(service) ? service : null,
+      service,
       method,
       target,
       address,
@@ -326,7 +359,7 @@ export class Gateway {
     this.accessLog.add(record, this.now());
   }
 
-  notFoundError(host: string): ProxyError {
+  #notFoundError(host: string): ProxyError {
     const [, port = ''] = /:(\d+)$/.exec(host) ?? [];
     const published = this.replicas.serviceAtPort(Number(port));
     if (published !== undefined) {
@@ -344,8 +377,11 @@ export class Gateway {
     };
   }
 
-  /** Returns the redirect to HTTPS for a plain HTTP request. */
-  httpsRedirect({ host, target }: RequestHead): ProxyError {
+  /** Responds to an ACME HTTP-01 challenge (RFC 8555 §8.3), and redirects everything else to HTTPS. */
+  #plainResponse({ host, target }: RequestHead): ProxyError {
+    const [, token] = /^\/\.well-known\/acme-challenge\/([\w-]{1,128})$/.exec(target) ?? [];
+    if (token !== undefined && this.#acmeThumbprint !== undefined)
+      return { status: 200, message: `${token}.${this.#acmeThumbprint}` };
     const name = host.replace(/:\d+$/, '');
     const port = this.port === 443 ? '' : `:${this.port}`;
     const location = `https://${name}${port}${target === '*' ? '/' : target}`;
@@ -363,8 +399,8 @@ export class Gateway {
   async #contextFor(name: string): Promise<SecureContext> {
     const own = this.#customContexts.find(({ hosts }) => coversHost(hosts, name));
     if (own) return own.context;
-    const service = serviceOfHost(name);
-    if (service === null || !this.replicas.has(service)) return this.#nodeContext;
+    const service = this.replicas.routeOfHost(name)?.name;
+    if (service === undefined) return this.#nodeContext;
     const cached = this.#serviceContexts.get(service);
     if (cached === undefined) return (await this.#fetchContext(service)) ?? this.#nodeContext;
     // Refresh in the background. If the daemon or controller is down, the cached certificate stays
@@ -413,7 +449,7 @@ export class Gateway {
         (kind, target) =>
           this.#udp.acceptTunnel(kind, target) ?? this.#projects.acceptTunnel(kind, target),
       );
-      if (!isAllowed) this.#deps.tunnelRejected(address);
+      if (!isAllowed) this.#deps.authFailed('tunnel', address);
       return isAllowed;
     }
     if (this.#isTunnelOnly) return false;

@@ -18,10 +18,9 @@ import { platformLimits } from '../../platform/limits.ts';
 import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
-import { serviceOfHost } from '../model/routes.ts';
 import { headersOf, lastChunkWith, upstreamRequestHead } from '../model/upstream-request.ts';
 import { closeOnError } from './close-on-error.ts';
-import type { ConnectionContext, Http2Request } from './connection-context.ts';
+import type { AdmittedRequest, ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
 import { type Downstream, Exchange } from './exchange.ts';
 import { Grpc } from './grpc.ts';
@@ -85,32 +84,29 @@ export class Http2Connections {
     const request = text.length > gatewayLimits.gatewayHeadBytesMax ? tooLarge : readRequest(text);
     if (request instanceof HeadError)
       return respondWithError(stream, proxyErrorOf(request), 'GET', accept);
-    const record = this.#gateway.beginAccessRecord(serviceOfHost(request.host), request, address);
-    stream.once('close', () => this.#gateway.finishAccessRecord(record));
-    if (record.service === null) {
-      record.status = 404;
-      respondWithError(stream, this.#gateway.notFoundError(request.host), request.method, accept);
+    const result = this.#gateway.admit(request, address, true);
+    stream.once('close', () => this.#gateway.finishAccessRecord(result.accessRecord));
+    if ('response' in result) {
+      result.accessRecord.status = result.response.status;
+      respondWithError(stream, result.response, request.method, accept);
     } else if (/^application\/grpc(?:$|[+;])/.test(headers['content-type'] ?? '')) {
-      void grpc.proxy(stream, { service: record.service, request, accessRecord: record, address });
-    } else {
-      const target = { service: record.service, request, accessRecord: record, address };
-      new Http2Exchange(this.#gateway, stream, target).start();
-    }
+      void grpc.proxy(stream, result);
+    } else new Http2Exchange(this.#gateway, stream, result).start();
   }
 }
 
 /** One HTTP/2 stream, proxied upstream as an HTTP/1.1 request. */
 class Http2Exchange implements Downstream {
   readonly #stream: ServerHttp2Stream;
-  readonly #target: Http2Request;
+  readonly #target: AdmittedRequest;
   readonly #exchange: Exchange;
   #responseTrailers = '';
 
-  constructor(gateway: ConnectionContext, stream: ServerHttp2Stream, target: Http2Request) {
+  constructor(gateway: ConnectionContext, stream: ServerHttp2Stream, target: AdmittedRequest) {
     this.#stream = stream;
     this.#target = target;
-    const { service, request, address } = target;
-    const text = upstreamRequestHead(request, { address });
+    const { service, request, client } = target;
+    const text = upstreamRequestHead(request, client);
     this.#exchange = new Exchange(gateway.replicas, { service, request, text }, this);
     stream.on('drain', () => this.#exchange.resume());
     stream.once('close', () => this.#exchange.abort());

@@ -173,7 +173,8 @@ export class PublishedPorts {
     return createServer({ ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
       this.#deps.trackConnection(socket);
       const choose = (tried: readonly string[]) => replicas.choose(key, tried);
-      void proxyToReplica(socket, replicas, choose, this.#browserGuard(port, socket));
+      const held = replicas.hold(key, () => socket.destroyed);
+      void proxyToReplica(socket, replicas, choose, held, this.#browserGuard(port, socket));
     })
       .on('error', () => undefined)
       .listen({ host, port, reusePort: true });
@@ -233,13 +234,18 @@ function listenAddressOf({ address }: PublishedPort, bind: string): string | und
  */
 type Guard = (bytes: Buffer, unsplice: () => void) => boolean;
 
-/** Connects the client to a ready replica, or closes it if none is reachable. Never rejects. */
+/**
+ * Connects the client to a ready replica, or closes it if none is reachable. Never rejects.
+ * @param held The result of `LoadBalancer.hold`.
+ */
 async function proxyToReplica(
   client: Socket,
   replicas: LoadBalancer,
   choose: (tried: readonly string[]) => ServiceReplica | undefined,
+  held: Promise<void> | null,
   guard: Guard = () => true,
 ): Promise<void> {
+  await held;
   const tried: string[] = [];
   for (;;) {
     const replica = choose(tried);
@@ -337,8 +343,11 @@ export class LinkedPorts {
       { ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true },
       (socket) => {
         trackConnection(socket);
-        void proxyToReplica(socket, replicas, (tried) =>
-          replicas.chooseLinked(service, port, tried),
+        void proxyToReplica(
+          socket,
+          replicas,
+          (tried) => replicas.chooseLinked(service, port, tried),
+          replicas.holdLinked(service, port, () => socket.destroyed),
         );
       },
     ).on('error', () => undefined);

@@ -19,7 +19,7 @@ import type { ServiceCertificate } from '../ports.ts';
 import { Gateway } from '../proxy/gateway.ts';
 
 /** Creates a cluster CA that issues certificates for nodes and services. */
-export async function testCertificates() {
+export async function testCertificates(nodeAddress = '127.0.0.1') {
   const { files, authority } = await testAuthority();
   const { certificatePem: caPem } = files;
   const certificates = new Map<string, Promise<ServiceCertificate>>();
@@ -38,7 +38,7 @@ export async function testCertificates() {
       return known;
     },
     async node(isClientOnly = false) {
-      const { nodeId, keyPem, certificate: full } = await testNode(authority, ['127.0.0.1']);
+      const { nodeId, keyPem, certificate: full } = await testNode(authority, [nodeAddress]);
       const subject = { nodeId, name: 'borrowed', addresses: [], isClientOnly };
       const certificate = isClientOnly
         ? await authority.issue((await createCertificateRequest(keyPem)).pem, subject)
@@ -72,7 +72,9 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
           listen: () => Promise.reject(new Error('no links')),
         },
         publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),
-        tunnelRejected: (address) => void rejectedTunnels.push(address),
+        authFailed: (listener, address) =>
+          void (listener === 'tunnel' && rejectedTunnels.push(address)),
+        serviceUsed() {},
         isPortTaken,
         handOverPorts: (servers) => handOverPorts(clock, servers),
       });

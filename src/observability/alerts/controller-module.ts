@@ -2,7 +2,6 @@
 
 import type { ControllersView } from '../../cluster/controllers/api.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import type { Certificates } from '../../gateway/controller/certificates.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { type Services, serviceCounts } from '../../services/controller/services.ts';
@@ -24,7 +23,7 @@ interface AlertsModuleDeps {
   readonly events: Events;
   readonly queue: Queue;
   readonly services: Services;
-  readonly certificates: Certificates;
+  certificates(this: void): ReadingInputs['certificates'];
   backup(this: void): ReadingInputs['backup'];
   controllerStates(): ControllersView;
 }
@@ -43,7 +42,7 @@ export function alertsModule(
     cluster: { id: cluster.id, name: cluster.name },
     nodes: () => queue.nodes(),
     services: () => serviceCounts(services, queue.dispatcher, clock.wallNow()),
-    certificates: () => certificates.expiries,
+    certificates,
     backup,
     controllers: controllerStates,
     publishEvents: (all) => events.record(all),

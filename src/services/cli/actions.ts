@@ -7,6 +7,8 @@ import type { Output } from '../../cli/output.ts';
 import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { describeAccess } from '../../gateway/model/access-text.ts';
+import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { platformLimits } from '../../platform/limits.ts';
@@ -20,13 +22,14 @@ import type { AccessLogEntryView, ServiceView } from '../api.ts';
 import { withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady } from './deployment.ts';
+import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
 
 type Arguments = readonly string[];
 
 /** Poll interval for new replicas while following logs. */
 const newReplicasMs = 2000;
 
-interface DeployOptions extends RunOptions {
+interface DeployOptions extends RunOptions, GatewayFlags {
   readonly replicas?: number | 'each';
   readonly health?: string;
   readonly publish?: readonly string[];
@@ -35,7 +38,6 @@ interface DeployOptions extends RunOptions {
   /** A Compose file that defines the services. */
   readonly file?: string;
   readonly adopt?: boolean;
-  readonly sticky?: boolean;
 }
 
 export async function deploy(
@@ -44,10 +46,14 @@ export async function deploy(
   options: DeployOptions,
 ): Promise<number> {
   if (options.file !== undefined) {
-    if (options.sticky !== undefined) {
-      throw new MusterError('INVALID_ARGUMENT', '--sticky cannot be used with a Compose file', {
-        suggestion: 'deploy that service on its own: muster deploy NAME --sticky',
-      });
+    if (Object.keys(gatewayFields(options)).length > 0) {
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        'gateway flags cannot be used with a Compose file',
+        {
+          suggestion: 'set them afterwards, for example: muster services update NAME --auth',
+        },
+      );
     }
     const { deployCompose } = await import('../compose/cli/deploy.ts');
     const names = [name, ...command].filter((one) => one !== '');
@@ -56,13 +62,13 @@ export async function deploy(
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
-  const { replicas, adopt, sticky } = options;
+  const { replicas, adopt } = options;
   const input = {
     name,
     spec,
     ...replicaCountFields(replicas),
     ...(adopt && { adopt }),
-    ...(sticky !== undefined && { sticky }),
+    ...gatewayFields(options),
   };
   const service = await client.request('POST /services', input);
   return await showDeployed(cli, client, service, options);
@@ -75,13 +81,18 @@ export async function updateService(
 ): Promise<number> {
   const { command, ...others } = await serviceSpec(cli, words, options);
   const changes = { ...others, ...(words.length > 0 && { command }) };
-  if (Object.keys(changes).length === 0) {
+  const settings = gatewayFields(options);
+  if (Object.keys({ ...changes, ...settings }).length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'no changes specified', {
       suggestion: `specify what to change, for example: muster services update ${id} --memory 1g`,
     });
   }
   const client = await cli.client();
-  const service = await client.request('POST /services/:id/update', { id, change: changes });
+  const service = await client.request('POST /services/:id/update', {
+    id,
+    change: changes,
+    ...settings,
+  });
   return await showDeployed(cli, client, service, options);
 }
 
@@ -338,6 +349,9 @@ const serviceView = viewOf<ServiceView>('name', {
   reason: {},
   ready,
   url: {},
+  domains: { value: (it) => it.domains.join(', ') || null },
+  auth: { title: 'admits', value: (it) => it.auth && describeAccess(it.auth) },
+  idle_ms: { title: 'idle timeout', value: (it) => it.idle_ms && formatDuration(it.idle_ms) },
   private_ports: { title: 'private ports', value: (it) => it.private_ports.join(', ') || null },
   version: {},
   failure: {

@@ -10,6 +10,7 @@ const tones: Readonly<Record<ServiceState, Tone>> = {
   starting: 'plain',
   updating: 'plain',
   failing: 'danger',
+  sleeping: 'off',
   stopped: 'off',
 };
 

@@ -1,12 +1,15 @@
 /** Command definitions for services. */
+import { apiRoles } from '../../accounts/model/roles.ts';
 import {
   choiceOption,
+  durationOption,
   group,
   leaf,
   type MusterCommand,
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
+import { idleMsMax, idleMsMin } from '../../gateway/model/idle.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import {
   defineInputs,
@@ -148,9 +151,32 @@ function defineService(command: MusterCommand): void {
     )
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .option('-d, --detach', 'do not wait until the service is ready');
+  defineGatewayFlags(command);
   definePlacementFlags(command);
   defineResources(command);
   defineInputs(command);
+}
+
+function defineGatewayFlags(command: MusterCommand): void {
+  command
+    .optionsGroup('Gateway:')
+    .option('--auth', 'admit only signed-in users and API keys')
+    .addOption(
+      choiceOption('--auth-role <role>', 'admit only this role and higher ones', [...apiRoles]),
+    )
+    .repeated('--auth-user <name>', 'admit only this user, or an API key as key:NAME')
+    .option('--no-auth', 'admit everyone again')
+    .repeated('--domain <host>', 'a public host name; its certificate is obtained by ACME')
+    .option('--no-domain', 'remove all public host names')
+    .addOption(
+      durationOption('--idle <duration>', 'scale to zero after this long without a client', {
+        minMs: idleMsMin,
+        maxMs: idleMsMax,
+      }),
+    )
+    .option('--no-idle', 'keep the service running again')
+    .option('--sticky', 'keep each client on one replica with a cookie (sticky sessions)')
+    .option('--no-sticky', 'turn sticky sessions off again');
 }
 
 function defineDeploy(program: MusterCommand, run: Run): void {
@@ -165,6 +191,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       'fixed port and HTTP health check',
     ],
     ['muster deploy site --image nginx:1 --port 80', 'run a container image'],
+    ['muster deploy llm --port http --auth --idle 10m -- ./llm', 'sign-in, and scale to zero'],
     ['muster deploy db --publish 5432 -- ./db', 'TCP port 5432 on every node'],
     ['muster deploy dns --publish 53:5353/udp -- ./dns', 'UDP port 53, forwarded to port 5353'],
     ['muster deploy db --expose 5432 -- ./db', 'private: reachable with --link db:5432'],
@@ -179,8 +206,6 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       parse: (text) => parseNumber(text, replicasRange),
     })
     .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]')
-    .option('--sticky', 'keep each client on one replica with a cookie (sticky sessions)')
-    .option('--no-sticky', 'turn sticky sessions off again')
     .option('--adopt', 'take over services and volumes that do not belong to this Compose project')
     .option('-f, --file <compose>', 'deploy the services of a Compose file');
   command.remoteAction(

@@ -3,6 +3,8 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
+import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
+import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
@@ -37,6 +39,7 @@ import {
 import {
   earlierVersions,
   type GroupMember,
+  gatewaySettingsOf,
   rolledBack,
   type ServiceRecord,
   type ServiceVersion,
@@ -45,6 +48,7 @@ import {
   withNewVersion,
 } from '../model/service.ts';
 import type { Volumes } from '../volumes/controller.ts';
+import { checkGatewaySettings, withGatewaySettings } from './gateway-settings.ts';
 import { checkProjectAddress } from './project-routes.ts';
 import { desiredReplicaCount, membersOf, type Services } from './services.ts';
 
@@ -56,6 +60,8 @@ export type ImageByDigest = (name: string | undefined) => Promise<string | null>
 
 export interface ServiceOperationsDeps {
   readonly gateways: Gateways;
+  readonly hosts: ServiceHosts;
+  readonly acme: Pick<AcmeCertificates, 'problemOf'>;
   readonly services: Services;
   readonly volumes: Pick<Volumes, 'find' | 'assign'>;
   readonly tasks: TaskOperations;
@@ -106,7 +112,7 @@ export class ServiceOperations {
     },
     deploy: async (request, { caller, commit }) => {
       const { name, replicas, each_node: isEach, spec: requested, dry_run: isDryRun } = request;
-      const { project, adopt = false, sticky } = request;
+      const { project, adopt = false } = request;
       const find = () => {
         const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
         const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
@@ -123,11 +129,12 @@ export class ServiceOperations {
       const next = known
         ? this.#withSpec(known, spec, image)
         : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
-      const routed = sticky === undefined ? next : { ...next, isSticky: sticky };
+      const routed = withGatewaySettings(next, request);
       const service = inProject(scaled(routed, replicas, isEach), project);
       if (!adopt) checkVolumeProjects(this.#deps, service, project);
       rejectEachNodeVolumes(service);
       this.#checkPublishedPorts(service);
+      checkGatewaySettings(caller, service, this.#deps.services.all);
       if (isDryRun) return this.#view(service);
       const { volumes } = this.#deps;
       const owned = volumeNamesOf(service).filter(
@@ -155,17 +162,15 @@ export class ServiceOperations {
       for (const name of secrets) checkSecretProject(services.all, name, project);
       return {};
     },
-    update: async ({ id, change }, { caller, commit }) => {
+    update: async ({ id, change = {}, ...settings }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
       // The request type is read-only, so a deep copy is safe to treat as mutable.
       const merged = mergedSpec(service.spec, structuredClone(change as Partial<TaskSpec>));
       const spec = await this.#checked(caller, service.name, merged, service);
       // Keep the pinned digest unless the change specifies an image.
       const image = await this.#imageFor(caller, spec, change.image, service);
-      return await this.#save(this.#withSpec(this.#findAuthorised(caller, id), spec, image), {
-        caller,
-        commit,
-      });
+      const next = this.#withSpec(this.#findAuthorised(caller, id), spec, image);
+      return await this.#save(withGatewaySettings(next, settings), { caller, commit });
     },
     scale: async ({ id, replicas, each_node: isEach }, { caller, commit }) =>
       await this.#save(scaled(this.#findAuthorised(caller, id), replicas, isEach), {
@@ -208,7 +213,7 @@ export class ServiceOperations {
     remove: async ({ id }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
       await this.#deps.services.remove(service, commit);
-      return this.#view({ ...service, isStopped: true });
+      return this.#view({ ...service, isStopped: true, isAsleep: false });
     },
   };
 
@@ -333,8 +338,10 @@ export class ServiceOperations {
         this.#checkReferences(caller, specForReplicaNumber(service.spec, number), service);
     }
     this.#checkPublishedPorts(service);
-    await this.#deps.services.save(service, commit, related);
-    return this.#view(service);
+    checkGatewaySettings(caller, service, this.#deps.services.all);
+    const awake = { ...service, isAsleep: false };
+    await this.#deps.services.save(awake, commit, related);
+    return this.#view(awake);
   }
 
   /** Throws if the service's published ports or project address conflict with those of another service. */
@@ -374,13 +381,21 @@ export class ServiceOperations {
     const { dispatcher } = this.#deps.queue;
     const { failure, spec } = service;
     const replicas = desiredReplicaCount(service, dispatcher);
+    const { hosts, acme } = this.#deps;
+    const settings = gatewaySettingsOf(service);
+    const named = publicPortNames(spec).length > 0 ? { name: service.name, ...settings } : null;
+    const problems = named
+      ? hosts.publicNames(named).flatMap((it) => acme.problemOf(it) ?? [])
+      : [];
+    const state = stateOf({ ...service, replicas }, this.#members(service));
     return {
       name: service.name,
-      ...stateOf({ ...service, replicas }, this.#members(service)),
+      ...state,
+      reason: state.reason ?? problems[0] ?? null,
       replicas,
       each_node: service.isEach ?? false,
-      sticky: service.isSticky ?? false,
-      url: urlOf(service, dispatcher),
+      ...settings,
+      url: named && hosts.urlOf(named),
       private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
         port.private ? String(port.number ?? name) : [],
       ),
@@ -450,20 +465,6 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
   const kept = volumesOf(spec).filter(({ name }) => !changedNames.includes(name));
   const volumes = change.volumes && { volumes: [...kept, ...volumesOf(change)] };
   return { ...spec, ...change, ...Object.fromEntries(merged), ...volumes };
-}
-
-/**
- * The service's public URL, with the lowest gateway port in the cluster (normally 443). Null if the
- * service has no public port or no node runs a gateway.
- */
-function urlOf({ name, spec }: ServiceRecord, tasks: DispatcherView): string | null {
-  if (publicPortNames(spec).length === 0) return null;
-  const ports = [...tasks.nodes()]
-    .filter(({ isUntrusted }) => !isUntrusted)
-    .flatMap(({ registration }) => registration?.gateway_port ?? []);
-  if (ports.length === 0) return null;
-  const port = Math.min(...ports);
-  return `https://${name}.local${port === 443 ? '' : `:${port}`}`;
 }
 
 /**

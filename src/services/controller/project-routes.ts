@@ -53,9 +53,9 @@ export function projectRoutesOf(
   });
 }
 
-/** The number of replicas that would take as much of the routing table as these routes. */
-export function replicaEquivalents(routes: readonly ProjectRoute[]): number {
-  const count = Math.floor(JSON.stringify(routes).length / replicaBytes);
+/** The number of replicas that would take as much of the routing table as these entries. */
+export function replicaEquivalents(entries: readonly object[]): number {
+  const count = Math.floor(JSON.stringify(entries).length / replicaBytes);
   return Math.min(count, serviceLimits.routedReplicasMax);
 }
 

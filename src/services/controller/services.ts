@@ -40,11 +40,13 @@ import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { blobsOf, hostMountsOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
 import { serviceLimits } from '../limits.ts';
-import { publishedPortsOf } from '../model/published-ports.ts';
+import { IdleTimers } from '../model/idle-timers.ts';
+import { isRoutedPort, publishedPortsOf } from '../model/published-ports.ts';
 import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
 import {
   dataNodeOf,
   type GroupMember,
+  gatewaySettingsOf,
   type ReplicaSlots,
   reconcile,
   reconcileEach,
@@ -86,6 +88,7 @@ export class Services implements Reconciler {
   readonly #due = new Map<string, number>();
   /** By group id. */
   readonly #rebalancers = new Map<string, Rebalancer>();
+  readonly #idleTimers = new IdleTimers();
   #routes: ServiceRoutes | null = null;
   #startedMs = 0;
 
@@ -105,6 +108,21 @@ export class Services implements Reconciler {
 
   find(name: string): ServiceRecord | undefined {
     return this.#services.get(name);
+  }
+
+  /** The services that have a gateway route, with their gateway settings. */
+  get routed() {
+    return this.all
+      .filter(({ spec }) => publicPortNames(spec).length > 0)
+      .map((service) => ({ id: service.id, name: service.name, ...gatewaySettingsOf(service) }));
+  }
+
+  /** Restarts the idle timeout of a service, and wakes it if it sleeps. */
+  markUsed(name: string): void {
+    const service = this.find(name);
+    if (service === undefined || gatewaySettingsOf(service).idle_ms === null) return;
+    this.#idleTimers.markUsed(service.id, this.#deps.clock.now());
+    this.#scheduleReconcile(service);
   }
 
   /** The routes to send to a node when it connects. Null until the first reconciliation. */
@@ -186,12 +204,24 @@ export class Services implements Reconciler {
       this.#due.set(id, this.#startedMs + defaultTiming.reconnectMs);
       return;
     }
+    const hasReady = tasks.membersOf(id).some((task) => isUsable(task, at.wallMs));
+    const { isAsleep, checkAfterMs } = this.#idleTimers.decide(service, hasReady, at.nowMs);
+    if (isAsleep !== (service.isAsleep ?? false)) {
+      const next = { ...service, isAsleep };
+      out.steps.push(this.#services.put(next.name, next));
+      return this.#reconcileOne(at, tasks, next, inQueue, out);
+    }
     const isUpdating = !isProven && earlier.length > 0;
     const hasVolumes = writtenVolumesOf(service.spec).length > 0;
     // The only writer of a shared directory must stop before its replacement starts.
     const isWriter = hostMountsOf(service.spec).some(({ writable }) => writable);
     const isExclusive = hasVolumes || (isWriter && (replicas <= 1 || service.isEach === true));
-    const shape = { ...service, replicas: isStopped ? 0 : replicas, isUpdating, isExclusive };
+    const shape = {
+      ...service,
+      replicas: isStopped || isAsleep ? 0 : replicas,
+      isUpdating,
+      isExclusive,
+    };
     const members = membersOf(tasks, id, at).map((member) => {
       if (service.isEach || !hasVolumes) return member;
       const spec = tasks.task(member.taskId)?.spec ?? service.spec;
@@ -213,6 +243,7 @@ export class Services implements Reconciler {
     }
     const reconcileAfterMs = Math.min(
       steps.reconcileAfterMs,
+      checkAfterMs,
       spread?.checkAfterMs ?? Infinity,
       nextReadyInMs(tasks, id, at),
     );
@@ -247,7 +278,9 @@ export class Services implements Reconciler {
       out.start.push({ owner, spec: wanted, group });
     }
     const reason =
-      shape.replicas === 0 ? 'the service was stopped' : 'the replica is no longer needed';
+      shape.replicas > 0
+        ? 'the replica is no longer needed'
+        : `the service was ${isAsleep ? 'idle' : 'stopped'}`;
     for (const taskId of steps.stop) out.stop.push({ taskId, reason });
   }
 
@@ -259,7 +292,7 @@ export class Services implements Reconciler {
     members: readonly GroupMember[],
   ) {
     const { id, spec, isProven, isStopped, replicas } = service;
-    if (!isProven || isStopped || replicas < 2 || spec.placement === 'pack') {
+    if (!isProven || isStopped || service.isAsleep || replicas < 2 || spec.placement === 'pack') {
       this.#rebalancers.delete(id);
       return null;
     }
@@ -286,6 +319,7 @@ export class Services implements Reconciler {
 
   #stopReplicas(tasks: Dispatcher, groupId: string, { stop }: ReconcileResult): void {
     this.#rebalancers.delete(groupId);
+    this.#idleTimers.forget(groupId);
     for (const { record } of tasks.membersOf(groupId)) {
       if (record.cancelReason !== null) continue;
       stop.push({ taskId: record.id, reason: 'the service was removed' });
@@ -302,10 +336,14 @@ export class Services implements Reconciler {
       this.#hasReplicaReports(at, tasks, id) ? [] : [name],
     );
     const projects = projectRoutesOf(this.all, tasks, (nodeId) => this.#gatewayOf(tasks, nodeId));
-    let left = serviceLimits.routedReplicasMax - replicaEquivalents(projects);
+    const settings = services.flatMap(({ gateway }) => gateway ?? []);
+    let left = serviceLimits.routedReplicasMax - replicaEquivalents([...projects, ...settings]);
+    const idle: NonNullable<ServiceRoutes['idle']> = [];
     const routes: ServiceRoute[] = [];
     const links: LinkRoute[] = [];
-    for (const { id, name, spec, isStopped, isSticky, replicas: wanted } of services) {
+    for (const service of services) {
+      const { id, name, spec, isStopped, replicas: wanted } = service;
+      const { sticky, auth, domains, idle_ms: idleMs } = gatewaySettingsOf(service);
       const serving = routableReplicas(tasks, id);
       // Look up the port name in each replica's own spec. During a rolling update, that spec can
       // differ from the current spec of the service.
@@ -317,11 +355,21 @@ export class Services implements Reconciler {
         return replicas;
       };
       const stopped = (isStopped || wanted === 0) && { is_stopped: true };
+      if (idleMs !== null && !stopped) idle.push({ name, timeout_ms: idleMs });
       if (publicPortNames(spec).length > 0) {
         const replicas = replicasAt((replica) => gatewayPortName(spec, replica));
-        routes.push({ name, replicas, ...stopped, ...(isSticky && { is_sticky: true }) });
+        routes.push({
+          name,
+          replicas,
+          ...stopped,
+          ...(sticky && { is_sticky: true }),
+          ...(auth && { auth: { service_id: id, rule: auth } }),
+          ...(domains.length > 0 && { domains }),
+        });
       }
       for (const { name: portName, ...published } of publishedPortsOf(spec)) {
+        // An automatic rollback can restore a published port that would bypass the sign-in.
+        if (auth && isRoutedPort(spec, portName)) continue;
         const replicas = replicasAt((it) =>
           isPrivatePort(it, portName) ||
           (it.ports?.[portName]?.protocol ?? 'tcp') !== (published.protocol ?? 'tcp')
@@ -352,6 +400,7 @@ export class Services implements Reconciler {
       ...(links.length > 0 && { links }),
       ...(projects.length > 0 && { projects }),
       ...(pending.length > 0 && { pending }),
+      ...(idle.length > 0 && { idle }),
     };
     if (isDeepStrictEqual(next, this.#routes)) return;
     this.#routes = next;
@@ -439,7 +488,7 @@ function openNodesFor(spec: TaskSpec, owner: string, tasks: DispatcherView) {
 
 /** The desired number of replicas. */
 export function desiredReplicaCount(service: ServiceRecord, tasks: DispatcherView): number {
-  if (service.isStopped || service.replicas === 0) return 0;
+  if (service.isStopped || service.isAsleep || service.replicas === 0) return 0;
   // Report at least 1 when no node matches, so that the service does not appear stopped.
   return service.isEach ? Math.max(1, placesOf(service, tasks).here.length) : service.replicas;
 }

@@ -1,9 +1,10 @@
 /** The ports that services publish on the gateways, and the conflicts between them. */
+
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { type PublishedPort, portText } from '../../gateway/model/routes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { canonicalAddress, isLoopback } from '../../lib/ip-address.ts';
-import { publishAddressOf } from '../../tasks/model/port-spec.ts';
+import { publicPortNames, publishAddressOf } from '../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 
 /** The gateway ports that a spec publishes, each with the name of the task port that it forwards to. */
@@ -66,4 +67,12 @@ export function checkPublishAddresses(spec: TaskSpec, nodeAddresses: readonly st
       },
     );
   }
+}
+
+/** Whether the named port leads to the same socket as the service's gateway route. */
+export function isRoutedPort(spec: TaskSpec, name: string): boolean {
+  const [routedName] = publicPortNames(spec);
+  const [port, routed] = [spec.ports?.[name], spec.ports?.[routedName ?? '']];
+  const isSameNumber = port?.number !== undefined && port.number === routed?.number;
+  return name === routedName || (isSameNumber && port.protocol !== 'udp');
 }

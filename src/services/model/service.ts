@@ -1,14 +1,15 @@
 /**
  * The service model: stored records, version history, and the pure reconciler for rolling updates.
  *
- * A service's state is derived from its replicas by `stateOf`: stopped, failing, updating, running
- * or starting.
+ * A service's state is derived from its replicas by `stateOf`: stopped, sleeping, failing, updating,
+ * running or starting.
  *
  * Invariants: every version in `earlier` was once fully ready. An update adds at most one extra
  * replica. It stops a ready replica only after the replacement is ready, unless the replacement
  * cannot be scheduled while the old replica runs.
  */
 
+import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
@@ -54,8 +55,10 @@ export interface ServiceRecord extends ServiceVersion {
   readonly isStopped: boolean;
   /** The node that has the host directories to which the replicas write. See `dataNodeOf`. */
   readonly dataNode?: { readonly nodeId: string; readonly sources: readonly string[] };
-  /** Whether the gateway keeps each client on one replica. Absent means false. */
-  readonly isSticky?: boolean;
+  /** Use `gatewaySettingsOf`, which supplies the defaults. */
+  readonly gateway?: GatewaySettings;
+  /** The service has reached its idle timeout, and runs no replicas until a client arrives. */
+  readonly isAsleep?: boolean;
   /** Whether this version is stable: all of its replicas have been ready at the same time. */
   readonly isProven: boolean;
   /**
@@ -74,6 +77,10 @@ export interface ServiceRecord extends ServiceVersion {
     readonly reason: string;
     readonly at: number;
   } | null;
+}
+
+export function gatewaySettingsOf({ gateway }: ServiceRecord): GatewaySettings {
+  return gateway ?? defaultGatewaySettings;
 }
 
 /**
@@ -264,7 +271,14 @@ export interface ServiceCount {
   readonly ready: number;
 }
 
-export const serviceStates = ['running', 'starting', 'updating', 'failing', 'stopped'] as const;
+export const serviceStates = [
+  'running',
+  'starting',
+  'updating',
+  'failing',
+  'sleeping',
+  'stopped',
+] as const;
 export type ServiceState = (typeof serviceStates)[number];
 
 /** Derives a service's state, the reason for it and the ready count from its replicas. */
@@ -273,6 +287,7 @@ export function stateOf(
   members: readonly GroupMember[],
 ): { readonly state: ServiceState; readonly reason: string | null; readonly ready: number } {
   const ready = members.filter(({ isReady }) => isReady).length;
+  if (service.isAsleep) return { state: 'sleeping', reason: 'the next client starts it', ready };
   const stopped = service.isStopped || service.replicas === 0;
   if (stopped) {
     const ending =

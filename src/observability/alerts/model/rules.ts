@@ -127,7 +127,7 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: minuteMs,
   },
   certificate_ends: {
-    about: 'an uploaded service certificate expires within 14 days',
+    about: 'an uploaded or ACME certificate expires within 14 days',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

@@ -78,6 +78,13 @@ async function forKubernetes(
     await cli.note(`skipped ${service.name}: Kubernetes can only run images from a registry`);
   }
   const exported = services.filter(isExportable);
+  const guarded = exported.find(({ auth }) => auth !== null);
+  if (guarded) {
+    throw new MusterError('INVALID_ARGUMENT', `cannot export ${guarded.name}, which uses --auth`, {
+      details: 'the manifests would admit everyone',
+      suggestion: 'name the other services to export, or first use --no-auth',
+    });
+  }
   for (const { name, spec } of exported) {
     const { omitted } = podSettingsOf(spec?.container);
     if (omitted.length > 0)
