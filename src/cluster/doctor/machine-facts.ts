@@ -20,6 +20,7 @@ import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { isDivided } from '../../lib/system/service-users.ts';
 import { createTlsDialer } from '../../platform/link/tls/connection.ts';
 import type { TlsCredentials } from '../identity/ports.ts';
 import { MachineGpus } from '../inventory/probes/machine-gpus.ts';
@@ -110,8 +111,10 @@ const probeUid = 1_999_999_999;
 /** Tests the OCI runtime as the daemon does, on the file system of the data directory if it exists. */
 async function tryOciRuntime(home: string): Promise<string | null> {
   if (process.getuid?.() !== 0) return 'the node does not run as root';
-  const makeIn = (parent: string) => mkdtemp(join(parent, '.muster-doctor-'));
-  const directory = await makeIn(home).catch(() => makeIn(tmpdir()));
+  const makeIn = (path: string) => mkdtemp(join(path, '.muster-doctor-'));
+  // In a data directory of another user, that user could replace the new directory with a link.
+  const parent = (await isDivided(home)) ? home : tmpdir();
+  const directory = await makeIn(parent).catch(() => makeIn(tmpdir()));
   try {
     const found = await findOciRuntime(await findDriverPrograms(), directory, probeUid);
     return typeof found === 'string' ? found : null;

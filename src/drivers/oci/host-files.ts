@@ -37,7 +37,9 @@ export function hostDevices({ container = {}, devices: gpus = [] }: Launch): Con
       details: 'connect the device, or choose the node that has it with --on',
     });
   });
-  const others = (container.privileged ? ['/dev'] : gpus).flatMap((it) => devicesAt(it, it, 'rwm'));
+  const others = container.privileged
+    ? devicesAt('/dev', '/dev', 'rwm')
+    : gpus.flatMap((gpu) => devicesAt(gpu, gpu, 'rwm').filter(({ path }) => path === gpu));
   return [...new Map([...others, ...requested].map((it) => [it.path, it])).values()];
 }
 
