@@ -30,6 +30,7 @@ export const systemPackages = /** @type {const} */ ({
   iproute2: 'ip',
   'libnss3-tools': 'certutil',
   nftables: 'nft',
+  'nghttp2-client': 'h2load',
   nginx: 'nginx',
   openssl: 'openssl',
   parallel: 'parallel',

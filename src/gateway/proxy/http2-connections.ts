@@ -101,6 +101,8 @@ class Http2Exchange implements Downstream {
   readonly #target: AdmittedRequest;
   readonly #exchange: Exchange;
   #responseTrailers = '';
+  /** The bytes of the response body that are still to come, or Infinity if its length is unknown. */
+  #remainingBytes = Number.POSITIVE_INFINITY;
 
   constructor(gateway: ConnectionContext, stream: ServerHttp2Stream, target: AdmittedRequest) {
     this.#stream = stream;
@@ -162,6 +164,7 @@ class Http2Exchange implements Downstream {
     const stream = this.#stream;
     this.#target.accessRecord.status = status;
     if (stream.destroyed) return 'plain';
+    if (framing.kind === 'length') this.#remainingBytes = framing.bytes;
     const waitForTrailers = framing.kind === 'chunked';
     if (waitForTrailers)
       stream.once('wantTrailers', () => stream.sendTrailers(headersOf(this.#responseTrailers)));
@@ -175,7 +178,12 @@ class Http2Exchange implements Downstream {
 
   onResponseData(bytes: Uint8Array): boolean {
     this.#target.accessRecord.bytes += bytes.length;
-    return this.#stream.destroyed || this.#stream.write(bytes);
+    this.#remainingBytes -= bytes.length;
+    if (this.#stream.destroyed) return true;
+    if (this.#remainingBytes > 0) return this.#stream.write(bytes);
+    // Ending the stream with its last data saves a frame, and with it a system call.
+    this.#stream.end(bytes);
+    return true;
   }
 
   onResponseEnd(trailerLines: string): void {
@@ -184,7 +192,7 @@ class Http2Exchange implements Downstream {
       /\r\n(?:keep-alive|te|http2-settings):[^\r]*/gi,
       '',
     );
-    this.#stream.end();
+    if (!this.#stream.writableEnded) this.#stream.end();
   }
 
   onUpgrade(): void {
