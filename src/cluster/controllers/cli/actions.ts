@@ -1,19 +1,15 @@
 /** Handlers for `muster controllers` and `muster promote`. */
 import { join, resolve } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
 import { requireConfirmation } from '../../../cli/prompt.ts';
 import { timeAndAge, viewOf, yesNo } from '../../../cli/render/column.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { transferLeadership as transferTo } from '../../../client/rolling-upgrade.ts';
 import { printable } from '../../../lib/printable.ts';
 import { readRecoveryKey } from '../../backups/cli/actions.ts';
 import { formerSettingsDirectory } from '../../backups/model/archives.ts';
 import type { ControllerStateView, ControllersView, PromotionView } from '../api.ts';
 
 type Arguments = readonly string[];
-
-const transferMsMax = 30_000;
-const transferCheckMs = 200;
 
 const controllerView = viewOf<ControllerStateView>('name', {
   name: {},
@@ -54,16 +50,7 @@ export async function removeController(cli: Cli, [id = '']: Arguments): Promise<
 
 /** Waits until the controller has taken over. Rejects with TIMEOUT. */
 export async function transferLeadership(cli: Cli, [node = '']: Arguments): Promise<void> {
-  const { id, name } = await cli.request('POST /controllers/:id/transfer', { id: node });
-  for (const endMs = performance.now() + transferMsMax; performance.now() < endMs; ) {
-    const view = await cli.request('GET /controllers').catch(() => null);
-    if (view?.controllers.some((each) => each.id === id && each.leader))
-      return await cli.note(`${printable(name)} is the leader.`);
-    await delay(transferCheckMs);
-  }
-  throw new MusterError('TIMEOUT', `${name} did not take over`, {
-    suggestion: `see: muster controllers list, and muster logs on ${name}`,
-  });
+  await cli.note(`${printable(await transferTo(cli, node))} is the leader.`);
 }
 
 interface PromoteOptions {
