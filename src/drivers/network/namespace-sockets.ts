@@ -14,6 +14,8 @@ const tun = {
   IFF_MULTI_QUEUE: 0x100,
   IFF_NO_PI: 0x1000,
 } as const;
+/** ioctl requests, from linux/sockios.h. */
+const interfaceRequests = { SIOCSIFADDR: 0x8916, SIOCSIFNETMASK: 0x891c } as const;
 const pollWritable = 4;
 const pollFailed = 8 | 16;
 const linux = { SOL_SOCKET: 1, SO_REUSEADDR: 2, SO_REUSEPORT: 15, SOMAXCONN: 4096 } as const;
@@ -73,12 +75,23 @@ export function within<Result>(
   }
 }
 
-/** Connects without blocking. Undefined if nothing is listening. */
-export function socketTo(address: Uint8Array, protocol: Protocol = 'tcp'): number | undefined {
+/**
+ * Connects without blocking. Undefined if nothing is listening.
+ * @param source An IPv4 address to connect from. It is added to the loopback interface if necessary.
+ */
+export function socketTo(
+  address: Uint8Array,
+  protocol: Protocol = 'tcp',
+  source?: string,
+): number | undefined {
   libc ??= openLibc();
   const { socket, connect, poll } = libc;
   const fd = socket(address[0] ?? 0, socketTypes[protocol], 0);
   if (fd < 0) return undefined;
+  if (source !== undefined && !bindSource(fd, ipv4(0, source))) {
+    closeSync(fd);
+    return undefined;
+  }
   connect(fd, address, address.length);
   // A loopback connection succeeds or fails immediately, unless the listen backlog is full.
   const pollFd = new Int16Array(4);
@@ -88,6 +101,24 @@ export function socketTo(address: Uint8Array, protocol: Protocol = 'tcp'): numbe
   if (((pollFd[3] ?? 0) & pollFailed) === 0) return fd;
   closeSync(fd);
   return undefined;
+}
+
+function bindSource(fd: number, source: Uint8Array): boolean {
+  libc ??= openLibc();
+  const { bind, ioctl } = libc;
+  if (bind(fd, source, source.length) === 0) return true;
+  const configure = (request: number, value: Uint8Array) => {
+    // A `struct ifreq`. A label after the colon adds an address instead of replacing 127.0.0.1.
+    const fields = Buffer.alloc(40);
+    fields.write('lo:gateway');
+    fields.set(value, 16);
+    return ioctl(fd, request, fields) === 0;
+  };
+  return (
+    configure(interfaceRequests.SIOCSIFADDR, source) &&
+    configure(interfaceRequests.SIOCSIFNETMASK, ipv4(0, '255.255.255.255')) &&
+    bind(fd, source, source.length) === 0
+  );
 }
 
 /** Listens with SO_REUSEPORT, so that a new gateway can take over. Undefined on failure. */

@@ -23,6 +23,12 @@ import { openProjectSocket, type ProjectAccess } from './projects/sockets.ts';
 
 const linksFilePattern = /^links-(\d+)$/;
 
+/**
+ * The address from which clients reach a container that is in no project network. Images expect that
+ * published ports are not reached from loopback: PostgreSQL's trusts such clients without a password.
+ */
+export const containerClientAddress = '169.254.77.1';
+
 /** The target of a node port: a port in the network namespace of a process. */
 interface PortTarget {
   readonly pid: number;
@@ -58,8 +64,8 @@ export class AttemptNetworks implements NetworkAccess {
 
   /**
    * Maps node port `number` to `port` in the process's namespace, for the lifetime of the process.
-   * @param address The address of a project's member. Connections then do not come from a loopback
-   *   address, which images such as PostgreSQL's trust without a password.
+   * @param address The address that connections come from: that of a project's member, or
+   *   `containerClientAddress`. Default: loopback.
    */
   mapPort(number: number, pid: number, port: number, address?: string): void {
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
@@ -191,8 +197,8 @@ export class AttemptNetworks implements NetworkAccess {
     const { pid, startTicks, port, address } = target;
     // The program may listen on IPv4 or IPv6 loopback, or on all addresses.
     const reach = () =>
-      address === undefined
-        ? (socketTo(ipv4(port, '127.0.0.1'), protocol) ?? socketTo(ipv6(port), protocol))
+      address === undefined || address === containerClientAddress
+        ? (socketTo(ipv4(port, '127.0.0.1'), protocol, address) ?? socketTo(ipv6(port), protocol))
         : socketTo(ipv4(port, address), protocol);
     const socket = within(pid, startTicks, reach);
     if (socket === undefined) throw notListeningError(port);

@@ -13,7 +13,7 @@ import type { Usage } from '../../tasks/model/outcome.ts';
 import { isContainerImage } from '../images/image-store.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
-import type { AttemptNetworks } from '../network/network-namespaces.ts';
+import { type AttemptNetworks, containerClientAddress } from '../network/network-namespaces.ts';
 import { enterContainer, signalContainer } from '../oci/running-container.ts';
 import { availableOciFeatures } from '../oci/support.ts';
 import type {
@@ -392,7 +392,7 @@ export class ExecDriver implements Driver {
             host,
             runner.pid,
             container,
-            launch.joinedNetwork?.address,
+            launch.joinedNetwork?.address ?? (launch.image && containerClientAddress),
           );
         if (launch.links) await this.#link(runner, launch.links);
         this.#runtime.watch.wake();
