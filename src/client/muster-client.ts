@@ -300,6 +300,22 @@ export class MusterClient {
     });
   }
 
+  /** Downloads a volume as a tar archive. The stream fails if the archive is incomplete. */
+  async exportVolume(name: string): Promise<Readable> {
+    return await this.#transport.open({ path: apiPath('volumes', name, 'archive') });
+  }
+
+  /** Creates or replaces a volume from a tar archive. Resolves when the files are in place. */
+  async importVolume(
+    name: string,
+    archive: Readable,
+    query: { readonly node?: string; readonly replace?: boolean; readonly stop?: boolean } = {},
+  ): Promise<void> {
+    const path = apiPath('volumes', name, 'archive');
+    const call = { method: 'PUT', path, query, stream: archive, responseTimeoutMs: 0 } as const;
+    (await this.#transport.open(call)).resume();
+  }
+
   async readExecutable(platform: Platform): Promise<Readable> {
     const response = await this.#transport.open({ path: apiPath('executables', platform, 'file') });
     return response;

@@ -55,4 +55,8 @@ export const driverLimits = {
    * Disk space that a running task with a cache must leave free. Below it, the task is terminated.
    */
   cachesFreeBytesMin: 256 << 20,
+  /** Exports, imports and backups that run on one node at a time. Further ones are rejected. */
+  volumeJobsMax: 8,
+  /** Run time of a pre-backup command, after which the backup fails. */
+  preBackupCommandMsMax: 3_600_000,
 } as const;

@@ -8,6 +8,7 @@ import type { ProjectNetwork } from './network/projects/model/project-network.ts
 import type { NodeRoutes } from './network/projects/model/topology.ts';
 import type { OciFeature } from './oci/model/oci-features.ts';
 import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
+import type { VolumeJob } from './volumes/model/jobs.ts';
 
 /** An attempt's identity on its node. */
 export interface AttemptKey {
@@ -345,4 +346,15 @@ export interface Terminals {
   isMainCommand(request: TerminalRequest): Promise<boolean>;
   /** Resolves when the command is running. Rejects with UNAVAILABLE if no terminal can be opened. */
   open(request: TerminalRequest, size: TerminalSize): Promise<Pty>;
+}
+
+/** Runs jobs on the files of this node's volumes. */
+export interface VolumeJobs {
+  /**
+   * Starts a job and returns its output in the format of volumes/model/jobs.ts, which includes any error.
+   * Destroying the output cancels the job.
+   * @param share The writable share around the job's repository, if that is a directory. The repository's
+   *   location must then contain no symbolic link.
+   */
+  run(job: VolumeJob, input: Readable, share?: string): Promise<Readable>;
 }

@@ -25,6 +25,7 @@ import type {
   SentImage,
 } from '../drivers/ports.ts';
 import type { PtyExit } from '../drivers/pty/ports.ts';
+import { VolumeJob } from '../drivers/volumes/model/jobs.ts';
 import type { LogFields, LogLevel } from '../lib/ports/log.ts';
 import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
 import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts';
@@ -183,6 +184,8 @@ export const privilegedOperations = {
   ).returns<void>(),
   'driver.ownerOf': operation(fields({ pid: Count })).returns<AttemptKey | undefined>(),
   'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
+  /** `VolumeJobs.run`. The privileged process finds the repository's share itself. */
+  'driver.runVolumeJob': operationWithBody(fields({ job: VolumeJob })).returns<WithBody>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),
   /** `pull` identifies this call in the `image.*` callbacks. */
   'driver.pullImage': operation(

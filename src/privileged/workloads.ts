@@ -12,11 +12,12 @@ import { routedDriver } from '../drivers/container/routed-driver.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { withProjectNetworks } from '../drivers/network/projects/project-driver.ts';
 import { ProjectRecords } from '../drivers/network/projects/records.ts';
-import type { Terminals, WorkerDriver } from '../drivers/ports.ts';
+import type { Terminals, VolumeJobs, WorkerDriver } from '../drivers/ports.ts';
 import { ExecDriver } from '../drivers/process/exec-driver.ts';
 import { VolumeDirectories } from '../drivers/process/volumes.ts';
 import { HelperPtys, loginCommand } from '../drivers/pty/helper-pty.ts';
 import { HostTerminals } from '../drivers/pty/host-terminals.ts';
+import { SandboxedVolumeJobs } from '../drivers/volumes/volume-jobs.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
@@ -31,6 +32,7 @@ export interface Workloads {
   /** The names of the open terminals, such as `pts/5`. */
   terminalNames(): ReadonlySet<string>;
   readonly sharedDirectories: SharedDirectories;
+  readonly volumeJobs: VolumeJobs;
 }
 
 export interface WorkloadSettings {
@@ -76,6 +78,7 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
       nodeCommand: (command) => (isShellAllowed ? loginCommand(command) : null),
     }),
     terminalNames: () => ptys.names,
+    volumeJobs: new SandboxedVolumeJobs({ volumes: common.volumes, driver, clock }),
     sharedDirectories: new HostDirectories([home, attemptsDirectory]),
   };
 }

@@ -26,4 +26,10 @@ export const serviceLimits = {
    * list; nodes remain responsible for deleting them.
    */
   cachesMax: 10_000,
+  /** Volume operations whose results are kept. The oldest that has ended is dropped first. */
+  volumeOperationsMax: 200,
+  /** Backup settings. At the limit, the oldest settings of a removed volume are dropped. */
+  volumeBackupsMax: 2000,
+  /** Snapshots that are kept of a volume, unless `--keep` is set. */
+  snapshotsDefault: 30,
 } as const;

@@ -198,6 +198,7 @@ export const stages = [
     filesPerJob: 10,
     sharesModules: true,
     wants: [
+      'restic',
       'bubblewrap',
       'busybox',
       'ca-certificates',

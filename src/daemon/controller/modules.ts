@@ -37,7 +37,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
-import { volumesModule } from '../../services/volumes/controller-module.ts';
+import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
 import { arraysModule } from '../../tasks/arrays/controller-module.ts';
 import {
   notificationsModule,
@@ -126,7 +126,7 @@ export function createControllerModules(
   const scheduling = () => ({ queue, tasks: tasks.operations.tasks });
   const volumes = volumesModule(context, {
     accountOf,
-    later: () => ({ ...scheduling(), ...taskCreators }),
+    later: () => taskCreators,
   });
   const services = servicesModule(context, {
     volumes: volumes.volumes,
@@ -165,6 +165,12 @@ export function createControllerModules(
     notifications,
     secrets: secrets.secrets,
     volumes: volumes.volumes,
+  });
+  const volumeTransfers = volumeTransfersModule(context, {
+    ...{ ...taskCreators, ...scheduling(), audit },
+    volumes: volumes.volumes,
+    logs: tasks.logs,
+    secrets: secrets.secrets,
   });
   const terminals = terminalsModule(context, { audit, queue, tasks: tasks.operations.tasks });
   const gateway = gatewayModule(context, {
@@ -213,6 +219,7 @@ export function createControllerModules(
   const backup = () => backups.backups.view();
   const alerts = alertsModule(context, {
     backup,
+    volumeBackups: () => volumeTransfers.backups.statuses,
     events,
     queue,
     services: services.services,
@@ -268,6 +275,7 @@ export function createControllerModules(
     // reads.
     scheduler,
     tasks,
+    volumeTransfers,
     terminals,
     // `backups` starts before `alerts`, which reads its state.
     backups,

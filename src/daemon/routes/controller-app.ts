@@ -34,6 +34,7 @@ import type { RouteContext } from '../../platform/http/route-context.ts';
 import type { ApiServerOptions, ServedApp } from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
+import { addVolumeRoutes } from '../../services/volumes/routes.ts';
 import { addArrayRoutes } from '../../tasks/arrays/routes.ts';
 import { addTaskRoutes } from '../../tasks/routes/add-routes.ts';
 import { addTerminalRoutes } from '../../tasks/terminals/routes.ts';
@@ -103,6 +104,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   );
   addClusterRoutes(context, modules.cluster, modules.nodes);
   addBackupRoutes(context, modules.backups);
+  addVolumeRoutes(context, modules.volumeTransfers);
   addTerminalRoutes(context, modules.terminals);
   metricsRoutes(app, metrics);
   addMcpRoutes(context, modules.tasks.operations);

@@ -213,6 +213,12 @@ function nestedMountPoints(sources: readonly Source[]): readonly string[] {
   });
 }
 
+/** Opens a path in a writable share without following links. */
+export function openSharedPath(path: string, options: MountOptions): Promise<Descriptor> {
+  const source = { base: '/', path: path.slice(1), target: path, isReadOnly: false, options };
+  return openSource({ kind: 'share', ...source });
+}
+
 /** Opens the source without following links. Creates a missing subpath, or a source with `create`. */
 async function openSource(source: Source): Promise<Descriptor> {
   const { kind, path, target, options } = source;

@@ -3,6 +3,7 @@
 import { basename, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
 import { driverLimits } from '../limits.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
@@ -19,6 +20,8 @@ const filesDirectory = 'files';
 const chownTempDirectory = 'changing';
 /** Holds the initial content of a volume until it is complete. */
 const fillDirectory = 'files.new';
+/** Holds the previous files after an import, until they have been deleted. */
+const replacedDirectory = 'files.old';
 /**
  * Marks a volume that a container has used since its last chown. Its files can then have any owner and
  * mode, including setuid root, regardless of the owner of its top directory.
@@ -63,7 +66,7 @@ export class VolumeDirectories {
    * The directory of all volumes. Links in this path are followed, so the machine's owner can move
    * it to another disk.
    */
-  get #path(): string {
+  get path(): string {
     return join(this.#attemptsDirectory, volumesDirectory);
   }
 
@@ -111,7 +114,7 @@ export class VolumeDirectories {
    */
   assertExist(names: readonly string[] = []): void {
     for (const name of names) {
-      using volumes = Directory.find(this.#path);
+      using volumes = Directory.find(this.path);
       if ([filesDirectory, chownTempDirectory].some((files) => volumes?.stat(join(name, files))))
         continue;
       const path = this.filesOf(name);
@@ -152,12 +155,12 @@ export class VolumeDirectories {
 
   /** Returns an empty directory for the initial content of a volume, or undefined if it has files. */
   async beginFill(name: string): Promise<string | undefined> {
-    using volume = Directory.open(join(this.#path, name));
+    using volume = Directory.open(join(this.path, name));
     if ((await volume.list(filesDirectory)).length > 0) return undefined;
     await volume.removeTreeSafely(fillDirectory);
     await volume.makeDirectory(fillDirectory, 0o755);
     this.#filling.add(name);
-    return join(this.#path, name, fillDirectory);
+    return join(this.path, name, fillDirectory);
   }
 
   isFilling(name: string): boolean {
@@ -167,7 +170,7 @@ export class VolumeDirectories {
   /** Moves the content that was staged after `beginFill` into the volume, if there is any. */
   async finishFill(name: string): Promise<void> {
     if (!this.#filling.delete(name)) return;
-    using volume = Directory.open(join(this.#path, name));
+    using volume = Directory.open(join(this.path, name));
     // A symbolic link from an image could expose any host path.
     const staged = volume.stat(fillDirectory);
     const names = staged?.isDirectory() ? volume.listBytes(fillDirectory) : [];
@@ -212,7 +215,7 @@ export class VolumeDirectories {
    * ones.
    */
   async evictCaches(wallMs: number): Promise<void> {
-    using volumes = Directory.find(this.#path);
+    using volumes = Directory.find(this.path);
     if (volumes === undefined) return;
     const all = (await volumes.list('')).filter(isCache).map((name) => {
       // The owner changes when an attempt starts and ends, so ctime is the time of last use. After
@@ -239,13 +242,13 @@ export class VolumeDirectories {
    * because the host has users with the same id, and the container engine mounts the files as root.
    */
   async giveToContainerUser(name: string, uid: number): Promise<void> {
-    using volumes = Directory.open(this.#path);
+    using volumes = Directory.open(this.path);
     await volumes.changeTree(join(name, filesDirectory), () => ({ uid }));
   }
 
   /** Makes a volume's files world-writable. Their private parent directory restricts access. */
   async makeWorldWritable(name: string): Promise<void> {
-    using volumes = Directory.open(this.#path);
+    using volumes = Directory.open(this.path);
     await volumes.changeTree(join(name, filesDirectory), (stats) => {
       const isExecutable = stats.isDirectory() || (stats.mode & 0o111) !== 0;
       // Writable files must not be setuid or setgid.
@@ -261,7 +264,7 @@ export class VolumeDirectories {
     for (const name of names) {
       const users = this.#users.get(name);
       if (!users?.has(attempt)) continue;
-      using volumes = Directory.find(this.#path);
+      using volumes = Directory.find(this.path);
       // Revoke access, so that a later attempt with the same uid cannot enter.
       const isNeeded = users.entries().some(([user, isAssigned]) => isAssigned && user !== attempt);
       if (process.getuid?.() === 0 && !isNeeded && volumes?.stat(name))
@@ -271,16 +274,66 @@ export class VolumeDirectories {
     }
   }
 
+  /** Throws UNAVAILABLE while an attempt or a job is using the volume. */
+  assertIdle(name: string): void {
+    if (this.#users.has(name)) throw inUse(name, this.#users.get(name));
+  }
+
+  /** Opens an existing volume for a job, which keeps sandboxes from changing its owners. */
+  async openForReading(name: string, jobDirectory: string): Promise<void> {
+    this.assertExist([name]);
+    this.adopt([name], basename(jobDirectory));
+    using volume = Directory.open(join(this.path, name));
+    if (volume.stat(chownTempDirectory)) await volume.rename(chownTempDirectory, filesDirectory);
+  }
+
+  /** Creates or replaces an idle volume with the files that `fill` writes. Changes nothing if it rejects. */
+  async replace(name: string, jobDirectory: string, fill: (path: string) => Promise<void>) {
+    using _ = await this.lock([name]);
+    this.assertIdle(name);
+    this.adopt([name], basename(jobDirectory));
+    using volumes = await Directory.create(this.path, 0o711);
+    const isNew = volumes.stat(name) === undefined;
+    await volumes.makeDirectory(name, 0o700);
+    using volume = volumes.openDirectory(name);
+    await volume.chmod('', 0o700);
+    for (const left of [fillDirectory, replacedDirectory]) await volume.removeTreeSafely(left);
+    await volume.makeDirectory(fillDirectory, 0o755);
+    await volume.chmod(fillDirectory, 0o755);
+    try {
+      await fill(join(this.path, name, fillDirectory));
+    } catch (error) {
+      await volumes.removeTreeSafely(isNew ? name : join(name, fillDirectory));
+      throw error;
+    }
+    // An archive can contain any owner and mode, as a container's files can.
+    if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
+    await volume.syncFileSystem();
+    for (const old of [chownTempDirectory, filesDirectory].filter((it) => volume.stat(it)))
+      await volume.rename(old, replacedDirectory);
+    await volume.rename(fillDirectory, filesDirectory);
+    await volume.syncEntries();
+    await volume.removeTreeSafely(replacedDirectory);
+  }
+
+  /** Creates a directory for restic next to the volumes, and returns its path. */
+  async openRepository(path: string): Promise<string> {
+    using volumes = await Directory.create(this.path, 0o711);
+    await volumes.makeDirectory(path, 0o700);
+    if (process.getuid?.() === 0) await volumes.chown(path, serviceUids.files, serviceUids.files);
+    return join(this.path, path);
+  }
+
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt is using it. */
   async remove(name: string): Promise<void> {
-    if (this.#users.has(name)) throw inUse(name, this.#users.get(name));
-    using volumes = Directory.find(this.#path);
+    this.assertIdle(name);
+    using volumes = Directory.find(this.path);
     await volumes?.removeTreeSafely(name);
   }
 
   /** Deletes all copies of a cache. Rejects with UNAVAILABLE while an attempt uses one. */
   async removeCache(cache: string): Promise<void> {
-    using volumes = Directory.find(this.#path);
+    using volumes = Directory.find(this.path);
     const all = (await volumes?.list('')) ?? [];
     const start = `${cachePrefix}${cache}.`;
     const copies = all.filter((it) => it.startsWith(start) && /^\d+$/.test(it.slice(start.length)));
@@ -290,7 +343,7 @@ export class VolumeDirectories {
   }
 
   async #create(name: string): Promise<Directory> {
-    using volumes = await Directory.create(this.#path, 0o711);
+    using volumes = await Directory.create(this.path, 0o711);
     await volumes.chmod('', 0o711);
     await volumes.makeDirectory(name, 0o700);
     using volume = volumes.openDirectory(name);

@@ -3,7 +3,7 @@
  * it.
  */
 import { constants } from 'node:fs';
-import { access, readFile, readlink, realpath, rm, stat } from 'node:fs/promises';
+import { access, lstat, readdir, readFile, readlink, realpath, rm, stat } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
@@ -57,6 +57,8 @@ export async function uninstall(
     'The following will be removed:',
     removals.map(({ description }) => description),
   );
+  const volumes = data ? await storedVolumes(cli.home) : [];
+  await printList(cli, 'These volumes will be deleted permanently:', volumes);
   await printList(cli, 'The following will be kept:', stays);
   if (removals.length === 0) return 0;
   if (!yes && !(await requireConfirmation(cli, 'uninstalling requires confirmation'))) return 1;
@@ -184,6 +186,19 @@ async function dataRemoval(cli: Cli): Promise<Removal> {
   }
   const remove = async () => (await cli.daemonCode.commands()).removeState(home);
   return { description: `${home} (keys, results, volumes and all other data)`, remove };
+}
+
+/** Names the volumes and backup repositories in the data directory. Needs no running node. */
+async function storedVolumes(home: string): Promise<readonly string[]> {
+  const directory = join(home, 'attempts', 'volumes');
+  // Deleting the data directory does not follow a link to another disk.
+  if (!(await lstat(directory).catch(() => undefined))?.isDirectory()) return [];
+  const volumes = (await readdir(directory)).filter((name) => /^[A-Za-z0-9]/.test(name));
+  const repositories = await readdir(join(directory, '.backups')).catch(() => []);
+  return [
+    ...volumes.toSorted().map((name) => `volume ${name}`),
+    ...repositories.toSorted().map((name) => `the backups of volume ${name.replace(/-\w+$/, '')}`),
+  ];
 }
 
 interface Installation {

@@ -26,11 +26,20 @@ interface AlertsModuleDeps {
   certificates(this: void): ReadingInputs['certificates'];
   backup(this: void): ReadingInputs['backup'];
   controllerStates(): ControllersView;
+  volumeBackups(this: void): NonNullable<ReadingInputs['volumeBackups']>;
 }
 
 export function alertsModule(
   context: ControllerContext & AlertsAdapters,
-  { events, queue, services, certificates, backup, controllerStates }: AlertsModuleDeps,
+  {
+    events,
+    queue,
+    services,
+    certificates,
+    backup,
+    volumeBackups,
+    controllerStates,
+  }: AlertsModuleDeps,
 ) {
   const { store, clock, random, log, cluster, alertChannels, consoleOrigin } = context;
   const alerts = new Alerts({
@@ -45,6 +54,7 @@ export function alertsModule(
     certificates,
     backup,
     controllers: controllerStates,
+    volumeBackups,
     publishEvents: (all) => events.record(all),
     consoleOrigin,
   });

@@ -20,6 +20,9 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     driver: new RemoteDriver(connection, clock),
     terminals,
     terminalNames: () => terminals.names,
+    volumeJobs: {
+      run: async (job, body) => (await connection.call('driver.runVolumeJob', { job, body })).body,
+    },
     sharedDirectories: {
       shareable: (path, isWritable) => connection.call('shares.shareable', { path, isWritable }),
       async find(mount, shares, isWhole) {

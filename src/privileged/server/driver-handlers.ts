@@ -1,7 +1,9 @@
 /** The privileged process's handlers for the `driver.*` operations. */
+
 import { Readable } from 'node:stream';
 import { Digest } from '../../drivers/images/model/documents.ts';
 import type { ImageSource } from '../../drivers/ports.ts';
+import { withResolvedRepository } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
@@ -88,6 +90,13 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.setProjectRoutes': async (routes) => await driver.setProjectRoutes?.(routes),
     'driver.ownerOf': ({ pid }) => driver.ownerOf(pid),
     'driver.removeVolume': ({ name }) => driver.removeVolume(name),
+    async 'driver.runVolumeJob'({ job, body }) {
+      const rules = await readApprovedRules(home, config);
+      const resolved = await withResolvedRepository(job, (mount) =>
+        sharedDirectories.find(mount, rules, false),
+      );
+      return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };
+    },
     'driver.removeCache': ({ name }) => driver.removeCache(name),
     async 'driver.pullImage'({ pull, hasPeers, archiveSha256: sha256, ...image }, abort) {
       const fetch = async () => withBody(await daemon.call('image.archive', { pull })).body;

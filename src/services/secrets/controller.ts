@@ -94,11 +94,12 @@ export class Secrets {
     }
     const names = Object.keys(task.spec.secrets ?? {});
     return Object.fromEntries(
-      names.map((name) => [name, Buffer.from(this.#open(name)).toString('base64')]),
+      names.map((name) => [name, Buffer.from(this.open(name)).toString('base64')]),
     );
   }
 
-  #open(name: string): string {
+  /** Returns the value. The caller must have checked that it may be used. */
+  open(name: string): string {
     const secret = this.find(name);
     if (secret === undefined) throw noSuchSecret(name);
     const value = this.#deps.box.open(name, secret.sealed);

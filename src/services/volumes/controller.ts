@@ -5,6 +5,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import {
   type AuditedCommit,
   Collection,
+  commitWith,
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
@@ -154,6 +155,18 @@ export class Volumes {
       const volume = this.find(name);
       return volume === undefined ? [] : this.#volumes.put(name, inProject(volume, project));
     });
+  }
+
+  /** Records that the volume's files are now on `volume.nodeId`. No task may be using it. */
+  async place(volume: VolumeRecord): Promise<void> {
+    const { name, nodeId } = volume;
+    await commitWith().commit(
+      this.#store,
+      [],
+      [this.#volumes.put(name, { ...volume, isUnused: false })],
+    );
+    this.locations.put(name, nodeId);
+    this.locations.markCreated(name);
   }
 
   async remove({ name }: VolumeRecord, commit: AuditedCommit): Promise<void> {

@@ -499,6 +499,11 @@ export class Queue {
     this.#input({ type: 'gossip', verdicts: gossipVerdicts(members, ownName, nameOf) });
   }
 
+  /** Retries the placement of tasks, after a volume has been unlocked or moved. */
+  volumesChanged(): void {
+    this.#input({ type: 'volumes' });
+  }
+
   /** Replaces the per-account limits that admins have set. */
   setAccountLimits(granted: ReadonlyMap<string, AccountLimits>): void {
     this.#input({ type: 'limits', limits: granted });

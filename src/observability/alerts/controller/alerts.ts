@@ -76,6 +76,7 @@ interface AlertsDeps {
   certificates(): ReadingInputs['certificates'];
   backup(): ReadingInputs['backup'];
   controllers(): ReadingInputs['controllers'];
+  volumeBackups?(): NonNullable<ReadingInputs['volumeBackups']>;
   /** Called when alerts fire or resolve. */
   publishEvents(events: readonly ClusterEvent[]): void;
   /** The console's origin, for links in notifications. */
@@ -279,6 +280,7 @@ export class Alerts {
         services: this.#deps.services(),
         certificates: this.#deps.certificates(),
         backup: this.#deps.backup(),
+        volumeBackups: this.#deps.volumeBackups?.() ?? [],
         failures: this.#failures.count(moment.nowMs),
         copy: copy && {
           at: copy.at,

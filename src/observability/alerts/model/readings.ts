@@ -46,6 +46,11 @@ export interface ReadingInputs {
     readonly survives_failure: boolean;
     readonly controllers: readonly { readonly name: string; readonly problem: string | null }[];
   };
+  readonly volumeBackups?: readonly {
+    readonly name: string;
+    readonly state: string;
+    readonly summary: string;
+  }[];
   /** Whether the controller has just started, so that nodes may still be reconnecting. */
   readonly isStarting: boolean;
 }
@@ -63,6 +68,17 @@ export function readingsOf(
     backupReading(inputs.backup),
     ...(inputs.failover ? [failoverReading(inputs.failover)] : []),
     redundancyReading(inputs.controllers),
+    ...(inputs.volumeBackups ?? []).map(({ name, state, summary }): Reading => {
+      const value = state === 'pending' ? null : Number(state !== 'ok');
+      return {
+        rule: 'volume_backup',
+        subject: name,
+        node: null,
+        nodeId: null,
+        value,
+        text: summary,
+      };
+    }),
     ...inputs.services.map((service) => serviceReading(service, inputs.isStarting)),
     ...inputs.certificates.map(certificateReading),
   ];

@@ -17,6 +17,7 @@ export const alertRuleNames = [
   'backup_stale',
   'leader_changed',
   'failover_at_risk',
+  'volume_backup',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -170,6 +171,15 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 30 * minuteMs,
+    recoveryMs: 0,
+  },
+  volume_backup: {
+    about: 'the backup of a volume has failed or is stale',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 0,
     recoveryMs: 0,
   },
   controller_copied: {

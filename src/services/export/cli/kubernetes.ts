@@ -16,6 +16,7 @@ import { publishAddressOf } from '../../../tasks/model/port-spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../../tasks/model/storage-spec.ts';
 import type { ServiceView } from '../../api.ts';
 import { podSettingsOf } from './container-settings.ts';
+import { podStorageOf } from './storage.ts';
 
 type Spec = NonNullable<ServiceView['spec']>;
 
@@ -60,7 +61,11 @@ export function kubernetesObjects(
         ...(spec.host_network && { hostNetwork: true }),
         ...settings.pod,
         containers: [containerOf(name, spec, ports)],
-        ...ifNotEmpty('volumes', [...secretVolumesOf(spec), ...settings.volumes]),
+        ...ifNotEmpty('volumes', [
+          ...secretVolumesOf(spec),
+          ...podStorageOf(name, spec).map(({ volume }) => volume),
+          ...settings.volumes,
+        ]),
       },
     },
   };
@@ -135,6 +140,7 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
   const settings = podSettingsOf(spec.container);
   const mounts: VolumeMount[] = [
     ...settings.mounts,
+    ...podStorageOf(name, spec).map(({ mount }) => mount),
     ...volumesOf(spec).map((mount) => ({
       name: nameOf(mount.name),
       mountPath: mount.target,

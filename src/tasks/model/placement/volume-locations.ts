@@ -20,6 +20,8 @@ interface VolumeDemand {
 export class VolumeLocations {
   readonly #locations = new Map<string, VolumeLocation>();
   readonly #created = new Set<string>();
+  /** Volume name → the operation that keeps all tasks from starting with it. */
+  readonly locks = new Map<string, string>();
 
   put(name: string, nodeId: string): void {
     this.#locations.set(name, { nodeId, users: new Map() });
@@ -48,10 +50,17 @@ export class VolumeLocations {
   /** Returns the first of the volumes that has a conflicting user, and describes that user. */
   inUse({ volumes, volumeAccess }: VolumeDemand) {
     for (const name of volumes) {
+      const lock = this.locks.get(name);
+      if (lock !== undefined) return { name, user: lock };
       for (const [taskId, access] of this.#locations.get(name)?.users ?? [])
         if (accessConflicts(access, volumeAccess)) return { name, user: `task ${taskId}` };
     }
     return undefined;
+  }
+
+  /** The ids of the tasks that are placed with the volume. */
+  usersOf(name: string): readonly string[] {
+    return [...(this.#locations.get(name)?.users.keys() ?? [])];
   }
 
   /** Marks the volumes as used by a task. A new volume is located on the task's node. */

@@ -96,6 +96,8 @@ export type DispatcherInput =
   | { readonly type: 'gossip'; readonly verdicts: ReadonlyMap<string, GossipVerdict> }
   /** The nodes whose discovery announcements on the LAN (beacons) are currently being received. */
   | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
+  /** A volume has been unlocked or moved. */
+  | { readonly type: 'volumes' }
   /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
   | { readonly type: 'limits'; readonly limits: ReadonlyMap<string, AccountLimits> }
   /** The controller stalled for `ms` and received nothing. Pass this before any other input. */
@@ -304,6 +306,9 @@ export class Dispatcher {
         return this.#applyEvidence(at, (node) => {
           node.isBeaconReceived = input.nodeIds.has(node.id);
         });
+      case 'volumes':
+        this.#isPlacementDue = true;
+        return;
       case 'limits':
         this.#shares.limits = input.limits;
         this.#isPlacementDue = true;
