@@ -28,7 +28,7 @@ export interface BuiltApiRequest {
 const idempotentRoutes: ReadonlySet<Route> = new Set([
   'POST /secrets',
   'POST /services',
-  'POST /services/check-project',
+  'POST /projects/plan',
   'POST /services/:id/scale',
   'POST /services/:id/update',
 ] as const);

@@ -2,6 +2,7 @@
 
 import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
+import type { BuildOptions } from './container/model/build-options.ts';
 import type { ContainerOptions } from './container/model/container-options.ts';
 import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
 import type { ProjectNetwork } from './network/projects/model/project-network.ts';
@@ -67,6 +68,8 @@ export interface ImageSource {
     /** Opens the archive. Called only if the image is not cached. */
     fetch(): Promise<Readable>;
   };
+  /** Set if `archive` is a build context, which only a container engine can build. */
+  readonly build?: BuildOptions;
   /**
    * Requests the image from another node after the registry has failed. A string result explains
    * why no node can supply it.

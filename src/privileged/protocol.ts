@@ -9,6 +9,7 @@ import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
 import type { SharedPath } from '../cluster/inventory/ports.ts';
 import type { LendingRules } from '../cluster/lending/model/rules.ts';
+import { BuildOptions } from '../drivers/container/model/build-options.ts';
 import { ContainerOptions } from '../drivers/container/model/container-options.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
 import {
@@ -194,7 +195,11 @@ export const privilegedOperations = {
       name: matching('^[^\\u0000-][^\\u0000]*$'),
       isolationLevel: Count,
       hasPeers: Flag,
-      ...optional({ archiveSha256: matching('^[0-9a-f]{64}$'), account: Text }),
+      ...optional({
+        archiveSha256: matching('^[0-9a-f]{64}$'),
+        account: Text,
+        build: BuildOptions,
+      }),
     }),
   ).returns<string>(),
   'driver.findImage': operation(fields({ name: Text })).returns<HeldImage | null>(),

@@ -1,5 +1,4 @@
 /** API schemas and endpoints for services and the access log. */
-import { gatewayLimits } from '../gateway/limits.ts';
 import { GatewaySettings } from '../gateway/model/settings.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
@@ -15,7 +14,6 @@ import {
 import { platformLimits } from '../platform/limits.ts';
 import { Spec, State } from '../tasks/api/tasks.ts';
 import { TaskSpec } from '../tasks/model/spec.ts';
-import { ComposeProject } from './compose/model/project.ts';
 import { serviceLimits } from './limits.ts';
 import { serviceStates } from './model/service.ts';
 
@@ -97,7 +95,7 @@ const eachNode = Type.Boolean({
   description: 'run one replica on every matching node instead of a fixed number',
 });
 
-const adopt = Type.Boolean({
+export const adopt = Type.Boolean({
   description: 'take over services and volumes that belong to another Compose project, or to none',
 });
 
@@ -148,7 +146,6 @@ export const services = defineEndpoints('services', {
       each_node: Type.Optional(eachNode),
       ...optional(GatewaySettings.properties),
       spec: refTo(Spec),
-      project: Type.Optional(ComposeProject),
       adopt: Type.Optional(adopt),
       dry_run: Type.Optional(
         Type.Boolean({
@@ -162,37 +159,6 @@ export const services = defineEndpoints('services', {
       subject,
       ...(dryRun && { details: 'dry run' }),
     }),
-  }),
-  checkProject: endpoint({
-    route: 'POST /services/check-project',
-    summary: 'Check all services of a Compose project for conflicts before deploying any of them',
-    description:
-      'Returns 409 if a service, a volume or a secret belongs to another project or to none. ' +
-      'The request changes nothing.',
-    role: 'owner',
-    input: {
-      project: ComposeProject,
-      services: Type.Array(
-        Type.Object(
-          {
-            name,
-            replicas: Type.Optional(replicas),
-            each_node: Type.Optional(eachNode),
-            spec: refTo(Spec),
-          },
-          closed,
-        ),
-        { maxItems: gatewayLimits.servicesMax },
-      ),
-      secrets: Type.Optional(
-        Type.Array(Id, {
-          maxItems: serviceLimits.secretsMax,
-          description: 'names of the secrets that the deploy sets',
-        }),
-      ),
-      adopt: Type.Optional(adopt),
-    },
-    output: Type.Object({}),
   }),
   update: endpoint({
     route: 'POST /services/:id/update',

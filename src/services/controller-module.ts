@@ -8,14 +8,19 @@ import {
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
+import type { FileOperations } from '../tasks/controller/files.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
+import type { OwnerOf } from '../tasks/model/scheduler/active-task.ts';
 import { services as serviceEndpoints } from './api.ts';
+import { projects as projectEndpoints } from './compose/api.ts';
+import { ProjectOperations } from './compose/controller/projects.ts';
 import {
   type ImageByDigest,
   ServiceOperations,
   type ServiceOperationsDeps,
 } from './controller/operations.ts';
 import { Services } from './controller/services.ts';
+import type { Secrets } from './secrets/controller.ts';
 import type { Volumes } from './volumes/controller.ts';
 
 export interface ServicesAdapters {
@@ -25,10 +30,12 @@ export interface ServicesAdapters {
 interface ServicesDeps {
   readonly volumes: Volumes;
   onRoutesChanged(this: void): void;
-  later(): { readonly queue: Queue } & Pick<
-    ServiceOperationsDeps,
-    'tasks' | 'gateways' | 'hosts' | 'acme'
-  >;
+  later(): {
+    readonly queue: Queue;
+    readonly secrets: Secrets;
+    readonly files: FileOperations;
+    readonly ownerOf: OwnerOf;
+  } & Pick<ServiceOperationsDeps, 'tasks' | 'gateways' | 'hosts' | 'acme'>;
 }
 
 export function servicesModule(
@@ -78,6 +85,8 @@ export function servicesModule(
         stableName: context.stableName,
       });
       endpoints.add(serviceEndpoints, operations.endpoints);
+      const projects = new ProjectOperations({ ...later(), operations, services, volumes, clock });
+      endpoints.add(projectEndpoints, projects.endpoints);
     },
     linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
     onRegister: routesFor,

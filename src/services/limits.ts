@@ -7,6 +7,17 @@ export const serviceLimits = {
    * The oldest are deleted first.
    */
   serviceVersionsMax: 10,
+  /** Services per Compose project. */
+  projectServicesMax: 100,
+  /**
+   * Files of a directory that a Compose deployment copies into a volume. A larger directory must be shared
+   * on the node.
+   */
+  copiedFilesMax: 1000,
+  /** Size of a file or directory that a Compose deployment copies. A larger one must be shared. */
+  copiedBytesMax: 1 << 30,
+  /** Size of one Compose file or environment file. */
+  composeFileBytesMax: 1 << 20,
   /** Replicas per service. */
   serviceReplicasMax: 100,
   /**

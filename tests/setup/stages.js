@@ -218,6 +218,12 @@ export const stages = [
     ],
   },
   {
+    name: 'peers',
+    about: 'comparisons with other programs that read the same input',
+    tests: ['tests/peers'],
+    wants: ['docker-compose'],
+  },
+  {
     name: 'package',
     about: 'the npm package and the single executable, installed and started',
     tests: ['tests/package'],

@@ -18,6 +18,7 @@ export const systemPackages = /** @type {const} */ ({
   cargo: 'cargo',
   chromium: 'chromium',
   'chromium-headless-shell': 'chromium-headless-shell',
+  'docker-compose': 'docker-compose',
   'docker.io': 'dockerd',
   e2fsprogs: 'mkfs.ext4',
   'etcd-server': 'etcd',
@@ -54,7 +55,7 @@ export const systemPackages = /** @type {const} */ ({
 /** @typedef {keyof typeof systemPackages} PackageName */
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
-const condaPackages = new Set(['garage']);
+const condaPackages = new Set(['docker-compose', 'garage']);
 const condaPrefix = fileURLToPath(new URL('../../node_modules/.cache/conda', import.meta.url));
 
 /** Directories of system programs, which are not on every user's PATH. */

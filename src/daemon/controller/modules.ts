@@ -121,6 +121,7 @@ export function createControllerModules(
   });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
 
+  const ownerOf = (owner: string) => ({ account: accountOf(owner), role: workloadRoleOf(owner) });
   const notifier = notificationsModule(context, { events });
   const { notifications } = notifier;
   const scheduling = () => ({ queue, tasks: tasks.operations.tasks });
@@ -136,6 +137,9 @@ export function createControllerModules(
       gateways: gateway.gateways,
       hosts: gateway.hosts,
       acme: gateway.acme,
+      secrets: secrets.secrets,
+      files: tasks.operations.files,
+      ownerOf,
     }),
   });
   const arrays = arraysModule(context, { notifications, later: scheduling });
@@ -149,7 +153,7 @@ export function createControllerModules(
     reconcilers: [services.services, arrays.groups, schedules.schedules, notifications],
     volumes: volumes.volumes,
     users: accounts.users,
-    ownerOf: (owner) => ({ account: accountOf(owner), role: workloadRoleOf(owner) }),
+    ownerOf,
     events,
     notifications,
     later: () => ({ alerts: alerts.alerts }),

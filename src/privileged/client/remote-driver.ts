@@ -157,7 +157,7 @@ export class RemoteDriver implements WorkerDriver {
   }
 
   async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
-    const { name, isolationLevel, account, archive, abort } = image;
+    const { name, isolationLevel, account, archive, build, abort } = image;
     const pull = ++this.#lastPull;
     const request = {
       pull,
@@ -165,6 +165,7 @@ export class RemoteDriver implements WorkerDriver {
       isolationLevel,
       hasPeers: image.fetchFromPeerNode !== undefined,
       ...(account !== undefined && { account }),
+      ...(build && { build }),
       ...(archive && { archiveSha256: archive.sha256 }),
     };
     this.#pulls.set(pull, { image, onProgress });

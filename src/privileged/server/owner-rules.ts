@@ -60,7 +60,10 @@ export function assertLaunchAllowed(
 }
 
 /** Throws PERMISSION_DENIED for a privileged container, unless root has consented to them. */
-export function assertPrivilegesAllowed(approved: LendingRules, launch: Launch): void {
+export function assertPrivilegesAllowed(
+  approved: LendingRules,
+  launch: Pick<Launch, 'container' | 'privileged'>,
+): void {
   if (isPrivileged(launch) && approved.privileged !== true)
     throw denied("the machine's owner has not allowed privileged workloads", consentCommand);
 }

@@ -3,7 +3,6 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { invalidFlagValue } from '../../cli/command.ts';
-import type { Output } from '../../cli/output.ts';
 import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
@@ -19,25 +18,26 @@ import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { AccessLogEntryView, ServiceView } from '../api.ts';
+import { type ComposeOptions, rejectComposeFlags } from '../compose/cli/commands.ts';
 import { withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady } from './deployment.ts';
 import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
+import { printReplicaLogs } from './replica-logs.ts';
 
 type Arguments = readonly string[];
 
-/** Poll interval for new replicas while following logs. */
-const newReplicasMs = 2000;
-
-interface DeployOptions extends RunOptions, GatewayFlags {
+interface DeployOptions extends RunOptions, ComposeOptions, GatewayFlags {
   readonly replicas?: number | 'each';
   readonly health?: string;
   readonly publish?: readonly string[];
   readonly expose?: readonly string[];
   readonly healthStart?: number;
-  /** A Compose file that defines the services. */
-  readonly file?: string;
-  readonly adopt?: boolean;
+  readonly healthInterval?: number;
+  readonly healthTimeout?: number;
+  readonly healthRetries?: number;
+  readonly onUnhealthy?: 'restart' | 'unready';
+  readonly restart?: NonNullable<TaskSpec['restart']>;
 }
 
 export async function deploy(
@@ -46,19 +46,11 @@ export async function deploy(
   options: DeployOptions,
 ): Promise<number> {
   if (options.file !== undefined) {
-    if (Object.keys(gatewayFields(options)).length > 0) {
-      throw new MusterError(
-        'INVALID_ARGUMENT',
-        'gateway flags cannot be used with a Compose file',
-        {
-          suggestion: 'set them afterwards, for example: muster services update NAME --auth',
-        },
-      );
-    }
     const { deployCompose } = await import('../compose/cli/deploy.ts');
     const names = [name, ...command].filter((one) => one !== '');
     return await deployCompose(cli, options.file, names, options);
   }
+  rejectComposeFlags(options);
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
@@ -100,7 +92,8 @@ async function serviceSpec(cli: Cli, command: Arguments, options: DeployOptions)
   const spec = await prepareSpec(cli, command, options, false);
   const open = options.publish ? withPublishedPorts(spec.ports, options.publish) : spec.ports;
   const ports = options.expose ? withPrivatePorts(open, options.expose) : open;
-  return { ...spec, ...(ports && { ports }), ...healthOf(options) };
+  const { restart } = options;
+  return { ...spec, ...(ports && { ports }), ...(restart && { restart }), ...healthOf(options) };
 }
 
 /** Appends the ports given with `--expose`. */
@@ -135,7 +128,9 @@ async function showDeployed(
   return 0;
 }
 
-function healthOf({ health, healthStart }: DeployOptions) {
+function healthOf(options: DeployOptions) {
+  const { health, healthStart, healthInterval, healthTimeout, healthRetries, onUnhealthy } =
+    options;
   const path = /^http:(\/.*)$/.exec(health ?? '')?.[1];
   const script = /^cmd:(.*\S.*)$/s.exec(health ?? '')?.[1];
   if (health !== undefined && health !== 'tcp' && path === undefined && script === undefined) {
@@ -147,6 +142,10 @@ function healthOf({ health, healthStart }: DeployOptions) {
     ...(path !== undefined && { http: path }),
     ...(script !== undefined && { command: ['sh', '-c', script] }),
     ...(healthStart !== undefined && { start_ms: healthStart }),
+    ...(healthInterval !== undefined && { interval_ms: healthInterval }),
+    ...(healthTimeout !== undefined && { timeout_ms: healthTimeout }),
+    ...(healthRetries !== undefined && { retries: healthRetries }),
+    ...(onUnhealthy !== undefined && { on_unhealthy: onUnhealthy }),
   };
   return Object.keys(checks).length === 0 ? {} : { health: checks };
 }
@@ -279,62 +278,10 @@ export async function serviceLogs(
   }
   const local = await replicasWithoutController(cli, ({ service }) => service === id);
   if (local.length > 0) return await showLocalLogs(cli, local, { follow });
-  const read = async (task: string, label: string) => {
-    const out = labelled(cli.out, label);
-    const err = labelled(cli.err, label);
-    if (follow) {
-      for await (const event of client.followLog(task, { stream: 'both' })) {
-        if (event.type === 'log') await (event.stream === 'stderr' ? err : out).write(event.bytes);
-      }
-    } else {
-      for (const [stream, to] of [['stdout', out] as const, ['stderr', err] as const]) {
-        const body = await client.readLog(task, { stream });
-        // Without an encoding, the body yields buffers.
-        for await (const chunk of body) await to.write(chunk as Buffer);
-      }
-    }
-    await out.end();
-    await err.end();
-  };
-  const following = new Set<string>();
-  const failed = Promise.withResolvers<never>();
-  for (;;) {
+  await printReplicaLogs(cli, client, follow, async () => {
     const { tasks = [], replicas } = await client.request('GET /services/:id', { id });
-    for (const task of tasks) {
-      if (following.has(task.id) || task.node === null) continue;
-      following.add(task.id);
-      const label = replicas > 1 ? `${task.node} | ` : '';
-      const done = read(task.id, label);
-      if (follow) done.catch(failed.reject);
-      else await done;
-    }
-    if (!follow) return;
-    await Promise.race([delay(newReplicasMs), failed.promise]);
-  }
-}
-
-/**
- * Prefixes each line with a label. Writes whole lines, so that output from replicas is not
- * interleaved.
- */
-function labelled(output: Output, label: string) {
-  let rest = Buffer.alloc(0);
-  const lineBytesMax = 64 << 10;
-  return {
-    async write(bytes: Uint8Array): Promise<void> {
-      if (label === '') return output.writeTaskOutput(bytes);
-      rest = Buffer.concat([rest, bytes]);
-      const end = rest.length > lineBytesMax ? rest.length : rest.lastIndexOf(10) + 1;
-      if (end === 0) return;
-      const lines = rest.toString('latin1', 0, end).replace(/^(?=.)/gms, label);
-      rest = rest.subarray(end);
-      await output.writeTaskOutput(Buffer.from(lines, 'latin1'));
-    },
-    async end(): Promise<void> {
-      if (rest.length > 0)
-        await output.writeTaskOutput(Buffer.from(`${label}${rest.toString()}\n`));
-    },
-  };
+    return tasks.map((task) => ({ ...task, label: replicas > 1 ? `${task.node} | ` : '' }));
+  });
 }
 
 export const listServices = listing(

@@ -16,14 +16,16 @@ import {
   definePlacementFlags,
   defineResources,
 } from '../../tasks/cli/run-commands.ts';
+import { defineComposeFlags, defineProjects } from '../compose/cli/commands.ts';
 import { serviceLimits } from '../limits.ts';
 
 const replicasRange = { min: 0, max: serviceLimits.serviceReplicasMax };
 
-/** Defines `deploy`, `forward` and `services`. */
+/** Defines `deploy`, `forward`, `services` and `projects`. */
 export function define(program: MusterCommand, run: Run): void {
   defineDeploy(program, run);
   defineForward(program, run);
+  defineProjects(program, run);
   const services = group(program, 'services', 'manage long-running services');
   const actions = () => import('./actions.ts');
 
@@ -149,6 +151,23 @@ function defineService(command: MusterCommand): void {
       '--health-start <duration>',
       'time allowed to pass the first health check (default: 2m)',
     )
+    .duration('--health-interval <duration>', 'time between health checks (default: 5s)')
+    .duration('--health-timeout <duration>', 'time allowed for one health check (default: 5s)')
+    .number(
+      '--health-retries <n>',
+      'failed checks in a row that make a replica unhealthy (default: 3)',
+      { min: 1, max: 100_000 },
+    )
+    .choice(
+      '--on-unhealthy <action>',
+      'restart an unhealthy replica (default), or only stop sending it requests',
+      ['restart', 'unready'],
+    )
+    .choice('--restart <policy>', 'when to restart a replica that exits (default: always)', [
+      'always',
+      'on-failure',
+      'no',
+    ])
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .option('-d, --detach', 'do not wait until the service is ready');
   defineGatewayFlags(command);
@@ -197,6 +216,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
     ['muster deploy db --expose 5432 -- ./db', 'private: reachable with --link db:5432'],
     ['muster deploy bot --env TOKEN -- ./bot', 'a service without ports'],
     ['muster deploy -f compose.yaml', 'all services of a Compose file, or the named ones'],
+    ['muster deploy -f compose.yaml --dry-run', 'print the plan and the missing permissions'],
   ]);
   defineService(command);
   command
@@ -205,9 +225,8 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       word: 'each',
       parse: (text) => parseNumber(text, replicasRange),
     })
-    .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]')
-    .option('--adopt', 'take over services and volumes that do not belong to this Compose project')
-    .option('-f, --file <compose>', 'deploy the services of a Compose file');
+    .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]');
+  defineComposeFlags(command);
   command.remoteAction(
     run(async () => (await import('./actions.ts')).deploy),
     '--env-from',

@@ -13,7 +13,7 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
-import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
+import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
 import { checkPrivilegedAccess } from '../../tasks/controller/privileged-access.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
@@ -25,12 +25,11 @@ import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import {
-  checkSecretProject,
   checkServiceProject,
   checkVolumeProjects,
   volumeNamesOf,
-} from '../compose/controller.ts';
-import { inProject, isSameProject } from '../compose/model/project.ts';
+} from '../compose/controller/conflicts.ts';
+import { type ComposeProject, inProject, isSameProject } from '../compose/model/project.ts';
 import {
   checkPublishAddresses,
   checkPublishedPorts,
@@ -57,6 +56,20 @@ import { desiredReplicaCount, membersOf, type Services } from './services.ts';
  * is no image, or if the registry does not respond within a few seconds.
  */
 export type ImageByDigest = (name: string | undefined) => Promise<string | null>;
+
+export type DeployRequest = Input<typeof endpoints.deploy>;
+
+/** The deployment of a Compose project, whose services and secrets are stored in one transaction. */
+export interface ProjectBatch {
+  readonly project: ComposeProject;
+  /** Nothing will be stored, so files need not be uploaded and images are not looked up. */
+  readonly isPlanOnly: boolean;
+  readonly externalVolumes: ReadonlySet<string>;
+  /** Whether the transaction creates the secret. */
+  isNewSecret(name: string): boolean;
+  /** The services that stay as they are, and those of the batch that are already validated. */
+  otherServices(): readonly ServiceRecord[];
+}
 
 export interface ServiceOperationsDeps {
   readonly gateways: Gateways;
@@ -111,56 +124,10 @@ export class ServiceOperations {
       return { ...(view ?? this.#view(service)), ...more };
     },
     deploy: async (request, { caller, commit }) => {
-      const { name, replicas, each_node: isEach, spec: requested, dry_run: isDryRun } = request;
-      const { project, adopt = false } = request;
-      const find = () => {
-        const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
-        const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
-        if (found) this.#deps.tasks.checkNoDisclosure(caller, found, `the service ${name}`, other);
-        if (!adopt) checkServiceProject(found, project);
-        return found;
-      };
-      // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
-      const own = structuredClone(requested as TaskSpec);
-      const spec = await this.#checked(caller, name, own, find());
-      const image = await this.#imageFor(caller, spec, spec.image, find());
-      const known = find();
-      if (!known) this.#deps.tasks.checkLinksToNewService(caller, name);
-      const next = known
-        ? this.#withSpec(known, spec, image)
-        : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
-      const routed = withGatewaySettings(next, request);
-      const service = inProject(scaled(routed, replicas, isEach), project);
-      if (!adopt) checkVolumeProjects(this.#deps, service, project);
-      rejectEachNodeVolumes(service);
-      this.#checkPublishedPorts(service);
-      checkGatewaySettings(caller, service, this.#deps.services.all);
-      if (isDryRun) return this.#view(service);
-      const { volumes } = this.#deps;
-      const owned = volumeNamesOf(service).filter(
-        (volume) => adopt || isSameProject(project, volumes.find(volume)?.project),
-      );
-      return await this.#store(service, { caller, commit }, volumes.assign(owned, project));
-    },
-    checkProject: ({ project, services: requested, secrets = [], adopt = false }, { caller }) => {
-      const { services, tasks } = this.#deps;
-      const planned = requested.map(({ name, spec: own, replicas }) => {
-        const known = services.find(name) && this.#findAuthorised(caller, name);
-        // The request type is a read-only TaskSpec, as in `deploy`.
-        const spec: TaskSpec = { ...(own as TaskSpec), name, lifetime: 'service' };
-        // Do not check the secrets. A Compose deployment creates them after this check, so they may
-        // not exist yet.
-        this.#checkReferences(caller, { ...spec, secrets: {} }, known);
-        if (!known) tasks.checkLinksToNewService(caller, name);
-        return { name, spec, known, replicas: replicas ?? known?.replicas ?? 1 };
-      });
-      if (adopt) return {};
-      for (const service of planned) {
-        checkServiceProject(service.known, project);
-        checkVolumeProjects(this.#deps, service, project);
-      }
-      for (const name of secrets) checkSecretProject(services.all, name, project);
-      return {};
+      const { service, related } = (await this.prepare(request, caller))();
+      if (request.dry_run) return this.#view(service);
+      await this.#deps.services.save(service, commit, related);
+      return this.#view(service);
     },
     update: async ({ id, change = {}, ...settings }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
@@ -208,7 +175,10 @@ export class ServiceOperations {
       const service = this.#findAuthorised(caller, id);
       // Start at least one replica, because the service may have been stopped by scaling it to 0.
       const replicas = Math.max(1, service.replicas);
-      return await this.#save({ ...service, replicas, isStopped: false }, { caller, commit });
+      return await this.#save(
+        { ...service, replicas, isStopped: false, exits: [] },
+        { caller, commit },
+      );
     },
     remove: async ({ id }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
@@ -216,6 +186,55 @@ export class ServiceOperations {
       return this.#view({ ...service, isStopped: true, isAsleep: false });
     },
   };
+
+  /**
+   * Does the asynchronous part of a deploy. The returned function completes the validation and returns the
+   * record to store, so the caller must commit its result without awaiting anything first.
+   */
+  async prepare(request: DeployRequest, caller: AuthenticatedCaller, batch?: ProjectBatch) {
+    const { name, replicas, each_node: isEach, spec: requested, adopt = false } = request;
+    const project = batch?.project;
+    const find = () => {
+      const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
+      const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
+      if (found) this.#deps.tasks.checkNoDisclosure(caller, found, `the service ${name}`, other);
+      if (!adopt) checkServiceProject(found, project);
+      return found;
+    };
+    // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
+    const own = structuredClone(requested as TaskSpec);
+    const spec = await this.#checked(caller, name, own, find(), batch);
+    const image = batch?.isPlanOnly ? null : await this.#deps.imageByDigest(spec.image);
+    return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
+      const known = find();
+      // A secret can change owner during the registry request.
+      this.#checkReferences(caller, spec, known, batch);
+      if (!known) this.#deps.tasks.checkLinksToNewService(caller, name);
+      const next = known
+        ? this.#withSpec(known, spec, image)
+        : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
+      const routed = { ...withGatewaySettings(next, request), isAsleep: false };
+      const { member: _, ...service } = inProject(scaled(routed, replicas, isEach), project);
+      if (!adopt) checkVolumeProjects(this.#deps, service, project, batch?.externalVolumes);
+      this.#checkRecord(caller, service, batch);
+      const { volumes } = this.#deps;
+      const owned = volumeNamesOf(service).filter(
+        (volume) =>
+          !batch?.externalVolumes.has(volume) &&
+          (adopt || isSameProject(project, volumes.find(volume)?.project)),
+      );
+      return { service, related: volumes.assign(owned, project) };
+    };
+  }
+
+  /** Builds the views of services, each with its replicas. */
+  async detailedViews(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
+    const views = await this.#viewsWithPorts(services);
+    return services.map((service, at) => ({
+      ...(views[at] ?? this.#view(service)),
+      tasks: this.#replicas(service),
+    }));
+  }
 
   /**
    * Validates and authorises a spec, and returns it as a service spec.
@@ -226,10 +245,11 @@ export class ServiceOperations {
     name: string,
     requested: TaskSpec,
     known: ServiceRecord | undefined,
+    batch?: ProjectBatch,
   ): Promise<TaskSpec> {
     const spec: TaskSpec = { ...requested, name, lifetime: 'service' };
-    await this.#deps.tasks.check(spec);
-    this.#checkReferences(caller, spec, known);
+    if (!batch?.isPlanOnly) await this.#deps.tasks.check(spec);
+    this.#checkReferences(caller, spec, known, batch);
     const alreadyPublished =
       known === undefined ? [] : publishedPortsOf(known.spec).map(publishedPortKey);
     const privileged = publishedPortsOf(spec).find(
@@ -266,9 +286,14 @@ export class ServiceOperations {
     caller: AuthenticatedCaller,
     spec: TaskSpec,
     service: ServiceRecord | undefined,
+    batch?: ProjectBatch,
   ): void {
     const known = service && this.#deps.services.find(service.name);
-    this.#deps.tasks.checkSpecAccess(caller, spec, service, (kind, name) => {
+    const existing = Object.entries(spec.secrets ?? {}).filter(
+      ([name]) => !batch?.isNewSecret(name),
+    );
+    const checked = { ...spec, secrets: Object.fromEntries(existing) };
+    this.#deps.tasks.checkSpecAccess(caller, checked, service, (kind, name) => {
       return known !== undefined && servicesUse[kind](known, name);
     });
   }
@@ -319,35 +344,37 @@ export class ServiceOperations {
   }
 
   /** Stores a change that leaves the service in its current Compose project. */
-  async #save(service: ServiceRecord, call: Pick<Call, 'caller' | 'commit'>): Promise<ServiceView> {
-    checkVolumeProjects(this.#deps, service, service.project);
-    return await this.#store(service, call);
-  }
-
-  async #store(
+  async #save(
     service: ServiceRecord,
     { caller, commit }: Pick<Call, 'caller' | 'commit'>,
-    related: readonly Step[] = [],
   ): Promise<ServiceView> {
+    checkVolumeProjects(this.#deps, service, service.project);
+    this.#checkRecord(caller, service);
+    const awake = { ...service, isAsleep: false };
+    await this.#deps.services.save(awake, commit);
+    return this.#view(awake);
+  }
+
+  /** The checks that every change to a service must pass. */
+  #checkRecord(caller: AuthenticatedCaller, service: ServiceRecord, batch?: ProjectBatch): void {
     rejectEachNodeVolumes(service);
     if (!service.isStopped && service.replicas > 0) checkPrivilegedAccess(caller, service.spec);
     if (!service.isStopped && service.replicas > 0)
       this.#deps.tasks.checkLinks(caller, service.spec);
     if (service.spec.volumes !== undefined && !service.isStopped) {
       for (let number = 2; number <= service.replicas; number++)
-        this.#checkReferences(caller, specForReplicaNumber(service.spec, number), service);
+        this.#checkReferences(caller, specForReplicaNumber(service.spec, number), service, batch);
     }
-    this.#checkPublishedPorts(service);
-    checkGatewaySettings(caller, service, this.#deps.services.all);
-    const awake = { ...service, isAsleep: false };
-    await this.#deps.services.save(awake, commit, related);
-    return this.#view(awake);
+    const others = batch?.otherServices() ?? this.#deps.services.all;
+    this.#checkPublishedPorts(service, others);
+    const stored = this.#deps.services.find(service.name);
+    checkGatewaySettings(caller, service, batch && stored ? [stored, ...others] : others);
   }
 
   /** Throws if the service's published ports or project address conflict with those of another service. */
-  #checkPublishedPorts(service: ServiceRecord): void {
+  #checkPublishedPorts(service: ServiceRecord, all: readonly ServiceRecord[]): void {
     const { services, queue } = this.#deps;
-    const others = services.all.filter((other) => other.name !== service.name);
+    const others = all.filter((other) => other.name !== service.name);
     checkPublishedPorts(service.spec, others);
     checkProjectAddress(service, others);
     const known = services.find(service.name);
@@ -387,11 +414,15 @@ export class ServiceOperations {
     const problems = named
       ? hosts.publicNames(named).flatMap((it) => acme.problemOf(it) ?? [])
       : [];
-    const state = stateOf({ ...service, replicas }, this.#members(service));
+    const status = stateOf({ ...service, replicas }, this.#members(service));
+    const isPending = status.state === 'starting' || status.state === 'updating';
+    const waitReason = isPending
+      ? this.#deps.services.waitReason(service, dispatcher, this.#now())
+      : null;
     return {
       name: service.name,
-      ...state,
-      reason: state.reason ?? problems[0] ?? null,
+      ...status,
+      reason: waitReason ?? status.reason ?? problems[0] ?? null,
       replicas,
       each_node: service.isEach ?? false,
       ...settings,
@@ -415,7 +446,16 @@ export class ServiceOperations {
 
   #replicas(service: ServiceRecord): NonNullable<ServiceView['tasks']> {
     const { dispatcher } = this.#deps.queue;
-    return this.#members(service).map((member) => ({
+    const exited = (service.exits ?? []).map(({ taskId, nodeId, problem }) => ({
+      id: taskId,
+      version: service.generation,
+      state: problem === null ? ('completed' as const) : ('failed' as const),
+      is_ready: false,
+      node: dispatcher.node(nodeId ?? '')?.name ?? null,
+      restarts: 0,
+      reason: problem,
+    }));
+    const active = this.#members(service).map((member) => ({
       id: member.taskId,
       version: member.generation,
       state: member.state,
@@ -424,15 +464,20 @@ export class ServiceOperations {
       restarts: member.failures,
       reason: member.reason,
     }));
+    return [...active, ...exited];
+  }
+
+  #now() {
+    const { clock } = this.#deps;
+    return { nowMs: clock.now(), wallMs: clock.wallNow() };
   }
 
   /**
    * The service's replicas. For a queued replica, `reason` explains why it has not been scheduled.
    */
   #members({ id }: ServiceRecord): readonly GroupMember[] {
-    const { queue, clock } = this.#deps;
-    const { dispatcher } = queue;
-    const moment = { nowMs: clock.now(), wallMs: clock.wallNow() };
+    const { dispatcher } = this.#deps.queue;
+    const moment = this.#now();
     return membersOf(dispatcher, id, moment).map((member) => {
       const task = member.state === 'queued' ? dispatcher.task(member.taskId) : undefined;
       return task === undefined
@@ -455,6 +500,7 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
   if (replacesProbe) {
     delete health.http;
     delete health.command;
+    delete health.disable;
   }
   const known = { ...spec, health };
   const merged = tables.flatMap((name) => {
@@ -479,7 +525,7 @@ function scaled(service: ServiceRecord, replicas?: number, eachNode?: boolean): 
   const { spec, image = null } = service;
   const next = isEach === wasEach ? service : withNewVersion(service, spec, image);
   const count = isEach ? Math.max(1, service.replicas) : (replicas ?? service.replicas);
-  return { ...next, replicas: count, isEach, isStopped: false };
+  return { ...next, replicas: count, isEach, isStopped: false, exits: [] };
 }
 
 function rejectEachNodeVolumes({ spec, isEach }: ServiceRecord): void {

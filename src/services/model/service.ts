@@ -1,8 +1,8 @@
 /**
  * The service model: stored records, version history, and the pure reconciler for rolling updates.
  *
- * A service's state is derived from its replicas by `stateOf`: stopped, sleeping, failing, updating,
- * running or starting.
+ * A service's state is derived from its replicas by `stateOf`: stopped, sleeping, completed, failed,
+ * failing, updating, running or starting.
  *
  * Invariants: every version in `earlier` was once fully ready. An update adds at most one extra
  * replica. It stops a ready replica only after the replacement is ready, unless the replacement
@@ -11,6 +11,7 @@
 
 import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
 import { taskLimits } from '../../tasks/limits.ts';
+import { reportsReadiness } from '../../tasks/model/port-spec.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
@@ -21,7 +22,7 @@ import {
   writesToShare,
   writtenVolumesOf,
 } from '../../tasks/model/storage-spec.ts';
-import type { ComposeProject } from '../compose/model/project.ts';
+import type { ComposeProject, ProjectMember } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 
 /** One version of a service's configuration. */
@@ -39,6 +40,16 @@ export interface ServiceVersion {
   readonly provenAt?: number;
 }
 
+/** The end of a replica that is not replaced. */
+export interface ReplicaExit {
+  readonly taskId: string;
+  readonly nodeId: string | null;
+  /** See `GroupMember.slot`. */
+  readonly slot: string | null;
+  /** Null if the exit status was 0. */
+  readonly problem: string | null;
+}
+
 /** A stored service. Times are wall-clock milliseconds since 1970. */
 export interface ServiceRecord extends ServiceVersion {
   /**
@@ -50,6 +61,10 @@ export interface ServiceRecord extends ServiceVersion {
   readonly owner: string;
   /** Absent if the service was not deployed from a Compose file. */
   readonly project?: ComposeProject;
+  /** The service's place in its project. */
+  readonly member?: ProjectMember;
+  /** The replicas of the current version that have exited and that `spec.restart` does not restart. */
+  readonly exits?: readonly ReplicaExit[];
   readonly createdAt: number;
   readonly replicas: number;
   readonly isStopped: boolean;
@@ -192,6 +207,7 @@ export function withNewVersion(
     earlier: service.isProven ? withVersion(service) : service.earlier,
     isProven: false,
     isStopped: false,
+    exits: [],
     failure: null,
   };
 }
@@ -209,6 +225,7 @@ export function rolledBack(service: ServiceRecord, reason: string, at: number): 
     ...before,
     earlier,
     isProven: true,
+    exits: [],
     failure: { generation, reason, at },
   };
 }
@@ -260,7 +277,7 @@ export function remainingMinReadyMs(
 ): number {
   const ranMs = startedAt === null ? 0 : wallMs - startedAt;
   // A negative run time means that the clock was set back. Do not wait for it to catch up.
-  if (spec.ports !== undefined || ranMs < 0) return 0;
+  if ((reportsReadiness(spec) && !spec.health?.disable) || ranMs < 0) return 0;
   return Math.max(0, Math.min(minReadyMsMax, minReadyMs * 2 ** Math.min(retries, 10)) - ranMs);
 }
 
@@ -278,6 +295,8 @@ export const serviceStates = [
   'failing',
   'sleeping',
   'stopped',
+  'completed',
+  'failed',
 ] as const;
 export type ServiceState = (typeof serviceStates)[number];
 
@@ -294,13 +313,17 @@ export function stateOf(
       members.length === 0 ? null : `waiting for ${members.length} of the replicas to stop`;
     return { state: 'stopped', reason: ending, ready };
   }
+  const { exits = [] } = service;
+  const problem = exits.find((exit) => exit.problem !== null)?.problem;
+  if (problem) return { state: 'failed', reason: problem, ready };
+  if (exits.length >= service.replicas) return { state: 'completed', reason: null, ready };
   const present = members.filter(({ generation }) => generation === service.generation);
   const failing = present.find(isFailing);
   if (failing) return { state: 'failing', reason: failing.reason, ready };
   if (members.length > present.length && !service.isProven) {
     return { state: 'updating', reason: 'the replicas are being replaced', ready };
   }
-  if (ready >= service.replicas) return { state: 'running', reason: null, ready };
+  if (ready + exits.length >= service.replicas) return { state: 'running', reason: null, ready };
   const waiting = present.find(({ isReady, reason }) => !isReady && reason !== null);
   return { state: 'starting', reason: waiting?.reason ?? null, ready };
 }
@@ -326,6 +349,8 @@ export interface GroupMember {
   readonly state: TaskState;
   /** The replica can serve requests. */
   readonly isReady: boolean;
+  /** The replica keeps running although its health check fails. */
+  readonly isUnhealthy?: boolean;
   /** The replica has been cancelled and is stopping. */
   readonly isStopping: boolean;
   /** The replica's node is not responding. The replica is not ready, but may still be running. */
@@ -485,8 +510,13 @@ export function reconcileEach(
   };
 }
 
-function isFailing({ isReady, isUnreachable, failures }: GroupMember): boolean {
-  return !isReady && !isUnreachable && failures > 0;
+function isFailing({
+  isReady,
+  isUnreachable,
+  isUnhealthy = false,
+  failures,
+}: GroupMember): boolean {
+  return !isReady && !isUnreachable && (failures > 0 || isUnhealthy);
 }
 
 const noSteps: Steps = {

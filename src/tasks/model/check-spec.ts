@@ -43,6 +43,9 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkContainer,
   checkTerminal,
   checkHealth,
+  checkRestart,
+  checkBuild,
+  checkLimits,
   checkPublished,
   checkPrivatePorts,
   checkPortOptions,
@@ -165,8 +168,43 @@ function checkHealth({ health, ports = {} }: TaskSpec): Violation | undefined {
   if (health === undefined) return undefined;
   if (health.http !== undefined && health.command !== undefined)
     return violation('health', 'set either http or command, not both');
+  if (health.command !== undefined || health.disable) return undefined;
   if (Object.keys(ports).length > 0) return undefined;
   return violation('health', 'a health check uses the first port of the task; add one to ports');
+}
+
+function checkRestart({ restart, lifetime }: TaskSpec): Violation | undefined {
+  if (restart === undefined || lifetime === 'service') return undefined;
+  return violation('restart', 'only a service has a restart policy; use max_retries for a task');
+}
+
+function checkBuild(spec: TaskSpec): Violation | undefined {
+  const { build, image = '', isolation } = spec;
+  if (build === undefined) return undefined;
+  if (!spec.allow_privileged) {
+    return violation('build', 'a build gives power over the node and needs --allow-privileged');
+  }
+  if (inputOfImage(image) === null) {
+    return violation('build', 'image must name the input that holds the build context');
+  }
+  if (
+    !isPlainPath(build.dockerfile ?? 'Dockerfile') ||
+    /(^|\/)\.\.(\/|$)/.test(build.dockerfile ?? '')
+  ) {
+    return violation('build/dockerfile', 'the Dockerfile must be inside the build context');
+  }
+  if (isolation === 'container') return undefined;
+  return violation('build', 'a build needs Docker or Podman: set isolation to container');
+}
+
+function checkLimits({ limits = {}, resources = {} }: TaskSpec): Violation | undefined {
+  const field = (['cpus', 'memory_bytes'] as const).find(
+    (name) => (limits[name] ?? Infinity) < (resources[name] ?? 0),
+  );
+  return (
+    field &&
+    violation(`limits/${field}`, `the limit is below the reservation of ${resources[field]}`)
+  );
 }
 
 function checkImage({

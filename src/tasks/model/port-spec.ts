@@ -31,6 +31,14 @@ export function publishAddressOf(
   return address === '0.0.0.0' || address === '::' ? undefined : address;
 }
 
+/** Whether the node reports the readiness of the task. Any other task is ready as soon as it runs. */
+export function reportsReadiness({
+  ports,
+  health,
+}: WithPorts & { readonly health?: { readonly command?: readonly string[] } }): boolean {
+  return ports !== undefined || health?.command !== undefined;
+}
+
 export function isPrivatePort({ ports }: WithPorts, name: string): boolean {
   return ports?.[name]?.private === true;
 }

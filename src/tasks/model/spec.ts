@@ -3,6 +3,7 @@
  * inputs resolved, the payload of `task_assign`. Fields are in snake case because the same object
  * is used in the API, the store and the control link.
  */
+import { BuildOptions } from '../../drivers/container/model/build-options.ts';
 import { ContainerOptions } from '../../drivers/container/model/container-options.ts';
 import { ProjectNetwork } from '../../drivers/network/projects/model/project-network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
@@ -178,6 +179,7 @@ export const TaskSpec = Type.Object(
             'overrides the image’s entrypoint, which precedes the command; an empty list removes it',
         },
       ),
+      build: BuildOptions,
       container: ContainerOptions,
       allow_privileged: Type.Boolean({
         description:
@@ -241,7 +243,11 @@ export const TaskSpec = Type.Object(
       ),
       lifetime: Type.Enum(['task', 'service'], {
         description:
-          'a `service` is restarted whenever it exits, regardless of exit status; default: `task`',
+          'a `service` is restarted whenever it exits, unless `restart` is set; default: `task`',
+      }),
+      restart: Type.Enum(['always', 'on-failure', 'no'], {
+        description:
+          'services only: when a replica that exits is restarted; `max_retries` limits `on-failure`; default: `always`',
       }),
       ports: Type.Record(
         Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: taskLimits.portNameLengthMax }),
@@ -314,8 +320,30 @@ export const TaskSpec = Type.Object(
             start_ms: Type.Integer({
               minimum: 1000,
               maximum: taskLimits.timeoutMsMax,
-              description: 'time allowed for the first successful check; default 120000',
+              description:
+                'time allowed for the first successful check; default 120000; not used with `start_period_ms`',
             }),
+            start_period_ms: Type.Integer({
+              minimum: 0,
+              maximum: taskLimits.timeoutMsMax,
+              description:
+                'selects Docker’s schedule: the first check runs after one interval, and failures do not count during this period',
+            }),
+            start_interval_ms: Type.Integer({
+              minimum: 100,
+              maximum: 3_600_000,
+              description: 'interval during `start_period_ms`; default 5000',
+            }),
+            retries: Type.Integer({
+              minimum: 1,
+              maximum: 100_000,
+              description: 'consecutive failed checks after which the task is unhealthy; default 3',
+            }),
+            on_unhealthy: Type.Enum(['restart', 'unready'], {
+              description:
+                '`unready` keeps an unhealthy task running, without requests, until a check passes; default `restart`',
+            }),
+            disable: Type.Boolean({ description: 'true: the task is ready as soon as it runs' }),
           }),
         },
         {
@@ -408,6 +436,20 @@ export const TaskSpec = Type.Object(
       ),
       limits: Type.Object(
         {
+          cpus: Type.Optional(
+            Type.Number({
+              exclusiveMinimum: 0,
+              maximum: 4096,
+              description: 'CPU limit that reserves nothing; default: `resources.cpus`',
+            }),
+          ),
+          memory_bytes: Type.Optional(
+            Type.Integer({
+              minimum: 1 << 20,
+              maximum: 2 ** 50,
+              description: 'memory limit that reserves nothing; default: `resources.memory_bytes`',
+            }),
+          ),
           pids: Type.Optional(Type.Integer({ minimum: 1, maximum: 4_194_304 })),
           file_size_bytes: Type.Optional(Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1 })),
           output_bytes: Type.Optional(

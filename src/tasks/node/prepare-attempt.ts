@@ -86,7 +86,8 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       return errorText(error);
     }
   };
-  const origin = archive ? { archive } : { fetchFromPeerNode };
+  const { build } = assignment.spec;
+  const origin = archive ? { archive, ...(build && { build }) } : { fetchFromPeerNode };
   const { account = '' } = assignment;
   const source = { name: imageName ?? '', isolationLevel, abort, account, ...origin };
   const image =
@@ -239,14 +240,18 @@ function launchOf(
   const isContainer = isolationLevel >= isolationLevels.container;
   const ports = portsOf(preparation.assignment, hasOwnNetwork);
   // Programs listen on loopback. Only the gateway exposes them to the network.
-  // The members of a project also connect to each other.
+  // The members of a project also connect to each other. Those with fixed ports get no variables,
+  // because an image that reads `PORT` or `HOST` must behave as it does under Docker Compose.
   const { project_network: project } = spec;
-  const portNames = portVariables(ports, project ? '0.0.0.0' : '127.0.0.1');
+  const isFixed = Object.values(spec.ports ?? {}).every(({ number }) => number !== undefined);
+  const portNames =
+    project && isFixed ? {} : portVariables(ports, project ? '0.0.0.0' : '127.0.0.1');
   const leaseMs = preparation.leaseLeftMs();
   if (leaseMs <= 0) {
     throw new MusterError('UNAVAILABLE', "the attempt's lease expired before its process started");
   }
-  const { memory_bytes: memoryBytes, cpus, disk_bytes: diskBytes } = spec.resources ?? {};
+  const { disk_bytes: diskBytes } = spec.resources ?? {};
+  const { memory_bytes: memoryBytes, cpus } = { ...spec.resources, ...spec.limits };
   const { pids, output_bytes: outputBytes } = spec.limits ?? {};
   // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
@@ -257,7 +262,8 @@ function launchOf(
     ...(image === undefined ? {} : { image }),
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
     ...(spec.container && { container: spec.container }),
-    ...(privilegedReasons(spec).length > 0 && { privileged: true }),
+    // Only the build of an image is privileged, not the container that runs it.
+    ...(privilegedReasons({ ...spec, build: undefined }).length > 0 && { privileged: true }),
     env: {
       // An image defines its own PATH.
       ...(image === undefined && baseEnv),

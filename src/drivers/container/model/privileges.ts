@@ -72,6 +72,7 @@ export function capabilityName(text: string): string {
  */
 export function privilegedReasons(spec: {
   readonly container?: ContainerOptions | undefined;
+  readonly build?: object | undefined;
   readonly image?: string | undefined;
   readonly host_network?: boolean | undefined;
   readonly allow_privileged?: boolean | undefined;
@@ -80,6 +81,8 @@ export function privilegedReasons(spec: {
   const { cap_add = [], devices = [], security_opt = [], host_paths = [] } = container;
   const added = cap_add.map(capabilityName).filter((name) => !defaultCapabilities.includes(name));
   return [
+    // A Dockerfile runs arbitrary code in the engine, outside the limits and the network of a task.
+    ...(spec.build ? ['image build'] : []),
     ...(container.privileged ? ['privileged'] : []),
     ...added.map((name) => `cap_add ${name}`),
     ...devices.map(({ host }) => `device ${host}`),

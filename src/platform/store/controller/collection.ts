@@ -180,6 +180,7 @@ export function noSuch(
     | 'group'
     | 'key'
     | 'node'
+    | 'project'
     | 'schedule'
     | 'service'
     | 'session'
@@ -200,7 +201,7 @@ export function noSuch(
  * @param what The plural noun, which is also the CLI command.
  */
 export function checkOwnerQuota(
-  what: 'schedules' | 'secrets' | 'services' | 'volumes',
+  what: 'projects' | 'schedules' | 'secrets' | 'services' | 'volumes',
   all: readonly { readonly owner: string }[],
   owner: string,
   countMax: number,

@@ -89,6 +89,8 @@ async function forKubernetes(
     const { omitted } = podSettingsOf(spec?.container);
     if (omitted.length > 0)
       await cli.note(`${name}: Kubernetes has no equivalent of: ${omitted.join(', ')}`);
+    if ((spec?.restart ?? 'always') !== 'always')
+      await cli.note(`${name}: Kubernetes always restarts it; use a Job for work that runs once`);
     if (spec?.project_network === undefined) continue;
     await cli.note(
       `${name}: its project network is not exported; in Kubernetes, other services reach it only as ${name}, on its declared ports`,

@@ -126,7 +126,8 @@ function isRoutable({ isPrivate, protocol }: NamedPort): boolean {
 }
 
 function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Container {
-  const { image = '', entrypoint = [], command, resources = {} } = spec;
+  const { image = '', entrypoint = [], command } = spec;
+  const resources = { ...spec.resources, ...spec.limits };
   const numbers = new Map(ports.map((port) => [`MUSTER_PORT_${port.name.toUpperCase()}`, port]));
   const [first] = ports;
   const probed = ports.find(({ protocol }) => protocol === undefined);
@@ -174,7 +175,8 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ),
     ...(Object.keys(limits).length > 0 && { resources: { limits } }),
     ...settings.container,
-    ...(probed !== undefined && { readinessProbe: probeOf(spec, probed) }),
+    ...((probed ?? spec.health?.command) !== undefined &&
+      !spec.health?.disable && { readinessProbe: probeOf(spec, probed?.number) }),
     ...ifNotEmpty('volumeMounts', mounts),
   };
 }
@@ -202,7 +204,7 @@ function secretVolumesOf(spec: Spec): readonly Volume[] {
   });
 }
 
-function probeOf({ health = {} }: Spec, { number: port }: NamedPort): Probe {
+function probeOf({ health = {} }: Spec, port = 0): Probe {
   const { http: path, command } = health;
   return {
     ...(path !== undefined && { httpGet: { path, port } }),
@@ -210,6 +212,7 @@ function probeOf({ health = {} }: Spec, { number: port }: NamedPort): Probe {
     ...(path === undefined && command === undefined && { tcpSocket: { port } }),
     periodSeconds: Math.ceil((health.interval_ms ?? 5000) / 1000),
     timeoutSeconds: Math.ceil((health.timeout_ms ?? 5000) / 1000),
+    ...(health.retries !== undefined && { failureThreshold: health.retries }),
   };
 }
 

@@ -71,6 +71,9 @@ export const features = [
   'secrets',
   'volumes',
   'image',
+  'build',
+  // Stands for everything that came with restart policies, such as Docker's health check schedule.
+  'restart',
   'container',
   'allow_privileged',
   'links',

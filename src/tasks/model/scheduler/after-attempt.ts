@@ -41,8 +41,10 @@ export function afterAttempt(
   // `returned` means that the machine's owner stopped lending it to the cluster. The task did not
   // fail, so requeue it without backoff.
   if (end === 'returned') return { ...unchanged, state: 'queued' };
-  if (spec.lifetime === 'service' || end === 'completed')
-    return restartService(record, end, reason);
+  if (spec.lifetime === 'service' || end === 'completed') {
+    const isFinal = end !== 'lost' && end !== 'rejected' && !isRestartedAfter(end, record);
+    return isFinal ? { ...unchanged, state: end } : restartService(record, end, reason);
+  }
   if (end === 'lost' || end === 'rejected') {
     if (crashedNodes.length >= taskLimits.crashedNodesMax) {
       const names = [...new Set(crashedNodes)].join(', ');
@@ -68,8 +70,16 @@ export function afterAttempt(
   return { ...unchanged, state: 'pending', retries: retries + 1, delayMs };
 }
 
+/** Applies the restart policy of a service whose process has exited. */
+function isRestartedAfter(end: AttemptEnd, { spec, retries }: TaskRecord): boolean {
+  const { restart = 'always', max_retries: retriesMax = Infinity } = spec;
+  return restart === 'on-failure'
+    ? end !== 'completed' && retries < retriesMax
+    : restart === 'always';
+}
+
 /**
- * Restarts a service regardless of how its attempt ended. The first time that an attempt is lost,
+ * Restarts a service. The first time that an attempt is lost,
  * the restart is immediate. In all other cases it follows a backoff.
  */
 function restartService(

@@ -26,7 +26,7 @@ import { isTrustedFor } from '../placement/trust.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
 import { isAdoptable, type TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
-import type { TaskState } from '../states.ts';
+import { isTerminal, type TaskState } from '../states.ts';
 import { mountedVolumesOf } from '../storage-spec.ts';
 import { defaultTiming, type Moment, type Timing } from '../timing.ts';
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
@@ -204,6 +204,13 @@ export class Dispatcher {
   /** Returns the unfinished tasks of a group. */
   membersOf(groupId: string): readonly Readonly<ActiveTask>[] {
     return [...this.#tasks.membersOf(groupId)];
+  }
+
+  /** Returns the tasks that have ended and that the next `drain` will store. */
+  justEnded(): readonly TaskRecord[] {
+    return [...this.#outbox.undrained].flatMap(({ record }) =>
+      isTerminal(record.state) ? record : [],
+    );
   }
 
   /** Returns the ids of the groups whose tasks have changed since the last call. */

@@ -1,16 +1,16 @@
 /** Checks that keep a deploy from taking over the resources of another Compose project. */
 
-import { MusterError } from '../../lib/errors.ts';
-import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
-import type { Services } from '../controller/services.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
+import type { Services } from '../../controller/services.ts';
 import {
   type ServiceRecord,
   specForReplicaNumber,
   usesSecret,
   usesVolume,
-} from '../model/service.ts';
-import type { Volumes } from '../volumes/controller.ts';
-import { type ComposeProject, isSameProject } from './model/project.ts';
+} from '../../model/service.ts';
+import type { Volumes } from '../../volumes/controller.ts';
+import { type ComposeProject, isSameProject } from '../model/project.ts';
 
 type Project = ComposeProject | undefined;
 type Planned = Pick<ServiceRecord, 'name' | 'spec' | 'replicas'>;
@@ -27,8 +27,14 @@ export function checkServiceProject(known: ServiceRecord | undefined, project: P
   const step =
     project === undefined
       ? `choose another name, or change the service with \`muster services update ${name}\``
-      : 'rename the service in this file';
+      : 'choose another name with --project or x-muster.name';
   throw conflict(`the service ${name}`, known.project, project, step);
+}
+
+/** Throws CONFLICT if a project of this name was deployed from another directory. */
+export function checkProjectDirectory(known: Project, project: ComposeProject): void {
+  if (known === undefined || isSameProject(project, known)) return;
+  throw conflict(`the name ${project.name}`, known, project, 'choose another name with --project');
 }
 
 /** Throws CONFLICT if the service would start to use a volume of another project. */
@@ -36,10 +42,11 @@ export function checkVolumeProjects(
   { services, volumes }: ProjectDeps,
   service: Planned,
   project: Project,
+  external?: ReadonlySet<string>,
 ): void {
   const known = services.find(service.name);
   for (const name of volumeNamesOf(service)) {
-    if (known !== undefined && usesVolume(known, name)) continue;
+    if (external?.has(name) || (known !== undefined && usesVolume(known, name))) continue;
     // A volume is created only when its first replica is placed. Until then, it belongs to the
     // project of the service that declares it.
     const owner = volumes.find(name) ?? services.all.find((other) => usesVolume(other, name));
