@@ -133,6 +133,28 @@ describe('an image in an OCI container', () => {
   );
 
   test(
+    "a link in a volume cannot turn an image's volume into a directory of the host",
+    withImage(async (world, _, t) => {
+      const host = await mkdtemp(join(tmpdir(), 'muster-host-'));
+      t.after(() => rm(host, { recursive: true }));
+      await chmod(host, 0o777);
+      await writeFile(join(host, 'of-the-host'), '');
+      const base = await load(t, world, {
+        files: { 'data/state/of-the-image': '' },
+        config: { Volumes: { '/data/state': {} } },
+      });
+      const launch = { ...base, volumes: volumeAt('/data', 'planted') };
+      await world.run(['sh', '-ec', `rm -r /data/state; ln -s ${host} /data/state`], launch);
+      const { stdout, stderr } = await world.run(
+        ['sh', '-c', 'ls /data/state/; touch /data/state/x'],
+        { ...launch, container: { read_only: true } },
+      );
+      assert.equal(stdout, 'of-the-image\n', stderr);
+      assert.deepEqual(readdirSync(host), ['of-the-host']);
+    }),
+  );
+
+  test(
     'rejects users that do not exist or are outside its range',
     withImage(async (world, _, t) => {
       const files = { 'etc/passwd': `big:x:${2 ** 32}:1::/:/bin/sh\nhigh:x:70000:1::/:/bin/sh\n` };

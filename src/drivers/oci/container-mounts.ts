@@ -12,7 +12,7 @@ import type { OciPrograms } from '../process/host-types.ts';
 import { secretFiles, secretsMountPath } from '../process/secret-files.ts';
 import type { VolumeDirectories } from '../process/volumes.ts';
 import { fillVolume } from './fill-volumes.ts';
-import { bundleDirectory, type PlannedBind } from './model/mount-plan.ts';
+import { bundleDirectory, type PlannedBind, plainRootDirectory } from './model/mount-plan.ts';
 import type { ContainerBind } from './runtime-config.ts';
 
 export interface MountRequest {
@@ -96,7 +96,7 @@ export async function prepareMounts(request: MountRequest): Promise<ContainerMou
   for (const path of options.read_only ? Object.keys(image.config.config?.Volumes ?? {}) : []) {
     const target = normalise(path);
     if (target !== '' && !taken().includes(target) && root.stat(target.slice(1))?.isDirectory())
-      mounts.direct(join(bundleDirectory, 'rootfs', target), target, false);
+      mounts.direct(join(plainRootDirectory, target), target, false);
   }
   return mounts;
 }

@@ -20,7 +20,12 @@ import {
 } from '../../lib/linux/mount-api.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import { deviceNumbers } from '../process/device-numbers.ts';
-import { bundleDirectory, type MountPlan, type PlannedBind } from './model/mount-plan.ts';
+import {
+  bundleDirectory,
+  type MountPlan,
+  type PlannedBind,
+  plainRootDirectory,
+} from './model/mount-plan.ts';
 
 /** From linux/mount.h. */
 const linux = { MS_RDONLY: 1, MS_NOSUID: 2, MS_NODEV: 4, MS_NOEXEC: 8 } as const;
@@ -89,6 +94,10 @@ function carryOut(plan: MountPlan): void {
   const layers = `lowerdir=${at('image')},upperdir=${at('attempt/upper')},workdir=${at('attempt/work')}`;
   // Without `volatile`, unmounting would flush the node's whole file system.
   mount('overlay', at('rootfs'), MS_NODEV, `${layers},index=off,volatile`);
+  using root = descriptor(fs.openSync(at('rootfs'), 'r'));
+  using plainRoot = cloneMount(root.fd);
+  fs.mkdirSync(plainRootDirectory);
+  attachMount(plainRoot.fd, plainRootDirectory);
   mount('sysfs', at('sys'), MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC);
 }
 

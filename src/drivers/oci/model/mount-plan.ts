@@ -3,6 +3,12 @@
 /** A tmpfs that holds the container's OCI bundle, runc's state and the prepared mounts. */
 export const bundleDirectory = '/run/muster-container';
 
+/**
+ * A second mount of the container's root, without the mounts that runc makes in `rootfs`. runc follows
+ * links in a source on the host, and a volume or /proc in `rootfs` can contain any link.
+ */
+export const plainRootDirectory = `${bundleDirectory}/plain-rootfs`;
+
 /** A host file or directory, and where it is attached in the bundle. */
 export interface PlannedBind {
   /** A trusted directory. Symbolic links in it are followed. */
