@@ -280,8 +280,10 @@ async function stageSource(
   const { kind, isReadOnly, options } = source;
   if (!canStage(mounter) && mounter.kind === 'engine' && options.share !== undefined)
     assertOnlyRootCanReplace(source);
-  if (!canStage(mounter) || kind === 'file') return undefined;
+  if (!canStage(mounter)) return undefined;
   const staged = { fd, isReadOnly };
+  // An engine resolves the path as root, and the uploads come from a directory that tasks can write to.
+  if (kind === 'file') return mounter.kind === 'engine' ? stageOf().add(staged) : undefined;
   if (kind === 'share' && options.share === undefined) {
     // The users of a sandbox or of runc own no files. No task can change a path in a read-only share.
     if (mounter.kind !== 'engine') return undefined;
