@@ -95,7 +95,12 @@ class Loader {
   }
 
   context(directory: string, variable: Variables): PathContext {
-    return { directory, variable, onRelativeBind: (path) => this.relativeBinds.add(path) };
+    return {
+      directory,
+      variable,
+      onRelativeBind: (path) => this.relativeBinds.add(path),
+      spend: (count, { at }) => this.#budget.spend(count, at, this.diagnostics),
+    };
   }
 
   declaredName(paths: readonly string[], variable: Variables): string | undefined {

@@ -9,12 +9,16 @@ export interface PathContext {
   variable(name: string): string | undefined;
   /** Called with the absolute form of each bind mount source that was written as a relative path. */
   onRelativeBind(path: string): void;
+  /** Accounts for the values to which an item expands. Returns false if the project is too large. */
+  spend(count: number, item: Value): boolean;
 }
 
 type Rewrite = (value: Value, context: PathContext) => Value;
 
 /** Docker Compose has no limit, but no service could publish more ports than this. */
 const rangeLengthMax = 1024;
+/** The long syntax of a port is a mapping with up to four fields. */
+const valuesPerPort = 5;
 
 export function absolutePath(path: string, { directory, variable }: PathContext): string {
   const home = /^~(\/|$)/.test(path) ? variable('HOME') : undefined;
@@ -99,7 +103,7 @@ function hosts(value: Value): Value {
   );
 }
 
-function port(item: Value): Value | readonly Value[] {
+function port(item: Value, context: PathContext): Value | readonly Value[] {
   if (item.isMapping) {
     return item.withFields({ protocol: 'tcp', ...Object.fromEntries(item.entries()) });
   }
@@ -108,6 +112,7 @@ function port(item: Value): Value | readonly Value[] {
     /^(?:(?:\[?([\da-f.:]*?)\]?:)?(\d+(?:-\d+)?)?:)?(\d+(?:-\d+)?)(?:\/(\w+))?$/i.exec(
       text.slice(0, 100),
     ) ?? [];
+  if (!context.spend(0, item)) return [];
   const targets = portRange(target);
   const hostPorts = portRange(published);
   const isPaired = targets.length === 1 || published === '' || hostPorts.length === targets.length;
@@ -115,6 +120,7 @@ function port(item: Value): Value | readonly Value[] {
     const form = `[[ADDRESS:]HOST_PORT:]PORT[/PROTOCOL] with at most ${rangeLengthMax} ports in a range`;
     return item.recover([], `expected ${form}, found "${text.slice(0, 64)}"`);
   }
+  if (!context.spend(targets.length * valuesPerPort, item)) return [];
   return targets.map((number, index) =>
     item.withFields({
       target: String(number),

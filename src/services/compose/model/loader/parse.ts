@@ -5,6 +5,7 @@ import {
   isNode,
   isScalar,
   isSeq,
+  Lexer,
   LineCounter,
   parseAllDocuments,
   type Scalar,
@@ -41,6 +42,11 @@ export interface ParseContext {
 const depthMax = 64;
 /** Text of this length costs as much as one value. */
 const charactersPerValue = 32;
+/** The parser's time grows with the number of tokens. A line of a typical file has about eight. */
+const tokensMax = 50_000;
+const tokensPerValue = 4;
+/** Creating a syntax error takes as long as converting this many values. */
+const valuesPerError = 4;
 const mergeTags: Readonly<Record<string, MergeTag>> = {
   '!reset': 'reset',
   '!override': 'override',
@@ -51,6 +57,12 @@ export function parseComposeFile(text: string, file: string, context: ParseConte
   const { diagnostics, budget } = context;
   const start = { file, line: 1, key: '' };
   if (!budget.spend(text.length / charactersPerValue, start, diagnostics)) return [];
+  const tokens = Iterator.from(new Lexer().lex(text))
+    .take(tokensMax + 1)
+    .toArray().length;
+  if (tokens > tokensMax)
+    diagnostics.problem(start, `the file is too large: it has more than ${tokensMax} YAML tokens`);
+  if (!budget.spend(tokens / tokensPerValue, start, diagnostics) || tokens > tokensMax) return [];
   const lineCounter = new LineCounter();
   // The library's own check for duplicate keys takes quadratic time.
   const options = { lineCounter, prettyErrors: false, intAsBigInt: true, uniqueKeys: false };
@@ -112,6 +124,7 @@ export function parseComposeFile(text: string, file: string, context: ParseConte
       const { line } = lineCounter.linePos(pos[0]);
       diagnostics.problem({ file, line, key: '' }, `invalid YAML: ${message}`);
     }
+    budget.spend(document.errors.length * valuesPerError, start, diagnostics);
     if (document.errors.length > 0) return [];
     const anchors = new Map<string, unknown>();
     visit(document, {

@@ -18,7 +18,7 @@ export function serviceName(project: string, key: string): string {
   const label = (`${key}-`.startsWith(`${project}-`) ? key : `${project}-${key}`)
     .toLowerCase()
     .replace(/[^a-z0-9]/g, '-')
-    .replace(/^-+|-+$/g, '');
+    .replace(/^-+|(?<!-)-+$/g, '');
   return fitted(label, platformLimits.serviceNameLengthMax);
 }
 

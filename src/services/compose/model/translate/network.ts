@@ -22,6 +22,7 @@ export const readPorts: KeyReader = (value, draft) => {
       'ports are not mapped on the host network; the service listens on the node itself',
     );
   }
+  const known = new Set<string>();
   for (const item of value.items()) {
     const fields = item.fields(
       'target',
@@ -58,8 +59,9 @@ export const readPorts: KeyReader = (value, draft) => {
       ...(isPrivate && { private: true }),
     };
     // `0.0.0.0:80:80` and `[::]:80:80` describe the same port.
-    const known = Object.values(draft.spec.ports ?? {}).map((other) => JSON.stringify(other));
-    if (!known.includes(JSON.stringify(port))) addPort(draft, port);
+    const id = JSON.stringify(port);
+    if (!known.has(id)) addPort(draft, port);
+    known.add(id);
   }
 };
 

@@ -21,7 +21,7 @@ const timeZonePath = /^\/etc\/(localtime|timezone)$/;
 type Tmpfs = Mutable<NonNullable<Draft['container']['tmpfs']>[string]>;
 
 function addTmpfs({ container }: Draft, target: string, options: Tmpfs): void {
-  container.tmpfs = { ...container.tmpfs, [resolvePath('/', target)]: options };
+  container.tmpfs = Object.assign(container.tmpfs ?? {}, { [resolvePath('/', target)]: options });
 }
 
 function tmpfsOptions(at: Value, options: readonly string[]): Tmpfs {
@@ -181,7 +181,8 @@ export const readVolumesFrom: KeyReader = (value, draft, { drafts }) => {
       ?.items()
       .map((item) => item.get('target')?.data),
   );
-  for (const item of value.items()) {
+  // As in Docker, the last service that has a mount point provides it.
+  for (const item of value.items().toReversed()) {
     const [key = '', mode] = (item.text() ?? '').split(':');
     if (key === 'container') item.problem('only services of the project can be named here');
     const other = drafts.get(key);
@@ -196,6 +197,8 @@ export const readVolumesFrom: KeyReader = (value, draft, { drafts }) => {
       const inherited = { ...path, ...(mode === 'ro' && { read_only: true }) };
       draft.container.host_paths = [...(draft.container.host_paths ?? []), inherited];
     }
+    for (const mounts of [other?.volumes, other?.binds, other?.container.host_paths])
+      for (const { target } of mounts ?? []) own.add(target);
   }
 };
 

@@ -10,6 +10,10 @@ import { joinNetworks, orderPorts } from './network.ts';
 import { serviceKeys } from './service-keys.ts';
 import { hasImage } from './storage.ts';
 
+/** Several keys compare each item with the earlier ones. No spec could hold more items than this. */
+const itemsMax = 1024;
+const commandKeys = ['command', 'entrypoint'];
+
 /** Loads and translates a project. Problems and notes are in `project.diagnostics` of the result. */
 export function translateProject(source: ProjectSource, options: LoadOptions): Scope {
   const project = loadProject(source, options);
@@ -70,7 +74,9 @@ function translateService(key: string, at: Value, scope: Scope): Draft {
   const fields = at.fields(...Object.keys(serviceKeys));
   for (const [name, { read }] of Object.entries(serviceKeys)) {
     const value = fields[name];
-    if (value !== undefined) read?.(value, draft, scope);
+    if (value?.isList && value.items().length > itemsMax && !commandKeys.includes(name))
+      value.problem(`the list can have at most ${itemsMax} items`);
+    else if (value !== undefined) read?.(value, draft, scope);
   }
   if (!/^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/.test(draft.name)) {
     at.problem(
