@@ -227,6 +227,11 @@ export class ServiceOperations {
     };
   }
 
+  /** Throws unless the caller may start the service, whose checks were skipped while it was stopped. */
+  checkStart(caller: AuthenticatedCaller, service: ServiceRecord): void {
+    this.#checkRecord(caller, { ...service, isStopped: false });
+  }
+
   /** Builds the views of services, each with its replicas. */
   async detailedViews(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
     const views = await this.#viewsWithPorts(services);

@@ -157,6 +157,22 @@ export class Volumes {
     });
   }
 
+  /**
+   * Records a new volume while `create` writes its files, so that no other user can claim the name and
+   * then store data in it. Removes the record if `create` rejects.
+   */
+  async reserve(volume: VolumeRecord, create: () => Promise<void>): Promise<void> {
+    const { name } = volume;
+    const commit = (step: Step) => commitWith().commit(this.#store, [], [step]);
+    await commit(this.#volumes.put(name, { ...volume, isUnused: true }));
+    try {
+      await create();
+    } catch (error) {
+      await commit(this.#volumes.delete(name));
+      throw error;
+    }
+  }
+
   /** Records that the volume's files are now on `volume.nodeId`. No task may be using it. */
   async place(volume: VolumeRecord): Promise<void> {
     const { name, nodeId } = volume;

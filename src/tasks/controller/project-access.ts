@@ -35,7 +35,9 @@ export function checkProjectAccess(
   // An operator who changes a member for its owner gives that owner no new access.
   const isMember = holder && members.some(({ owner }) => owner === holder.owner);
   if (isMember && caller.isOperator) return;
-  if (first && caller.owns(first) && (!holder || caller.trusts(holder))) return;
+  // Any user can create a project that has the name of an existing network, but is not in it.
+  const ownsProject = first && caller.owns(first) && members.some((member) => caller.owns(member));
+  if (ownsProject && (!holder || caller.trusts(holder))) return;
   const intruder = [...(first ? [first] : []), ...members].find((member) => {
     if (!caller.isOperator) return !caller.owns(member);
     if (holder && !caller.trusts(holder)) return member.owner !== holder.owner;

@@ -52,7 +52,10 @@ export class ProjectOperations {
     stop: ({ id }, call) =>
       this.#change(id, call, (service) => ({ ...service, isStopped: true, isAsleep: false })),
     start: ({ id }, call) =>
-      this.#change(id, call, (service) => ({ ...service, isStopped: false, exits: [] })),
+      this.#change(id, call, (service) => {
+        this.#deps.operations.checkStart(call.caller, service);
+        return { ...service, isStopped: false, exits: [] };
+      }),
     remove: async ({ id }, { caller, commit }) => {
       const { services, secrets } = this.#deps;
       const project = this.#findAuthorised(caller, id);

@@ -1,7 +1,9 @@
 /** Backs up volumes with restic, on request and on their schedules, and restores them. */
 import { createHash } from 'node:crypto';
+import { hasRole } from '../../../accounts/model/roles.ts';
 import { missingShare } from '../../../cluster/lending/model/shares.ts';
 import { findNode } from '../../../cluster/nodes/controller/operations.ts';
+import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -15,6 +17,7 @@ import {
   commitWith,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import { checkPrivilegedAccess } from '../../../tasks/controller/privileged-access.ts';
 import { nextRun } from '../../../tasks/schedules/model/schedule.ts';
 import { serviceLimits } from '../../limits.ts';
 import { usesVolume } from '../../model/service.ts';
@@ -193,7 +196,11 @@ export class VolumeBackups {
       repository: this.#repositoryOf(caller, to, request, volume),
       ...(cron !== undefined && { schedule: { cron, zone } }),
       ...(command !== undefined && {
-        preCommand: { command, serviceId: this.#serviceOf(caller, name, request.service) },
+        preCommand: {
+          command,
+          serviceId: this.#serviceOf(caller, name, request.service),
+          isByAdmin: hasRole(caller.principal.role, 'admin'),
+        },
       }),
     };
   }
@@ -213,6 +220,7 @@ export class VolumeBackups {
       );
     }
     if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
+    checkPrivilegedAccess(caller, service.spec);
     return service.id;
   }
 
@@ -225,14 +233,15 @@ export class VolumeBackups {
     const { transfers, queue } = this.#deps;
     const destination = parseDestination(text);
     const { kind } = destination;
-    const password = this.#secretOf(caller, options.password_secret ?? 'RESTIC_PASSWORD');
+    const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner);
+    const password = secretOf(options.password_secret ?? 'RESTIC_PASSWORD');
     const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
     if (kind === 's3') {
       // restic connects from the node's own network.
       requireRole(caller, 'operator');
       const s3 = {
-        keyId: this.#secretOf(caller, keyId ?? 'AWS_ACCESS_KEY_ID'),
-        key: this.#secretOf(caller, key ?? 'AWS_SECRET_ACCESS_KEY'),
+        keyId: secretOf(keyId ?? 'AWS_ACCESS_KEY_ID'),
+        key: secretOf(key ?? 'AWS_SECRET_ACCESS_KEY'),
         ...(region !== undefined && { region }),
       };
       return { kind, location: destination.url, password, s3 };
@@ -262,7 +271,7 @@ export class VolumeBackups {
     );
   }
 
-  #secretOf(caller: AuthenticatedCaller, name: string): SecretRef {
+  #secretOf(caller: AuthenticatedCaller, name: string, volumeOwner: string): SecretRef {
     const secret = this.#deps.secrets.find(name);
     if (secret === undefined) {
       throw new MusterError('NOT_FOUND', `the repository needs the secret ${name}`, {
@@ -270,6 +279,12 @@ export class VolumeBackups {
       });
     }
     if (!this.#deps.tasks.isOwner(caller, secret)) requireRole(caller, 'operator');
+    // Any user can claim a default name such as RESTIC_PASSWORD, and could then read the backups.
+    if (secret.owner !== volumeOwner) {
+      const advice =
+        'set a secret of your own, and name it with an option such as --password-secret';
+      this.#deps.tasks.checkNoDisclosure(caller, secret, `the secret ${name}`, advice);
+    }
     return { name, createdAt: secret.createdAt };
   }
 
@@ -365,6 +380,11 @@ export class VolumeBackups {
         'UNAVAILABLE',
         `${service.name} has no running replica for the pre-backup command`,
       );
+    if (!preCommand.isByAdmin && privilegedReasons(replica.spec).length > 0) {
+      throw new MusterError('PERMISSION_DENIED', `${service.name} has become privileged`, {
+        details: 'an admin must set the pre-backup command again',
+      });
+    }
     const { id: task_id, attempt, nodeId } = replica;
     await jobs.run(
       { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },

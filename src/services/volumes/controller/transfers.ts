@@ -280,7 +280,7 @@ export class VolumeTransfers {
     const previousId = volumes.find(name)?.nodeId ?? nodeId;
     return this.start(kind, name, () =>
       this.exclusively(name, async () => {
-        await work();
+        await (volumes.find(name) ? work() : volumes.reserve(volume, work));
         await volumes.place({ ...volume, ...volumes.find(name), nodeId });
         // Deleting a large volume outlasts the request, and an offline node keeps its copy.
         if (previousId !== nodeId)

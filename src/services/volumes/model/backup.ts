@@ -47,7 +47,12 @@ export interface BackupRecord {
   readonly repository: RepositoryRef;
   readonly keep: number;
   readonly stops: boolean;
-  readonly preCommand?: { readonly serviceId: string; readonly command: string };
+  readonly preCommand?: {
+    readonly serviceId: string;
+    readonly command: string;
+    /** Only an admin's command runs in a privileged service. */
+    readonly isByAdmin?: boolean;
+  };
   readonly schedule?: { readonly cron: string; readonly zone: string };
   /** Wall-clock ms. */
   readonly configuredAt: number;
