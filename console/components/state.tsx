@@ -32,7 +32,6 @@ const badges: Readonly<Record<string, readonly [level: Level, sign: string]>> = 
   unused: ['off', '○'],
   starting: ['warning', '…'],
   updating: ['warning', '…'],
-  sleeping: ['off', '◌'],
   stopped: ['off', '○'],
   alive: ['ok', '●'],
   leaving: ['warning', '▲'],

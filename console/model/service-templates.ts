@@ -14,7 +14,6 @@ export const emptyService = {
   secrets: '',
   volume: '',
   expose: '',
-  publish: '',
 };
 
 /** A template for the deploy form. */

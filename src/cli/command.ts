@@ -286,8 +286,7 @@ function valueOrWordOption<T>(
 /** A repeatable flag whose value is a list. */
 function repeatedOption(flags: string, description: string): Option {
   return new ListOption(flags, `${description} (repeatable)`).argParser(
-    // The previous value is false after the flag's `--no-` form.
-    (text: string, previous: readonly string[] | false | undefined) => [...(previous || []), text],
+    (text: string, previous: readonly string[] | undefined) => [...(previous ?? []), text],
   );
 }
 

@@ -3,7 +3,7 @@
  * timeouts.
  */
 import type Http from 'node:http';
-import type { Agent, ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
+import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { ConnectionOptions } from 'node:tls';
 import { MusterError } from '../lib/errors.ts';
@@ -36,7 +36,6 @@ export interface HttpCall {
 /** A fully read response. */
 export interface HttpTextResponse {
   readonly status: number;
-  readonly headers: IncomingHttpHeaders;
   readonly text: string;
 }
 
@@ -44,8 +43,7 @@ export type HttpFailureCode =
   | 'CONNECT_TIMEOUT'
   | 'ANSWER_TIMEOUT'
   | 'PAUSE_TIMEOUT'
-  | 'CLIENT_CLOSED'
-  | 'SERVER_ABANDONED';
+  | 'CLIENT_CLOSED';
 
 /** A request failure raised by the client itself. OS errors are passed through unchanged. */
 export class HttpFailure extends Error {
@@ -85,8 +83,7 @@ export class HttpConnections {
       return await this.#fetch(call, socketPath);
     }
     const response = await this.request(call);
-    const { statusCode: status = 0, headers } = response;
-    return { status, headers, text: await readBodyText(response) };
+    return { status: response.statusCode ?? 0, text: await readBodyText(response) };
   }
 
   /**
@@ -119,7 +116,6 @@ export class HttpConnections {
       const chunks = reply.body ?? [];
       return {
         status: reply.status,
-        headers: Object.fromEntries(reply.headers),
         text: await readBodyText(idleTimer.watch(chunks, bodyIdleTimeoutMs)),
       };
     } finally {
@@ -153,19 +149,9 @@ export class HttpConnections {
   /** Aborts the requests in progress and closes all connections. */
   close(): void {
     this.#isClosed = true;
-    this.abort(new HttpFailure('CLIENT_CLOSED', 'the request was in progress'));
-  }
-
-  /** Like `close`, but later requests open new connections. */
-  abort(reason: HttpFailure): void {
-    for (const end of this.#running) end(reason);
+    const closed = new HttpFailure('CLIENT_CLOSED', 'the request was in progress');
+    for (const end of this.#running) end(closed);
     this.#agent?.destroy();
-    this.#agent = undefined;
-  }
-
-  /** Whether any request is in progress. */
-  get isBusy(): boolean {
-    return this.#running.size > 0;
   }
 
   #follow(exchange: ClientRequest, call: HttpCall): Promise<IncomingMessage> {

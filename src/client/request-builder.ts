@@ -21,17 +21,7 @@ export interface BuiltApiRequest {
   readonly path: string;
   readonly query?: Readonly<Record<string, string>>;
   readonly json?: object;
-  /** Whether a second, identical POST has no further effect. */
-  readonly isIdempotent?: boolean;
 }
-
-const idempotentRoutes: ReadonlySet<Route> = new Set([
-  'POST /secrets',
-  'POST /services',
-  'POST /projects/plan',
-  'POST /services/:id/scale',
-  'POST /services/:id/update',
-] as const);
 
 export function buildApiRequest(route: Route, input: object = {}): BuiltApiRequest {
   const [method, pattern = ''] = route.split(' ');
@@ -42,10 +32,7 @@ export function buildApiRequest(route: Route, input: object = {}): BuiltApiReque
     return encodeURIComponent(value);
   });
   const fullPath = `/api/v1${path}`;
-  if (method === 'POST') {
-    const json = Object.fromEntries(remaining);
-    return { method, path: fullPath, json, isIdempotent: idempotentRoutes.has(route) };
-  }
+  if (method === 'POST') return { method, path: fullPath, json: Object.fromEntries(remaining) };
   const query = Object.fromEntries([...remaining].map(([name, value]) => [name, textOf(value)]));
   return { method: method === 'DELETE' ? method : 'GET', path: fullPath, query };
 }

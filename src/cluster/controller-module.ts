@@ -9,7 +9,6 @@ import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
 import { type ControllerView, cluster as clusterEndpoints, type StatusView } from './api.ts';
 import { clusterOperations } from './controller.ts';
-import type { ControllersView } from './controllers/api.ts';
 import type { LocalControllerHandle } from './identity/ports.ts';
 import type { ClusterCa } from './pki/controller.ts';
 
@@ -22,7 +21,6 @@ interface ClusterDeps {
   readonly uploads: Uploads;
   controllers(): readonly ControllerView[];
   backup(): StatusView['backup'];
-  controllerStates(): ControllersView;
 }
 
 export function clusterModule(

@@ -2,13 +2,10 @@
 import type { Socket } from 'node:net';
 import { MachineLoopback } from '../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
-import { openNetworkAccess } from '../drivers/network/network-access.ts';
 import type { NetworkAccess } from '../drivers/network/network-namespaces.ts';
+import { openNetworkAccess } from '../drivers/network/socket-client.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { addressGroup } from '../lib/fair-share.ts';
-import { limits } from '../lib/limits.ts';
 import { handOverPorts } from '../lib/net/reuse-port.ts';
-import { SourceRates } from '../lib/rate-limit.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { returnIdleMemory, watchMemoryLimit } from '../lib/system/current-process.ts';
 import {
@@ -20,7 +17,6 @@ import { RestartFile } from '../lib/system/restart-file.ts';
 import { serverMemoryBytesMax } from '../lib/system/server-process.ts';
 import { version } from '../lib/version.ts';
 import { MdnsResponder } from './mdns-responder.ts';
-import { emptyAccessTable } from './model/access.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
 import type { FromGateway, GatewayListenAddress, ServiceCertificate, ToGateway } from './ports.ts';
@@ -146,10 +142,6 @@ class RunningGateway {
         this.#gateway?.useCredentials(message.credentials);
         this.#settings &&= { ...this.#settings, credentials: message.credentials };
         break;
-      case 'access':
-        this.#gateway?.accessControl.setTable(message.access);
-        this.#settings &&= { ...this.#settings, access: message.access };
-        break;
       case 'routes':
         this.#updateRoutes(message.routes);
         break;
@@ -184,11 +176,8 @@ class RunningGateway {
   async #listen(message: Listen): Promise<void> {
     this.#settings = message;
     const { nodeId, place, takesOver, credentials, routes } = message;
-    const clock = createSystemClock();
-    // Limit the reports, so that a flood of invalid keys does not become a flood of messages to the daemon.
-    const authFailures = new SourceRates(1, 4, limits.loggedAddressesMax);
     const gateway = new Gateway({
-      clock,
+      clock: createSystemClock(),
       nodeId,
       credentials,
       loopback: new MachineLoopback(this.#networks),
@@ -197,19 +186,14 @@ class RunningGateway {
       handOverPorts: (servers) =>
         // Only report the failure. The gateway retires regardless, which resets just the
         // connections that it has not accepted yet.
-        handOverPorts(clock, servers).catch((error: unknown) =>
+        handOverPorts(createSystemClock(), servers).catch((error: unknown) =>
           this.#send({ kind: 'handover_failed', problem: String(error) }),
         ),
       certificateFor: (service) => this.#certificateFor(service),
-      authFailed: (listener, address) => {
-        if (authFailures.take(clock.now(), addressGroup(address)))
-          this.#send({ kind: 'auth_failed', listener, address });
-      },
-      serviceUsed: (service) => this.#send({ kind: 'service_used', service }),
+      tunnelRejected: (address) => this.#send({ kind: 'auth_failed', address }),
       publishFailed: (port, problem) => this.#send({ kind: 'port_taken', port, problem }),
     });
     this.#routes = routes;
-    gateway.accessControl.setTable(message.access ?? emptyAccessTable);
     gateway.setRoutes(routes);
     try {
       await listenHttps(gateway, message);
@@ -237,7 +221,7 @@ class RunningGateway {
       clock: createSystemClock(),
       bind: place.host,
       random: Math.random,
-      isPublished: (name) => gateway.replicas.has(name),
+      isService: (name) => gateway.replicas.has(name),
     });
     await this.#mdns.start();
   }

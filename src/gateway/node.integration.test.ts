@@ -63,7 +63,6 @@ async function testHome(context: TestContext) {
         credentials: () => credentials,
         certify: certificateFor,
         portChanged: () => {},
-        serviceUsed() {},
         authFailed: () => {},
       });
       last = gateway;

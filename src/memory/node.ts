@@ -97,11 +97,6 @@ export class NodeMemory {
     return this.#port;
   }
 
-  /** Whether the node lends host memory, even if its process is restarting. */
-  get isLending(): boolean {
-    return this.#deps.lentBytes > 0;
-  }
-
   get use(): MemoryUsage {
     return this.#use;
   }
@@ -380,6 +375,5 @@ const codes: Readonly<Partial<Record<string, number>>> = {
   UNAUTHENTICATED: memoryErrors.DENIED,
   PERMISSION_DENIED: memoryErrors.DENIED,
   NOT_FOUND: memoryErrors.NOTFOUND,
-  DATA_LOSS: memoryErrors.CORRUPT,
   RESOURCE_EXHAUSTED: memoryErrors.NOMEM,
 };

@@ -1,5 +1,5 @@
 /** API schemas and endpoints for services and the access log. */
-import { GatewaySettings } from '../gateway/model/settings.ts';
+import { gatewayLimits } from '../gateway/limits.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
   actionEndpointsFor,
@@ -14,6 +14,7 @@ import {
 import { platformLimits } from '../platform/limits.ts';
 import { Spec, State } from '../tasks/api/tasks.ts';
 import { TaskSpec } from '../tasks/model/spec.ts';
+import { ComposeProject } from './compose/model/project.ts';
 import { serviceLimits } from './limits.ts';
 import { serviceStates } from './model/service.ts';
 
@@ -28,7 +29,7 @@ export const Service = namedObject('Service', {
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
   replicas: Type.Integer({ minimum: 0, description: 'desired number of replicas' }),
   each_node: Type.Boolean({ description: 'whether one replica runs on every matching node' }),
-  ...GatewaySettings.properties,
+  sticky: Type.Boolean({ description: 'whether a cookie keeps each client on one replica' }),
   ready: Type.Integer({ minimum: 0, description: 'number of ready replicas' }),
   url: nullable(Type.String({ description: 'null if the service has no public port' })),
   private_ports: Type.Array(Type.String(), {
@@ -95,7 +96,7 @@ const eachNode = Type.Boolean({
   description: 'run one replica on every matching node instead of a fixed number',
 });
 
-export const adopt = Type.Boolean({
+const adopt = Type.Boolean({
   description: 'take over services and volumes that belong to another Compose project, or to none',
 });
 
@@ -138,14 +139,19 @@ export const services = defineEndpoints('services', {
     summary: 'Create or update a service',
     description:
       'If the service exists, this starts a rolling update, which is rolled back if the new replicas do not ' +
-      'become ready. An unchanged spec has no effect. Omitted gateway settings, such as `auth`, keep their values.',
+      'become ready. An unchanged spec has no effect.',
     role: 'owner',
     input: {
       name,
       replicas: Type.Optional(replicas),
       each_node: Type.Optional(eachNode),
-      ...optional(GatewaySettings.properties),
+      sticky: Type.Optional(
+        Type.Boolean({
+          description: 'keep each client on one replica with a cookie; default: unchanged',
+        }),
+      ),
       spec: refTo(Spec),
+      project: Type.Optional(ComposeProject),
       adopt: Type.Optional(adopt),
       dry_run: Type.Optional(
         Type.Boolean({
@@ -160,13 +166,44 @@ export const services = defineEndpoints('services', {
       ...(dryRun && { details: 'dry run' }),
     }),
   }),
+  checkProject: endpoint({
+    route: 'POST /services/check-project',
+    summary: 'Check all services of a Compose project for conflicts before deploying any of them',
+    description:
+      'Returns 409 if a service, a volume or a secret belongs to another project or to none. ' +
+      'The request changes nothing.',
+    role: 'owner',
+    input: {
+      project: ComposeProject,
+      services: Type.Array(
+        Type.Object(
+          {
+            name,
+            replicas: Type.Optional(replicas),
+            each_node: Type.Optional(eachNode),
+            spec: refTo(Spec),
+          },
+          closed,
+        ),
+        { maxItems: gatewayLimits.servicesMax },
+      ),
+      secrets: Type.Optional(
+        Type.Array(Id, {
+          maxItems: serviceLimits.secretsMax,
+          description: 'names of the secrets that the deploy sets',
+        }),
+      ),
+      adopt: Type.Optional(adopt),
+    },
+    output: Type.Object({}),
+  }),
   update: endpoint({
     route: 'POST /services/:id/update',
-    summary: 'Update part of a service spec, or its gateway settings',
+    summary: 'Update part of a service spec',
     description:
       'Omitted fields keep their values. Environment variables, resources and requirements are merged by key.',
     role: 'owner',
-    input: { id: Id, ...optional({ change: SpecChange, ...GatewaySettings.properties }) },
+    input: { id: Id, change: SpecChange },
     output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.update', subject: id }),
   }),

@@ -1,26 +1,14 @@
 /** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
 
-import {
-  tunnelRoutes,
-  withoutPortOptions,
-  withoutProtectedRoutes,
-} from '../gateway/model/routes.ts';
+import type { Gateways } from '../gateway/controller/reports.ts';
+import { tunnelRoutes } from '../gateway/model/routes.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
-import type { FileOperations } from '../tasks/controller/files.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
-import type { OwnerOf } from '../tasks/model/scheduler/active-task.ts';
+import type { TaskOperations } from '../tasks/controller/tasks.ts';
 import { services as serviceEndpoints } from './api.ts';
-import { projects as projectEndpoints } from './compose/api.ts';
-import { ProjectOperations } from './compose/controller/projects.ts';
-import {
-  type ImageByDigest,
-  ServiceOperations,
-  type ServiceOperationsDeps,
-} from './controller/operations.ts';
+import { type ImageByDigest, ServiceOperations } from './controller/operations.ts';
 import { Services } from './controller/services.ts';
-import type { Secrets } from './secrets/controller.ts';
 import type { Volumes } from './volumes/controller.ts';
 
 export interface ServicesAdapters {
@@ -29,18 +17,12 @@ export interface ServicesAdapters {
 
 interface ServicesDeps {
   readonly volumes: Volumes;
-  onRoutesChanged(this: void): void;
-  later(): {
-    readonly queue: Queue;
-    readonly secrets: Secrets;
-    readonly files: FileOperations;
-    readonly ownerOf: OwnerOf;
-  } & Pick<ServiceOperationsDeps, 'tasks' | 'gateways' | 'hosts' | 'acme'>;
+  later(): { readonly queue: Queue; readonly tasks: TaskOperations; readonly gateways: Gateways };
 }
 
 export function servicesModule(
   context: ControllerContext & ServicesAdapters,
-  { volumes, onRoutesChanged, later }: ServicesDeps,
+  { volumes, later }: ServicesDeps,
 ) {
   const { store, clock, random, imageByDigest } = context;
   const services = new Services({
@@ -49,24 +31,16 @@ export function servicesModule(
     random,
     wake: () => later().queue.wake(),
     addressOf: (nodeId) => later().queue.addressOf(nodeId),
-    publishRoutes() {
-      later().queue.links.nodeIds.forEach(sendRoutes);
-      onRoutesChanged();
-    },
+    publishRoutes: () => later().queue.links.nodeIds.forEach(sendRoutes),
   });
 
-  function routesFor(
-    nodeId: string,
-    registration = later().queue.dispatcher.node(nodeId)?.registration,
-  ): OutgoingMessage[] {
+  function routesFor(nodeId: string): OutgoingMessage[] {
     const { routes } = services;
     if (routes === null) return [];
-    if (later().queue.dispatcher.node(nodeId)?.isUntrusted !== false)
-      return [{ message_type: 'service_routes', data: tunnelRoutes(routes, nodeId) }];
-    const features = registration?.features ?? [];
-    const guarded = features.includes(gatewayAuthFeature) ? routes : withoutProtectedRoutes(routes);
-    const data = features.includes('port_options') ? guarded : withoutPortOptions(guarded);
-    return [{ message_type: 'service_routes', data }];
+    const isUntrusted = later().queue.dispatcher.node(nodeId)?.isUntrusted !== false;
+    return [
+      { message_type: 'service_routes', data: isUntrusted ? tunnelRoutes(routes, nodeId) : routes },
+    ];
   }
 
   function sendRoutes(nodeId: string): void {
@@ -82,13 +56,9 @@ export function servicesModule(
         volumes,
         clock,
         imageByDigest,
-        stableName: context.stableName,
       });
       endpoints.add(serviceEndpoints, operations.endpoints);
-      const projects = new ProjectOperations({ ...later(), operations, services, volumes, clock });
-      endpoints.add(projectEndpoints, projects.endpoints);
     },
-    linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
     onRegister: routesFor,
     onMemberChanged: ({ id }) => sendRoutes(id),
   };

@@ -43,7 +43,6 @@ const headlessBrowser = '/usr/bin/chromium-headless-shell';
 export async function launchBrowser(
   env: Readonly<Record<string, string>> = {},
   program: 'whole' | 'headless' = 'headless',
-  extraArguments: readonly string[] = [],
 ): Promise<Browser> {
   // `npm test` builds the console once, together with the executable.
   if (builtExecutable === undefined) {
@@ -54,13 +53,7 @@ export async function launchBrowser(
   return await chromium.launch({
     executablePath: isHeadless ? headlessBrowser : fullBrowser,
     chromiumSandbox: false,
-    args: [
-      '--disable-gpu',
-      '--disable-quic',
-      '--no-first-run',
-      '--disable-background-networking',
-      ...extraArguments,
-    ],
+    args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking'],
     env: { ...process.env, ...env },
   });
 }

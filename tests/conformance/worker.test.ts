@@ -63,7 +63,7 @@ class Rig {
       nodeName: () => 'test',
       baseEnv: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       secretsOf: async () => ({}),
-      sharedDirectory: async ({ source }) => ({ path: source }),
+      sharedDirectory: async (path) => path,
       regionFiles: async () => ({
         fetch: async () => {},
         store: (...args) => this.store(...args),

@@ -14,7 +14,6 @@ const machineCommands = [
   'config',
   'mem',
   'backup',
-  'share',
   'shares',
   'lend',
 ];

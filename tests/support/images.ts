@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { chmod, chown, cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
+import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -28,12 +28,6 @@ export interface TestImage {
   readonly executables?: Readonly<Record<string, string>>;
   /** Symbolic link targets by path. */
   readonly links?: Readonly<Record<string, string>>;
-  /** Owner, group and mode by path. Requires root. */
-  readonly attributes?: Readonly<Record<string, readonly [uid: number, gid: number, mode: number]>>;
-  /** Programs of this machine, to copy with their shared libraries. */
-  readonly hostPrograms?: readonly string[];
-  /** Files and directories of this machine to copy. */
-  readonly hostFiles?: readonly string[];
   /** Additional entries for the archive's manifest.json. */
   readonly others?: readonly unknown[];
 }
@@ -63,12 +57,6 @@ export async function makeImage(
   }
   for (const [name, target] of Object.entries(image.links ?? {})) {
     await symlink(target, join(root, name));
-  }
-  const { hostPrograms = [], hostFiles = [] } = image;
-  await copyFromHost(root, [...hostPrograms, ...hostFiles, ...hostPrograms.flatMap(librariesOf)]);
-  for (const [name, [uid, gid, mode]] of Object.entries(image.attributes ?? {})) {
-    await chown(join(root, name), uid, gid);
-    await chmod(join(root, name), mode);
   }
   execFileSync('tar', ['-cf', join(directory, 'layer.tar'), '-C', root, '.']);
   const layer = createHash('sha256')
@@ -130,17 +118,10 @@ async function installBusybox(root: string): Promise<void> {
   for (const name of names) {
     if (name !== '' && name !== 'busybox') await symlink('busybox', join(root, 'bin', name));
   }
-  await copyFromHost(root, librariesOf(busybox));
-}
-
-function librariesOf(program: string): string[] {
-  const listed = execFileSync('sh', ['-c', 'ldd "$1" 2>/dev/null || :', 'sh', program], {
+  const listed = execFileSync('sh', ['-c', 'ldd "$1" 2>/dev/null || :', 'sh', busybox], {
     encoding: 'utf8',
   });
-  return [...listed.matchAll(/(\/\S+) \(0x/g)].map(([, library = '']) => library);
-}
-
-async function copyFromHost(root: string, paths: readonly string[]): Promise<void> {
-  for (const path of new Set(paths))
-    await cp(path, join(root, path), { dereference: true, recursive: true });
+  for (const [, library = ''] of listed.matchAll(/(\/\S+) \(0x/g)) {
+    await cp(library, join(root, library), { dereference: true });
+  }
 }

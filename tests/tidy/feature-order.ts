@@ -174,7 +174,6 @@ export const backEdges: readonly BackEdge[] = [
     imports: [
       'tasks/limits.ts',
       'tasks/model/isolation-settings.ts',
-      'tasks/model/mount-points.ts',
       'tasks/model/placement/demand.ts',
       'tasks/model/placement/resources.ts',
       'tasks/model/placement/selector.ts',

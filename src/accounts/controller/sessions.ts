@@ -61,8 +61,6 @@ interface SessionsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: RandomSource;
-  /** Called when a record has changed. */
-  readonly onChange?: () => void;
 }
 
 export interface Secret {
@@ -208,13 +206,17 @@ interface Expiring {
 
 /** A bounded collection of expiring records, keyed by the hashes of their secrets. */
 class HashedSecrets<Item extends Expiring> {
-  readonly #deps: SessionsDeps;
+  readonly #deps: { readonly store: Store; readonly clock: Clock };
   readonly #countMax: number;
   readonly #records: Collection<Item>;
 
-  constructor(deps: SessionsDeps, collection: string, countMax: number) {
+  constructor(
+    deps: { readonly store: Store; readonly clock: Clock },
+    collection: string,
+    countMax: number,
+  ) {
     this.#deps = deps;
-    this.#records = new Collection(collection, deps.onChange);
+    this.#records = new Collection(collection);
     this.#countMax = countMax;
   }
 

@@ -92,7 +92,6 @@ export const scopes = [
   'metrics',
   'text',
   'audit',
-  'gateway',
 ] as const;
 export type Scope = (typeof scopes)[number];
 
@@ -106,8 +105,6 @@ const tagsByScope: Readonly<Record<Scope, readonly string[]>> = {
   metrics: ['metrics'],
   text: ['text'],
   audit: ['audit'],
-  // Only services with `--auth` accept this scope.
-  gateway: [],
 };
 
 /**
@@ -130,19 +127,11 @@ export interface StoredPassword {
   readonly hash: string;
 }
 
-/** Identifies a user of an OpenID Connect provider. Unlike a name or an address, it is never reassigned. */
-export interface OidcSubject {
-  readonly issuer: string;
-  readonly subject: string;
-}
-
 /** A stored user account (collection `users`, keyed by name). Times are wall-clock milliseconds. */
 export interface UserRecord {
   readonly name: string;
   readonly role: ApiRole;
-  /** An account has either a password or an identity at the single sign-on provider. */
-  readonly password?: StoredPassword;
-  readonly oidc?: OidcSubject;
+  readonly password: StoredPassword;
   readonly createdAt: number;
   readonly passwordChangedAt: number;
   /** A disabled account is retained but cannot authenticate. Default: false. */

@@ -20,18 +20,7 @@ function textOf(overrides: Partial<Parameters<typeof createArguments>[0]>): stri
   const place = {
     name: 'name',
     engine: 'docker',
-    mounts: {
-      binds: [
-        {
-          source: '/volumes/a,b',
-          target: '/data',
-          isReadOnly: false,
-          isFile: false,
-          kind: 'volume',
-        },
-      ],
-      exposesPrivateFiles: false,
-    },
+    mounts: [['/volumes/a,b', '/data']],
     deviceGroups: [44],
     secretsFolder: '/s',
   } as const;

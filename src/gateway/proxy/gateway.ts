@@ -2,7 +2,6 @@
  * The reverse proxy of one node. It terminates TLS, selects certificates by SNI, and dispatches
  * each connection to HTTP/1.1, HTTP/2 or a tunnel from another gateway.
  */
-
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import {
@@ -12,8 +11,6 @@ import {
 } from 'node:net';
 import type { SecureContext, Server, TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
-import type { Protocol } from '../../drivers/network/model/network-mode.ts';
-import type { ProjectAccess } from '../../drivers/network/projects/sockets.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import {
   ConnectionLimit,
@@ -29,19 +26,15 @@ import type { GatewayReport } from '../model/access-log.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
-import type { GatewayListener, ServiceCertificate } from '../ports.ts';
-import { AccessControl } from './access-control.ts';
+import type { ServiceCertificate } from '../ports.ts';
 import { AccessLog, type AccessRecord } from './access-log.ts';
-import type { AdmittedRequest, AnsweredRequest } from './connection-context.ts';
 import { ReplicaConnections } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
 import { Http1Connection } from './http1-connection.ts';
 import type { Http2Connections } from './http2-connections.ts';
 import { LoadBalancer } from './load-balancer.ts';
-import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
 import { Tunnels, tunnelProtocol } from './tunnels.ts';
-import { UdpProxy } from './udp-proxy.ts';
 
 /** Interval of the timeout sweep, which runs only while there are connections. */
 const sweepMs = 1000;
@@ -54,14 +47,12 @@ export interface GatewayDeps {
   readonly nodeId: string;
   readonly credentials: TlsCredentials;
   readonly loopback: Loopback;
-  readonly networks: LinkedNetworks & ProjectAccess;
+  readonly networks: LinkedNetworks;
   /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
-  /** Called when a client that is not a trusted node opens a tunnel, or sends an invalid API key. */
-  authFailed(listener: GatewayListener, address: string): void;
-  /** Called at intervals while a service that scales to zero is in use. */
-  serviceUsed(service: string): void;
-  isPortTaken(host: string, port: number, protocol: Protocol): Promise<boolean>;
+  /** Called when a client that is not a trusted node tries to open a tunnel. */
+  tunnelRejected(address: string): void;
+  isPortTaken(host: string, port: number): Promise<boolean>;
   /**
    * Steers new connections to the other listeners on the same ports. Resolves when these servers
    * may close.
@@ -88,7 +79,6 @@ interface OpenClient {
 export class Gateway {
   readonly replicas: LoadBalancer;
   readonly accessLog = new AccessLog();
-  readonly accessControl: AccessControl;
   readonly #deps: GatewayDeps;
   #credentials: TlsCredentials;
   #nodeContext: SecureContext;
@@ -112,12 +102,9 @@ export class Gateway {
   readonly #tunnels: Tunnels;
   readonly #published: PublishedPorts;
   readonly #linked: LinkedPorts;
-  readonly #udp: UdpProxy;
-  readonly #projects: ProjectProxy;
   #cancelSweep: (() => void) | null = null;
   #onDrained: (() => void) | null = null;
   #isTunnelOnly = false;
-  #acmeThumbprint: string | undefined;
 
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
@@ -131,24 +118,11 @@ export class Gateway {
       loopback,
       openTunnel: (replica, timeoutMs) => this.#tunnels.open(replica, timeoutMs),
     });
-    this.replicas = new LoadBalancer({
-      clock,
-      ownNodeId,
-      connections,
-      serviceUsed: deps.serviceUsed,
-    });
-    this.accessControl = new AccessControl({
-      clock,
-      keyRejected: (address) => deps.authFailed('gateway', address),
-    });
+    this.replicas = new LoadBalancer({ clock, ownNodeId, connections });
     const trackConnection = (socket: Socket) => this.#track(socket);
     const shared = { clock, replicas: this.replicas, trackConnection };
-    const tunnels = this.#tunnels;
-    this.#udp = new UdpProxy({ ...shared, ownNodeId, loopback, tunnels });
-    this.#projects = new ProjectProxy({ clock, ownNodeId, tunnels, networks: deps.networks });
     this.#published = new PublishedPorts({
       ...shared,
-      udp: this.#udp,
       failed: deps.publishFailed,
       isPortTaken: deps.isPortTaken,
       isOwnHost: (host) =>
@@ -196,7 +170,7 @@ export class Gateway {
     await listening(server);
     this.#server = server;
     this.#published.listen(host, [this.port, ...ownPorts], published);
-    await Promise.all([this.#linked.listen(), this.#projects.listen()]);
+    await this.#linked.listen();
   }
 
   /**
@@ -222,11 +196,7 @@ export class Gateway {
       for (const client of this.#clients.values()) client.retire();
     }
     this.replicas.setRoutes(routes);
-    this.#published.setPorts(
-      routes.services.flatMap(({ port, ...more }) => (port === undefined ? [] : { port, ...more })),
-    );
-    this.#udp.sweep();
-    this.#projects.setRoutes(routes.projects ?? []);
+    this.#published.setPorts(routes.services.flatMap(({ port }) => port ?? []));
     this.accessLog.pruneServices((name) => this.replicas.has(name));
     for (const name of this.#serviceContexts.keys()) {
       if (!this.replicas.has(name)) this.#serviceContexts.delete(name);
@@ -237,8 +207,7 @@ export class Gateway {
   }
 
   /** Sets the custom certificates. They apply to new connections. */
-  setCustomCertificates({ certificates, acme_thumbprint: thumbprint }: CustomCertificates): void {
-    this.#acmeThumbprint = thumbprint;
+  setCustomCertificates({ certificates }: CustomCertificates): void {
     this.#customContexts = certificates.map(
       ({ hosts, certificate_pem: certificatePem, key_pem: keyPem }) => ({
         hosts,
@@ -292,8 +261,6 @@ export class Gateway {
     this.#plainServer?.close();
     this.#published.close();
     this.#linked.close();
-    this.#udp.close();
-    this.#projects.close();
     this.#server = null;
     this.#plainServer = null;
   }
@@ -314,34 +281,17 @@ export class Gateway {
   }
 
   /**
-   * Selects the service of a request and checks the client's access to it. Every request passes through
-   * here, whatever its protocol.
-   * @param isSecure False for plain HTTP, which is never forwarded.
+   * Creates the access log record for a new request. Its service is null if no service matches the
+   * host.
    */
-  admit(
-    request: RequestHead,
-    address: string,
-    isSecure: boolean,
-  ): AdmittedRequest | AnsweredRequest {
-    const route = this.replicas.routeOfHost(request.host);
-    const accessRecord = this.#beginAccessRecord(route?.name ?? null, request, address);
-    if (route === undefined) return { accessRecord, response: this.#notFoundError(request.host) };
-    if (!isSecure) return { accessRecord, response: this.#plainResponse(request) };
-    const { name: service, auth } = route;
-    if (auth === undefined) return { service, request, accessRecord, client: { address } };
-    const result = this.accessControl.check(request, auth, address);
-    if ('status' in result) return { accessRecord, response: result };
-    return { service, request, accessRecord, client: { address, user: result } };
-  }
-
-  #beginAccessRecord(
+  beginAccessRecord(
     service: string | null,
     { method, target }: RequestHead,
     address: string,
   ): AccessRecord {
     const { clock } = this.#deps;
     return {
-      service,
+      service: service !== null && this.replicas.has(service) ? service : null,
       method,
       target,
       address,
@@ -359,7 +309,7 @@ export class Gateway {
     this.accessLog.add(record, this.now());
   }
 
-  #notFoundError(host: string): ProxyError {
+  notFoundError(host: string): ProxyError {
     const [, port = ''] = /:(\d+)$/.exec(host) ?? [];
     const published = this.replicas.serviceAtPort(Number(port));
     if (published !== undefined) {
@@ -377,11 +327,8 @@ export class Gateway {
     };
   }
 
-  /** Responds to an ACME HTTP-01 challenge (RFC 8555 §8.3), and redirects everything else to HTTPS. */
-  #plainResponse({ host, target }: RequestHead): ProxyError {
-    const [, token] = /^\/\.well-known\/acme-challenge\/([\w-]{1,128})$/.exec(target) ?? [];
-    if (token !== undefined && this.#acmeThumbprint !== undefined)
-      return { status: 200, message: `${token}.${this.#acmeThumbprint}` };
+  /** Returns the redirect to HTTPS for a plain HTTP request. */
+  httpsRedirect({ host, target }: RequestHead): ProxyError {
     const name = host.replace(/:\d+$/, '');
     const port = this.port === 443 ? '' : `:${this.port}`;
     const location = `https://${name}${port}${target === '*' ? '/' : target}`;
@@ -399,8 +346,8 @@ export class Gateway {
   async #contextFor(name: string): Promise<SecureContext> {
     const own = this.#customContexts.find(({ hosts }) => coversHost(hosts, name));
     if (own) return own.context;
-    const service = this.replicas.routeOfHost(name)?.name;
-    if (service === undefined) return this.#nodeContext;
+    const service = serviceOfHost(name);
+    if (service === null || !this.replicas.has(service)) return this.#nodeContext;
     const cached = this.#serviceContexts.get(service);
     if (cached === undefined) return (await this.#fetchContext(service)) ?? this.#nodeContext;
     // Refresh in the background. If the daemon or controller is down, the cached certificate stays
@@ -443,13 +390,8 @@ export class Gateway {
   #accept(socket: TLSSocket): boolean {
     if (socket.alpnProtocol === tunnelProtocol) {
       const address = addressOf(socket);
-      const isAllowed = this.#tunnels.serve(
-        socket,
-        this.replicas,
-        (kind, target) =>
-          this.#udp.acceptTunnel(kind, target) ?? this.#projects.acceptTunnel(kind, target),
-      );
-      if (!isAllowed) this.#deps.authFailed('tunnel', address);
+      const isAllowed = this.#tunnels.serve(socket, this.replicas);
+      if (!isAllowed) this.#deps.tunnelRejected(address);
       return isAllowed;
     }
     if (this.#isTunnelOnly) return false;

@@ -10,7 +10,7 @@ import { TLSSocket } from 'node:tls';
 import type { ServiceReplica } from '../model/routes.ts';
 import { upstreamHttp2Headers } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
-import type { AdmittedRequest, ConnectionContext } from './connection-context.ts';
+import type { ConnectionContext, Http2Request } from './connection-context.ts';
 
 /**
  * Proxies the gRPC calls of one client connection. The upstream uses HTTP/2 with prior knowledge
@@ -34,10 +34,9 @@ export class Grpc {
   }
 
   /** Proxies one call, trying each replica until one accepts a connection. Never rejects. */
-  async proxy(stream: ServerHttp2Stream, target: AdmittedRequest): Promise<void> {
+  async proxy(stream: ServerHttp2Stream, target: Http2Request): Promise<void> {
     const { replicas } = this.#gateway;
     const tried: string[] = [];
-    await replicas.hold(target.service, () => isClosed(stream));
     while (!isClosed(stream)) {
       const replica = replicas.choose(target.service, tried);
       if (replica === undefined) {
@@ -86,15 +85,15 @@ export class Grpc {
     {
       request,
       accessRecord: record,
-      client,
+      address,
       replicaId,
-    }: AdmittedRequest & { readonly replicaId: string },
+    }: Http2Request & { readonly replicaId: string },
   ): void {
     const { replicas } = this.#gateway;
     // Cancel with a signal: `close` would first end the stream, as if the request were complete.
     const cancellation = new AbortController();
     const headers = {
-      ...upstreamHttp2Headers(request, client),
+      ...upstreamHttp2Headers(request, { address }),
       ':method': request.method,
       ':path': request.target,
       ':authority': request.host,

@@ -35,10 +35,9 @@ export function hostHandlers(
     'node.nameByDigest': ({ name }) => nameByDigest(name, clock),
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
-    'shares.shareable': ({ path, isWritable }) =>
-      workloads.sharedDirectories.shareable(path, isWritable),
-    'shares.find': async ({ isWhole, ...mount }) =>
-      await workloads.sharedDirectories.find(mount, await readApprovedRules(home, config), isWhole),
+    'shares.shareable': ({ path }) => workloads.sharedDirectories.shareable(path),
+    'shares.find': ({ path, shared, isWhole }) =>
+      workloads.sharedDirectories.find(path, shared, isWhole),
     'accounts.isLockedOrExpired': ({ account }) => accounts().isLockedOrExpired(account),
     'accounts.verify': ({ account, password, remoteHost }) =>
       accounts().verify(account, password, remoteHost),

@@ -2,7 +2,6 @@
  * Retention: prunes task history and the audit log, and garbage-collects task files in the blob
  * store.
  */
-
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -12,7 +11,6 @@ import { type Config, textOf } from '../../platform/config/model/config.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
-import { blobsOf } from '../model/storage-spec.ts';
 import type { BlobInfo, Blobs } from '../ports/blobs.ts';
 import type { Uploads } from './uploads.ts';
 
@@ -190,7 +188,7 @@ export class Retention {
       const page = { offset: 0, limit: pageSize, ...(after !== undefined && { after }) };
       const { items } = await this.#deps.store.tasks({}, page);
       for (const { spec, outcome } of items) {
-        for (const { sha256 } of blobsOf(spec))
+        for (const { sha256 } of spec.inputs ?? [])
           if (!referenced.has(sha256)) referenced.set(sha256, 'input');
         for (const { sha256 } of outcome?.outputs ?? []) referenced.set(sha256, 'output');
       }
@@ -290,7 +288,7 @@ export function sizeOfFiles(files: readonly BlobInfo[]): { files: number; bytes:
 
 /** Hashes of a task's inputs and outputs. */
 export function filesOf({ spec, outcome }: TaskRecord): readonly string[] {
-  return [...blobsOf(spec), ...(outcome?.outputs ?? [])].map(({ sha256 }) => sha256);
+  return [...(spec.inputs ?? []), ...(outcome?.outputs ?? [])].map(({ sha256 }) => sha256);
 }
 
 /**

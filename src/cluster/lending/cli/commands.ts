@@ -66,20 +66,11 @@ function defineShares(program: MusterCommand, run: Run): void {
     leaf(
       parent,
       usage,
-      'give tasks access to a directory on this machine',
-      [
-        ['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND'],
-        ['muster shares create /srv/photos --write', 'then: --mount /srv/photos:/photos:rw'],
-        [
-          'muster shares create /mnt/nfs/apps --as apps --write',
-          'on each node that has mounted it',
-        ],
-      ],
+      'give tasks read-only access to a directory on this machine',
+      [['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND']],
       options,
     )
-      .option('--read-only', 'let tasks read the files that every user can read (default)')
-      .option('--write', 'let tasks read and write with the permissions of the directory’s owner')
-      .option('--as <name>', 'name of a file system that several nodes have mounted, such as NFS')
+      .option('--read-only', 'no effect: shared directories are always read-only')
       .action(run(async () => (await actions()).share));
   const defineRemove = (parent: MusterCommand, usage: string, options?: LeafOptions) =>
     leaf(
@@ -92,7 +83,7 @@ function defineShares(program: MusterCommand, run: Run): void {
 
   defineCreate(shares, 'create <directory>');
   leaf(shares, 'list', 'list the shared directories', [
-    ['muster shares list', 'includes the access and the name'],
+    ['muster shares list', 'one path per line'],
   ]).action(run(async () => (await actions()).share));
   defineRemove(shares, 'remove <directory>');
   defineCreate(program, 'share [directory]', { isHidden: true });
@@ -134,11 +125,6 @@ function defineRules(lend: MusterCommand, run: Run): void {
       '--when-closed <policy>',
       'what running tasks do when lending stops: finish, pause, or return to the queue',
       closeActions,
-    )
-    .choice(
-      '--privileged <on|off>',
-      'allow cluster admins to run privileged containers, which gives them root here',
-      onOff,
     )
     .choice('--admins <on|off>', 'allow cluster admins to change these rules', onOff)
     .option(...nodeFlag)

@@ -1,5 +1,4 @@
 /** Converts a service to Kubernetes manifests. */
-
 import type { Deployment, StatefulSet } from 'kubernetes-types/apps/v1.js';
 import type {
   Container,
@@ -12,11 +11,7 @@ import type {
 } from 'kubernetes-types/core/v1.js';
 import type { Ingress, NetworkPolicy } from 'kubernetes-types/networking/v1.js';
 import { stringify } from 'yaml';
-import { publishAddressOf } from '../../../tasks/model/port-spec.ts';
-import { mountedVolumesOf, volumesOf } from '../../../tasks/model/storage-spec.ts';
 import type { ServiceView } from '../../api.ts';
-import { podSettingsOf } from './container-settings.ts';
-import { podStorageOf } from './storage.ts';
 
 type Spec = NonNullable<ServiceView['spec']>;
 
@@ -44,8 +39,7 @@ export function kubernetesObjects(
   if (spec === undefined) throw new Error('the service has no spec');
   const labels = { app: name };
   const ports = portsOf(spec);
-  const settings = podSettingsOf(spec.container);
-  const entry = ports.find(isRoutable);
+  const entry = ports.find(({ isPrivate }) => !isPrivate);
   const pod = {
     replicas,
     selector: { matchLabels: labels },
@@ -59,18 +53,13 @@ export function kubernetesObjects(
           nodeSelector: { 'kubernetes.io/arch': architectureOf(spec.requirements.architecture) },
         }),
         ...(spec.host_network && { hostNetwork: true }),
-        ...settings.pod,
         containers: [containerOf(name, spec, ports)],
-        ...ifNotEmpty('volumes', [
-          ...secretVolumesOf(spec),
-          ...podStorageOf(name, spec).map(({ volume }) => volume),
-          ...settings.volumes,
-        ]),
+        ...ifNotEmpty('volumes', secretVolumesOf(spec)),
       },
     },
   };
   const common = { apiVersion: 'apps/v1' as const, metadata: { name, labels } };
-  const claims = mountedVolumesOf(spec).map(claimOf);
+  const claims = Object.keys(spec.volumes ?? {}).map(claimOf);
   const objects = [
     // Volumes need a StatefulSet, which gives each replica its own claims.
     claims.length === 0
@@ -93,8 +82,6 @@ interface NamedPort {
   readonly name: string;
   readonly number: number;
   readonly isPrivate: boolean;
-  /** Absent: TCP. */
-  readonly protocol?: 'UDP';
 }
 
 /**
@@ -104,33 +91,17 @@ interface NamedPort {
 function portsOf({ ports = {} }: Spec): readonly NamedPort[] {
   let free = firstPort;
   const taken = new Set(Object.values(ports).map(({ number }) => number));
-  return Object.entries(ports).map(([name, port]) => {
-    const isPrivate = port.private === true || publishAddressOf(port) !== undefined;
+  return Object.entries(ports).map(([name, { number, private: isPrivate = false }]) => {
     // A public port must not get the number of a private port.
     while (taken.has(free)) free++;
-    return {
-      name,
-      number: port.number ?? free++,
-      isPrivate,
-      ...(port.protocol === 'udp' && { protocol: 'UDP' }),
-    };
+    return { name, number: number ?? free++, isPrivate };
   });
 }
 
-function protocolOf({ protocol }: NamedPort) {
-  return protocol && { protocol };
-}
-
-function isRoutable({ isPrivate, protocol }: NamedPort): boolean {
-  return !isPrivate && protocol === undefined;
-}
-
 function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Container {
-  const { image = '', entrypoint = [], command } = spec;
-  const resources = { ...spec.resources, ...spec.limits };
+  const { image = '', entrypoint = [], command, resources = {}, volumes = {} } = spec;
   const numbers = new Map(ports.map((port) => [`MUSTER_PORT_${port.name.toUpperCase()}`, port]));
   const [first] = ports;
-  const probed = ports.find(({ protocol }) => protocol === undefined);
   if (first !== undefined) numbers.set('PORT', first);
   const known = [...numbers].map(([variable, port]) => [variable, String(port.number)] as const);
   const limits = {
@@ -138,16 +109,8 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ...(resources.memory_bytes !== undefined && { memory: String(resources.memory_bytes) }),
     ...(resources.gpus !== undefined && { 'nvidia.com/gpu': String(resources.gpus) }),
   };
-  const settings = podSettingsOf(spec.container);
   const mounts: VolumeMount[] = [
-    ...settings.mounts,
-    ...podStorageOf(name, spec).map(({ mount }) => mount),
-    ...volumesOf(spec).map((mount) => ({
-      name: nameOf(mount.name),
-      mountPath: mount.target,
-      ...(mount.read_only && { readOnly: true }),
-      ...(mount.subpath !== undefined && { subPath: mount.subpath }),
-    })),
+    ...Object.entries(volumes).map(([volume, path]) => ({ name: nameOf(volume), mountPath: path })),
     ...secretFilesOf(spec).map(([secret, path]) => {
       return { name: nameOf(secret), mountPath: path, subPath: 'value', readOnly: true };
     }),
@@ -167,16 +130,10 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ],
     ...ifNotEmpty(
       'ports',
-      ports.map((port) => ({
-        name: portName(port),
-        containerPort: port.number,
-        ...protocolOf(port),
-      })),
+      ports.map((port) => ({ name: portName(port), containerPort: port.number })),
     ),
     ...(Object.keys(limits).length > 0 && { resources: { limits } }),
-    ...settings.container,
-    ...((probed ?? spec.health?.command) !== undefined &&
-      !spec.health?.disable && { readinessProbe: probeOf(spec, probed?.number) }),
+    ...(first !== undefined && { readinessProbe: probeOf(spec, first) }),
     ...ifNotEmpty('volumeMounts', mounts),
   };
 }
@@ -204,7 +161,7 @@ function secretVolumesOf(spec: Spec): readonly Volume[] {
   });
 }
 
-function probeOf({ health = {} }: Spec, port = 0): Probe {
+function probeOf({ health = {} }: Spec, { number: port }: NamedPort): Probe {
   const { http: path, command } = health;
   return {
     ...(path !== undefined && { httpGet: { path, port } }),
@@ -212,7 +169,6 @@ function probeOf({ health = {} }: Spec, port = 0): Probe {
     ...(path === undefined && command === undefined && { tcpSocket: { port } }),
     periodSeconds: Math.ceil((health.interval_ms ?? 5000) / 1000),
     timeoutSeconds: Math.ceil((health.timeout_ms ?? 5000) / 1000),
-    ...(health.retries !== undefined && { failureThreshold: health.retries }),
   };
 }
 
@@ -230,12 +186,7 @@ function serviceOf(
   linkedAt: readonly number[],
 ): Service {
   const declared = ports.map((port) => {
-    return {
-      name: portName(port),
-      port: servicePortOf(port, ports),
-      targetPort: port.number,
-      ...protocolOf(port),
-    };
+    return { name: portName(port), port: servicePortOf(port, ports), targetPort: port.number };
   });
   const others = new Set(linkedAt.filter((port) => !declared.some((one) => one.port === port)));
   const linked = [...others].map((port) => {
@@ -252,7 +203,7 @@ function serviceOf(
 
 /** The first public port is port 80 of the Service, unless another port has that number. */
 function servicePortOf(port: NamedPort, ports: readonly NamedPort[]): number {
-  const isEntry = port === ports.find(isRoutable);
+  const isEntry = port === ports.find(({ isPrivate }) => !isPrivate);
   return isEntry && !ports.some(({ number }) => number === 80) ? 80 : port.number;
 }
 
@@ -262,9 +213,7 @@ function policyOf(
   ports: readonly NamedPort[],
   linkedBy: readonly string[],
 ): NetworkPolicy {
-  const open = ports.flatMap((port) =>
-    port.isPrivate ? [] : [{ port: port.number, ...protocolOf(port) }],
-  );
+  const open = ports.flatMap(({ number, isPrivate }) => (isPrivate ? [] : [{ port: number }]));
   const from = linkedBy.map((app) => ({ podSelector: { matchLabels: { app } } }));
   return {
     apiVersion: 'networking.k8s.io/v1',

@@ -53,11 +53,6 @@ export class Outbox {
     this.#dirty.set(task.id, task);
   }
 
-  /** The tasks that have changed since the last `drain`. */
-  get undrained(): Iterable<Readonly<ActiveTask>> {
-    return this.#dirty.values();
-  }
-
   ended(attempt: AttemptRecord): void {
     this.#attempts.push(attempt);
   }
