@@ -42,7 +42,7 @@ interface Proxy {
  * reliable figure.
  */
 export async function run(): Promise<void> {
-  const packages = ['haproxy', 'caddy', 'nginx', 'wrk', 'g++'] as const;
+  const packages = ['haproxy', 'caddy', 'nginx', 'wrk', 'nghttp2-client', 'g++'] as const;
   const missing = missingPackages(packages);
   const installError = missing.length > 0 ? await installPackages(missing) : undefined;
   if (installError !== undefined) throw new Error(installError);
@@ -62,6 +62,7 @@ export async function run(): Promise<void> {
     const proxies = [...peers, ...gateways];
     stops.push(...proxies.map(({ stop }) => stop));
     await compare(proxies);
+    await compareHttp2(proxies);
     await compareLatency(proxies, server, directory);
     for (const proxy of proxies) await download(proxy);
   } finally {
@@ -91,6 +92,32 @@ async function compare(proxies: readonly Proxy[]): Promise<void> {
       { min: isLocal ? 0.8 : 0.5 },
     );
   }
+}
+
+/** HTTP/2, as browsers use it: 16 connections with four concurrent requests each. */
+async function compareHttp2(proxies: readonly Proxy[]): Promise<void> {
+  for (const proxy of proxies) await loadHttp2(proxy, 2);
+  let peer = 0;
+  for (const proxy of proxies) {
+    const before = await cpuMs(proxy.pid);
+    const { rate, requests } = await loadHttp2(proxy, seconds);
+    const micros = (((await cpuMs(proxy.pid)) - before) / requests) * 1000;
+    peer ||= rate;
+    console.log(
+      `${proxy.name.padEnd(24)} ${Math.round(rate).toLocaleString('en').padStart(8)} HTTP/2 requests/s` +
+        `  ${(rate / peer).toFixed(2)} of HAProxy  ${micros.toFixed(1)} µs CPU each`,
+    );
+    if (proxy.name === 'muster')
+      record('Gateway throughput with HTTP/2, relative to HAProxy', rate / peer, '×', { min: 0.5 });
+  }
+}
+
+async function loadHttp2({ port }: Proxy, forSeconds: number) {
+  const options = ['-c16', '-m4', `-D${forSeconds}`, '-H', ':authority: web.local'];
+  const { stdout } = await execute('h2load', [...options, `https://127.0.0.1:${port}/`]);
+  const [, requests] = /status codes: (\d+) 2xx, 0 3xx, 0 4xx, 0 5xx/.exec(stdout) ?? [];
+  if (requests === undefined || !stdout.includes('protocol: h2')) throw new Error(stdout);
+  return { rate: Number(requests) / forSeconds, requests: Number(requests) };
 }
 
 /** Measures the latency that each proxy adds to the upstream's, at a rate well below saturation. */
@@ -233,7 +260,7 @@ function startNginx(directory: string, server: number): Promise<Proxy> {
       'nginx',
       port,
       `upstream servers { server 127.0.0.1:${server}; keepalive ${connections}; keepalive_requests 1000000; }
-      server { listen 127.0.0.1:${port} ssl; ${tls} location / { ${pass} } }`,
+      server { listen 127.0.0.1:${port} ssl http2; ${tls} location / { ${pass} } }`,
     );
   });
 }
@@ -270,7 +297,7 @@ defaults
   timeout server 1m
   option forwardfor
 frontend web
-  bind 127.0.0.1:${port} ssl crt ${directory}/both.pem alpn http/1.1
+  bind 127.0.0.1:${port} ssl crt ${directory}/both.pem alpn h2,http/1.1
   default_backend servers
 backend servers
   http-reuse always

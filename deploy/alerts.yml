@@ -73,6 +73,12 @@ groups:
         labels: { severity: warning }
         annotations:
           summary: The automatic backup is missing or stale; run `muster auto-backup status` for the reason
+      - alert: MusterFailoverAtRisk
+        expr: muster_controller_ready == 0 and on(instance) muster_controllers_survive_failure == 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: 'Controller {{ $labels.node }} is not ready, so the cluster would not survive another failure'
       - alert: MusterQueueStalled
         expr: muster_queue_depth > 0 and on(instance) muster_tasks{state="running"} == 0
         for: 15m

@@ -23,6 +23,7 @@ import { alerts } from './observability/alerts/api.ts';
 import { events } from './observability/events/api.ts';
 import type { Input, Output } from './platform/http/api/endpoint.ts';
 import { services } from './services/api.ts';
+import { projects } from './services/compose/api.ts';
 import { secrets } from './services/secrets/api.ts';
 import { volumes } from './services/volumes/api.ts';
 import { files } from './tasks/api/files.ts';
@@ -54,6 +55,7 @@ export const apiResources = {
   nodes,
   orphans,
   programs,
+  projects,
   promotion,
   recoveryKey,
   schedules,

@@ -13,8 +13,13 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __terminal: () => import('./drivers/pty/helper.ts'),
   __accounts: () => import('./accounts/pam/helper.ts'),
   __output: () => import('./drivers/process/copy-output.ts'),
+  __sockets: async () =>
+    (await import('./drivers/network/projects/socket-helper.ts')).runSocketHelper(
+      process.argv.slice(3),
+    ),
   __files: () => import('./tasks/files/confined/main.ts'),
   __image: () => import('./drivers/images/confined/helper.ts'),
+  __mounts: () => import('./drivers/oci/mount-helper.ts'),
   __registry: () => import('./drivers/images/registry-helper.ts'),
   __scan: () => import('./daemon/scan/main.ts'),
   __program: async () => {

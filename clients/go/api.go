@@ -29,7 +29,15 @@ type Error struct {
 	Message    string `json:"message"`
 	Details    string `json:"details"`
 	Suggestion string `json:"suggestion"`
+	// isFailover is set if a change of the cluster's leader may have caused the error.
+	isFailover bool
 }
+
+const (
+	// failoverTimeout is how long an idempotent request is repeated while the cluster's leader changes.
+	failoverTimeout = 15 * time.Second
+	failoverPause   = 250 * time.Millisecond
+)
 
 func (e *Error) Error() string {
 	parts := []string{}
@@ -78,9 +86,28 @@ func newAPI(options Options) (*api, error) {
 	return &api{origin, strings.TrimSpace(options.APIKey), client, options.Timeout}, nil
 }
 
-// call returns the raw response body. After a lost connection, net/http retries GET requests and requests
-// with an idempotency-key header.
+// call returns the raw response body. It repeats GET requests and requests with an idempotency-key header during a
+// failover. After a lost connection, net/http repeats them.
 func (a *api) call(method, path string, body any, headers ...string) ([]byte, error) {
+	isIdempotent := method == "GET"
+	for i := 0; i < len(headers); i += 2 {
+		isIdempotent = isIdempotent || headers[i] == "idempotency-key"
+	}
+	var deadline time.Time
+	for {
+		payload, err := a.callOnce(method, path, body, headers)
+		if deadline.IsZero() {
+			deadline = time.Now().Add(failoverTimeout)
+		}
+		apiError, ok := err.(*Error)
+		if !ok || !apiError.isFailover || !isIdempotent || time.Now().After(deadline) {
+			return payload, err
+		}
+		time.Sleep(failoverPause)
+	}
+}
+
+func (a *api) callOnce(method, path string, body any, headers []string) ([]byte, error) {
 	var content io.Reader
 	if body != nil {
 		text, err := json.Marshal(body)
@@ -120,6 +147,7 @@ func (a *api) call(method, path string, body any, headers ...string) ([]byte, er
 	if json.Unmarshal(payload, apiError) != nil || apiError.Code == "" {
 		apiError = &Error{Code: "INTERNAL", Message: fmt.Sprintf("unexpected HTTP status %d", response.StatusCode)}
 	}
+	apiError.isFailover = response.Header.Get("muster-should-retry") == "true"
 	return nil, apiError
 }
 

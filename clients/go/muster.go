@@ -110,6 +110,9 @@ func (c *Cluster) Alloc(size uint64, region Region) (Handle, error) {
 	if region.GPU {
 		query["gpu"] = true
 	}
+	if region.Replicas == 2 {
+		query["replicas"] = 2
+	}
 	if region.AllowUntrusted && region.Replicas <= 1 {
 		query["allow_untrusted"] = true
 	}

@@ -24,6 +24,8 @@ const defaultIntervalMs = 2000;
  * takes at most a quarter of the time.
  */
 const pauseFactor = 3;
+/** Limits that pause, because a poll that waited for a new leader does not indicate load. */
+const pauseMsMax = 5000;
 
 /**
  * Calls `load` immediately and then every `intervalMs` (default: 2 s) while the page is visible.
@@ -63,7 +65,7 @@ export function useLive<Data>(
         if (['NOT_FOUND', 'PERMISSION_DENIED'].includes(error.value.code)) return;
       }
       const tookMs = performance.now() - startedMs;
-      schedule(Math.max(intervalMs, pauseFactor * tookMs));
+      schedule(Math.max(intervalMs, Math.min(pauseFactor * tookMs, pauseMsMax)));
     };
     const schedule = (delayMs: number) => {
       if (document.hidden || isSignedOut.value) return;

@@ -32,6 +32,7 @@ const badges: Readonly<Record<string, readonly [level: Level, sign: string]>> = 
   unused: ['off', '○'],
   starting: ['warning', '…'],
   updating: ['warning', '…'],
+  sleeping: ['off', '◌'],
   stopped: ['off', '○'],
   alive: ['ok', '●'],
   leaving: ['warning', '▲'],

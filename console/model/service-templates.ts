@@ -14,6 +14,7 @@ export const emptyService = {
   secrets: '',
   volume: '',
   expose: '',
+  publish: '',
 };
 
 /** A template for the deploy form. */

@@ -111,3 +111,17 @@ test('a spec round-trips through the form, including fields that the form does n
   assert.deepEqual([shell.command, shell.isShell], ['a | b', true]);
   assert.equal(formOf(spec).memory, '1536m');
 });
+
+test('container settings round-trip through the form', () => {
+  const container = { user: '1:2', cap_add: ['NET_ADMIN', 'SYS_TIME'], init: true, shm_bytes: 9 };
+  const spec: TaskSpec = {
+    command: [],
+    image: 'a',
+    container,
+    allow_privileged: true,
+    env: { 'a.b': 'c' },
+  };
+  const form = formOf(spec);
+  assert.deepEqual([form.user, form.capAdd], ['1:2', 'NET_ADMIN SYS_TIME']);
+  assert.deepEqual(specOf(form), { ok: true, spec });
+});

@@ -1,10 +1,12 @@
 /** Converts between the task submission form and a task spec. */
+
 import type { TaskSpec } from '../../src/client/client.ts';
 import { shellWords, splitWords } from '../../src/lib/command-text.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
+import { type ContainerForm, containerFormOf, containerOptionsOf } from './container-form.ts';
 
 /** The form's raw values. */
-export interface TaskForm {
+export interface TaskForm extends ContainerForm {
   readonly command: string;
   /** Run the command with `sh -c`, which enables pipes, variables and `&&`. */
   readonly isShell: boolean;
@@ -25,6 +27,7 @@ export interface TaskForm {
   readonly hasNetwork: boolean;
   readonly hasHostNetwork: boolean;
   readonly allowUntrusted: boolean;
+  readonly allowPrivileged: boolean;
   /** Show a browser notification when the task ends. */
   readonly shouldNotify: boolean;
   /** Environment variables, one `NAME=value` per line. */
@@ -55,6 +58,8 @@ export const emptyForm: TaskForm = {
   hasNetwork: false,
   hasHostNetwork: false,
   allowUntrusted: false,
+  allowPrivileged: false,
+  ...containerFormOf()[0],
   shouldNotify: false,
   variables: '',
   results: '',
@@ -71,7 +76,7 @@ export interface FormError {
 
 export type SpecResult = { readonly ok: true; readonly spec: TaskSpec } | FormError;
 
-const variableLine = /^\s*([A-Za-z_]\w*)=(.*)$/;
+const variableLine = /^\s*([A-Za-z_][\w.-]*)=(.*)$/;
 
 /** Returns the number of tasks, or NaN if the field is not a whole number. */
 export function taskCountOf({ times }: TaskForm): number {
@@ -124,6 +129,7 @@ export function specOf(form: TaskForm): SpecResult {
     ...(form.extraSpec.notify ?? []),
     ...(form.shouldNotify ? (['browser'] as const) : []),
   ];
+  const container = containerOptionsOf(form, form.extraSpec.container);
   const name = form.name.trim();
   const node = form.node.trim();
   const priority = priorities.find((known) => known === form.priority);
@@ -148,6 +154,8 @@ export function specOf(form: TaskForm): SpecResult {
       ...(placement !== undefined && { placement }),
       ...(form.hasNetwork && { network: true }),
       ...(form.hasHostNetwork && { host_network: true }),
+      ...(container && { container }),
+      ...(form.allowPrivileged && { allow_privileged: true }),
       ...(form.allowUntrusted && { allow_untrusted: true }),
       ...(notifyChannels.length > 0 && { notify: notifyChannels }),
     },
@@ -175,6 +183,8 @@ export function formOf(spec: TaskSpec): TaskForm {
     network: hasNetwork = false,
     host_network: hasHostNetwork = false,
     allow_untrusted: allowUntrusted = false,
+    allow_privileged: allowPrivileged = false,
+    container,
     notify = [],
     stdin: _stdin,
     start_at: _startAt,
@@ -189,6 +199,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     ...otherResources
   } = resources;
   const { node = '', ...otherRequirements } = requirements;
+  const [containerForm, otherSettings] = containerFormOf(container);
   const isShell = command.length === 3 && command[0] === 'sh' && command[1] === '-c';
   const channels = notify.filter((channel) => channel !== 'browser');
   const variables = Object.entries(env);
@@ -211,6 +222,8 @@ export function formOf(spec: TaskSpec): TaskForm {
     hasNetwork,
     hasHostNetwork,
     allowUntrusted,
+    allowPrivileged,
+    ...containerForm,
     shouldNotify: channels.length < notify.length,
     variables: variables
       .filter(([, value]) => !value.includes('\n'))
@@ -220,6 +233,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     times: '',
     extraSpec: {
       ...rest,
+      ...(Object.keys(otherSettings).length > 0 && { container: otherSettings }),
       ...(channels.length > 0 && { notify: channels }),
       ...(multilineVariables.length > 0 && { env: Object.fromEntries(multilineVariables) }),
       ...(Object.keys(otherResources).length > 0 && { resources: otherResources }),

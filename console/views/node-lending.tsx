@@ -29,6 +29,9 @@ export function NodeLending({
       <h3>Lending</h3>
       <LendingLine lending={lending} />
       {summary.length === 0 ? null : <p class="muted">Rules: {sanitise(summary.join(' · '))}</p>}
+      {rules.privileged ? (
+        <p class="muted">The node’s owner allows privileged containers.</p>
+      ) : null}
       {rules.admins ? (
         <div class="buttons">
           {rules.is_on ? (

@@ -6,7 +6,7 @@ import { useEndpoint } from '../api/live.ts';
 import { trends, useFleet, useTrends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';
-import { Confirm } from '../components/dialog.tsx';
+import { Confirm, DialogButton } from '../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../components/feedback.tsx';
 import { ListBar } from '../components/list-bar.tsx';
 import { NodeState } from '../components/state.tsx';
@@ -19,6 +19,7 @@ import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
 import { NodePanel } from './node-panel.tsx';
 import { AdmissionFields, trustedAdmission } from './node-trust.tsx';
+import { UpgradeNodes } from './upgrade-nodes.tsx';
 
 /** The node list, pending join requests and the button that adds a node. */
 export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
@@ -42,6 +43,9 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
           <a class="button" href="/members">
             Members
           </a>
+          <a class="button" href="/settings/controllers">
+            Controllers
+          </a>
           <a class="button narrow" href="/memory">
             Memory
           </a>
@@ -52,6 +56,11 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
           example="state:online vram>8g os:debian -rack:2"
           {...{ view, ...shown }}
         >
+          {fleet.nodes.length < 2 ? null : (
+            <DialogButton label="Upgrade…">
+              {(onClose) => <UpgradeNodes nodes={fleet.nodes} onClose={onClose} />}
+            </DialogButton>
+          )}
           <AddNodeButton />
         </ListBar>
         <JoinRequests />

@@ -1,16 +1,18 @@
 /** The Secrets and Volumes sections of the Services page. */
+
 import { useSignal } from '@preact/signals';
-import type { SecretView, VolumeView } from '../../src/client/client.ts';
+import type { SecretView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
 import { TextField } from '../components/form.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { sanitise } from '../model/format.ts';
+import { Volumes } from './volumes.tsx';
 
 const usedBy = {
   title: 'Used by',
-  cell: ({ used_by: users }: SecretView | VolumeView) => users.join(', ') || '–',
+  cell: ({ used_by: users }: SecretView) => users.join(', ') || '–',
 };
 
 /** Lists secrets, volumes and caches. */
@@ -52,34 +54,7 @@ export function SecretsAndVolumes() {
           </p>
         }
       />
-      <h2 class="second">Volumes and caches</h2>
-      <PlainTable
-        label="Volumes and caches"
-        rows={volumes}
-        keyOf={({ name }) => name}
-        columns={[
-          { title: 'Name', cell: ({ name }) => name },
-          {
-            title: 'Node',
-            cell: ({ node, is_reachable: isReachable }) =>
-              `${node ?? '–'}${isReachable ? '' : ' (unreachable)'}`,
-          },
-          usedBy,
-        ]}
-        actions={({ name }) => (
-          <RemoveButton
-            name={name}
-            remove={() => request('DELETE /volumes/:id', { id: name }).then(refresh)}
-          >
-            <p>All of its files are permanently deleted. This cannot be undone.</p>
-          </RemoveButton>
-        )}
-        empty={
-          <p class="muted">
-            No volumes. A volume is created when you deploy a service that uses one.
-          </p>
-        }
-      />
+      <Volumes volumes={volumes} refresh={refresh} />
     </>
   );
 }

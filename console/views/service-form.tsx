@@ -1,11 +1,13 @@
 /** The form that deploys a service. */
 
 import { signal } from '@preact/signals';
+import { withPublishedPorts } from '../../src/services/model/publish-option.ts';
 import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { navigate } from '../api/location.ts';
-import { bindField, Checkbox, Form, TextField } from '../components/form.tsx';
+import { bindField, Form, TextField } from '../components/form.tsx';
 import { Panel } from '../components/panel.tsx';
+import { changedSettings, emptyGatewayForm } from '../model/gateway-form.ts';
 import { portsOf } from '../model/service-ports.ts';
 import {
   emptyService,
@@ -13,6 +15,7 @@ import {
   serviceTemplates,
 } from '../model/service-templates.ts';
 import { emptyForm, specOf } from '../model/task-form.ts';
+import { GatewayFields } from './gateway-fields.tsx';
 import { AllowUntrusted } from './node-trust.tsx';
 
 /**
@@ -21,7 +24,7 @@ import { AllowUntrusted } from './node-trust.tsx';
  */
 const draft = signal(emptyService);
 const allowUntrusted = signal(false);
-const sticky = signal(false);
+const gatewayDraft = signal(emptyGatewayForm);
 const field = (key: keyof typeof emptyService) => bindField(draft, key);
 
 /** The optional fields: form key, API field name, label and hint. */
@@ -33,6 +36,7 @@ const optionalFields = [
     'A number, or a name to get a free port in $PORT. Leave empty for no public port.',
   ],
   ['expose', 'expose', 'Private ports', 'e.g. 5432. Reachable only by linked services.'],
+  ['publish', 'publish', 'Published ports', 'e.g. 2222:22 53/udp. Open on every node.'],
   ['health', 'health', 'Health check', 'HTTP path, e.g. /ready'],
   ['memory', 'memory_bytes', 'Memory', 'e.g. 2g'],
   ['node', 'node', 'Node', 'Leave empty for any node.'],
@@ -50,10 +54,10 @@ function applyTemplate(template: ServiceTemplate): void {
 }
 
 async function deploy(): Promise<void> {
-  const { name, port, expose, health, replicas, secrets, volume, ...task } = draft.value;
+  const { name, port, expose, publish, health, replicas, secrets, volume, ...task } = draft.value;
   // Do not wrap the command in `sh -c` for a container image, because some images have no shell.
   const parsed = specOf({ ...emptyForm, ...task, isShell: task.image === '' });
-  const ports = portsOf(port, expose);
+  const ports = withPublishedPorts(portsOf(port, expose), publish.split(/[\s,]+/).filter(Boolean));
   const spec = {
     ...unwrapForm(parsed).spec,
     ...(selectedTemplate.value?.form.image === task.image && selectedTemplate.value.extraSpec),
@@ -63,10 +67,12 @@ async function deploy(): Promise<void> {
     ...(allowUntrusted.value && { allow_untrusted: true }),
     ...(health !== '' && { health: { http: health } }),
   };
-  await request('POST /services', { name, replicas: Number(replicas), sticky: sticky.value, spec });
+  // Untouched fields are omitted, so that redeploying a service does not turn off its sign-in.
+  const settings = changedSettings(gatewayDraft.value);
+  await request('POST /services', { name, replicas: Number(replicas), ...settings, spec });
   draft.value = emptyService;
   allowUntrusted.value = false;
-  sticky.value = false;
+  gatewayDraft.value = emptyGatewayForm;
   selectedTemplate.value = null;
   navigate(`/services/${name}`);
 }
@@ -109,17 +115,11 @@ export function DeployPanel() {
             pattern="\d+"
           />
         </div>
+        <GatewayFields draft={gatewayDraft} />
         <AllowUntrusted
           isOn={allowUntrusted.value}
           onChange={(isOn) => {
             allowUntrusted.value = isOn;
-          }}
-        />
-        <Checkbox
-          label="Sticky sessions: keep each client on one replica"
-          isOn={sticky.value}
-          onChange={(isOn) => {
-            sticky.value = isOn;
           }}
         />
       </Form>

@@ -1,6 +1,7 @@
 /** The detail panel of a service. */
 import { useSignal } from '@preact/signals';
 import type { ServiceView } from '../../src/client/client.ts';
+import { describeAccess } from '../../src/gateway/model/access-text.ts';
 import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useEndpoint, useLive } from '../api/live.ts';
@@ -14,6 +15,7 @@ import { PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
 import { duration, sanitise, size, timestamp } from '../model/format.ts';
 import { emptyForm, specOf } from '../model/task-form.ts';
+import { GatewaySettingsForm } from './gateway-fields.tsx';
 import { TaskLog } from './task-log.tsx';
 
 /** A service's actions and properties, with tabs for replicas, logs, requests and updates. */
@@ -57,6 +59,19 @@ export function ServicePanel({ name }: { readonly name: string }) {
             ? []
             : [['Private ports', service.private_ports.join(', ')] as const]),
           ...(service.project === null ? [] : [['Compose project', service.project] as const]),
+          ...(url === null
+            ? []
+            : [
+                [
+                  'Access',
+                  service.auth
+                    ? sanitise(describeAccess(service.auth))
+                    : 'everyone, without sign-in',
+                ] as const,
+              ]),
+          ...(service.idle_ms === null
+            ? []
+            : [['Idle timeout', duration(service.idle_ms)] as const]),
           ['Owner', sanitise(service.owner)],
         ]}
       />
@@ -74,6 +89,9 @@ export function ServicePanel({ name }: { readonly name: string }) {
       {tab === 'replicas' ? <Replicas tasks={tasks} /> : null}
       {tab === 'log' ? <ServiceLog tasks={tasks} /> : null}
       {tab === 'requests' ? <AccessLog service={name} /> : null}
+      {tab === 'gateway' ? (
+        <GatewaySettingsForm key={name} service={service} onChanged={refresh} />
+      ) : null}
       {tab === 'change' ? (
         <>
           <UpdateServiceForm service={service} />
@@ -88,6 +106,7 @@ const tabs = [
   ['replicas', 'Replicas'],
   ['log', 'Logs'],
   ['requests', 'Requests'],
+  ['gateway', 'Gateway'],
   ['change', 'Update'],
 ] as const;
 
@@ -290,7 +309,7 @@ function ServiceActions({
   const isStopped = state === 'stopped';
   const toggle = isStopped ? 'start' : 'stop';
   const buttons: readonly (readonly [string, () => Promise<void>])[] = [
-    ...(isStopped ? [] : [['Scale up', scale(replicas + 1)] as const]),
+    ...(isStopped || state === 'sleeping' ? [] : [['Scale up', scale(replicas + 1)] as const]),
     ...(replicas > 1 ? [['Scale down', scale(replicas - 1)] as const] : []),
     ...changes.map(
       ([action, label]) =>

@@ -40,6 +40,13 @@ const advancedFields = [
   ['grace', 'grace_ms', 'Grace period', '10s'],
   ['retries', 'max_retries', 'Retries', '0'],
 ] as const;
+/** The fields under "Container settings". */
+const containerFields = [
+  ['user', 'user', 'User', '1000:1000'],
+  ['hostname', 'hostname', 'Host name', 'optional'],
+  ['capAdd', 'cap_add', 'Add capabilities', 'NET_ADMIN'],
+  ['capDrop', 'cap_drop', 'Drop capabilities', 'ALL'],
+] as const;
 const priorities = ['low', 'normal', 'high', 'urgent'].map((name) => [name, name] as const);
 const placements = [
   ['', 'default'],
@@ -176,9 +183,39 @@ export function SubmitPanel() {
             <SelectField label="Placement" value={field('placement')} options={placements} />
           </Fields>
         </details>
+        <ContainerSettings form={form} />
         <CopiedSettings form={form} />
       </Form>
     </Panel>
+  );
+}
+
+/** The most common container settings. They are shown if the form has an image, or one of them is set. */
+function ContainerSettings({ form }: { readonly form: TaskForm }) {
+  const { isReadOnly, hasInit, allowPrivileged } = form;
+  const isSet =
+    isReadOnly || hasInit || allowPrivileged || containerFields.some(([key]) => form[key] !== '');
+  if (form.image.trim() === '' && !isSet) return null;
+  return (
+    <details class="more" open={isSet}>
+      <summary>Container settings</summary>
+      <Fields fields={containerFields} />
+      <Checkbox
+        label="Read-only root file system"
+        isOn={isReadOnly}
+        onChange={(isOn) => set({ isReadOnly: isOn })}
+      />
+      <Checkbox
+        label="Run an init process"
+        isOn={hasInit}
+        onChange={(isOn) => set({ hasInit: isOn })}
+      />
+      <Checkbox
+        label="Allow privileged settings (admins)"
+        isOn={allowPrivileged}
+        onChange={(isOn) => set({ allowPrivileged: isOn })}
+      />
+    </details>
   );
 }
 
@@ -187,7 +224,7 @@ function Fields({
   fields: shown,
   children,
 }: {
-  readonly fields: typeof fields | typeof advancedFields;
+  readonly fields: typeof fields | typeof advancedFields | typeof containerFields;
   readonly children?: ComponentChildren;
 }) {
   return (

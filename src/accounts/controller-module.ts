@@ -14,35 +14,40 @@ import { type HostSigninDeps, HostSignins } from './controller/host-signins.ts';
 import { Identities, roleOfAnyOwner } from './controller/identities.ts';
 import { keyOperations } from './controller/key-operations.ts';
 import { Keys } from './controller/keys.ts';
+import { OidcSignin } from './controller/oidc-signin.ts';
 import { sessionOperations } from './controller/session-operations.ts';
 import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
 import { userOperations } from './controller/user-operations.ts';
 import { Users } from './controller/users.ts';
 import { type ApiRole, lesserRole, parseLinkActor } from './model/roles.ts';
-import type { Passwords } from './ports.ts';
+import type { OidcProvider, Passwords } from './ports.ts';
 
 export interface AccountsAdapters {
   readonly passwords: Passwords;
   /** The operating system accounts that may sign in, or null if none may. */
   readonly hostAccounts: Pick<HostSigninDeps, 'accounts' | 'roles'> | null;
+  /** Null unless single sign-on is configured. */
+  readonly oidcProvider: OidcProvider | null;
 }
 
 interface AccountsDeps {
   readonly ca: ClusterCa;
   readonly enrolment: Enrolment;
+  /** Called when a key, a session or a user has changed. */
+  onCredentialsChanged(this: void): void;
   later(): { readonly queue: Queue };
 }
 
 export function accountsModule(
   context: ControllerContext & AccountsAdapters,
-  { ca, enrolment, later }: AccountsDeps,
+  { ca, enrolment, onCredentialsChanged: onChange, later }: AccountsDeps,
 ) {
   const { store, clock, random, node, passwords, hostAccounts, consoleOrigin } = context;
   const audit = new Audit(store, clock);
-  const keys = new Keys({ store, clock, random, authority: ca });
-  const sessions = new Sessions({ store, clock, random });
-  const users = new Users({ store, clock, passwords });
+  const keys = new Keys({ store, clock, random, authority: ca, onChange });
+  const sessions = new Sessions({ store, clock, random, onChange });
+  const users = new Users({ store, clock, passwords, onChange });
   const hostSignins =
     hostAccounts &&
     new HostSignins({
@@ -59,6 +64,8 @@ export function accountsModule(
     });
   const identities = new Identities(keys, sessions, users, hostSignins);
   const signin = new SigninOperations({ sessions, users, hostSignins, audit });
+  const { oidcProvider: provider } = context;
+  const oidc = provider && new OidcSignin({ provider, users, sessions, identities, audit });
 
   /**
    * Maps an owner such as `key:ci` to the id of its account. An API key that a user created maps to
@@ -115,5 +122,16 @@ export function accountsModule(
         .add(sessionEndpoints, sessionOperations({ sessions, identities, consoleOrigin }))
         .add(userEndpoints, userOperations({ ...later(), users, sessions, identities })),
   };
-  return { ...module, audit, keys, sessions, users, identities, signin, accountOf, workloadRoleOf };
+  return {
+    ...module,
+    audit,
+    keys,
+    sessions,
+    users,
+    identities,
+    signin,
+    oidc,
+    accountOf,
+    workloadRoleOf,
+  };
 }

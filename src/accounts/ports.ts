@@ -1,6 +1,7 @@
 /**
  * Interfaces for resolving credentials, hashing passwords and checking operating system accounts.
  */
+import type { OidcIdentity, OidcRoles } from './model/oidc.ts';
 import type { ApiRole, Creator, Scope, StoredPassword } from './model/roles.ts';
 
 /** The holder of a credential, with the holder's current role. */
@@ -69,4 +70,23 @@ export interface HostAccounts {
    * @param remoteHost The client's address.
    */
   verify(name: string, password: string, remoteHost: string): Promise<HostAuthResult>;
+}
+
+/** The random values that tie a provider's response to the request of one browser. */
+export interface OidcChecks {
+  readonly state: string;
+  readonly nonce: string;
+  /** The PKCE code verifier (RFC 7636). */
+  readonly verifier: string;
+}
+
+/** The OpenID Connect provider of the `oidc.*` settings. Both methods can reject with UNAVAILABLE. */
+export interface OidcProvider {
+  /** The provider's host, for display. */
+  readonly name: string;
+  readonly roles: OidcRoles;
+  /** Returns the URL to which the browser is sent. */
+  begin(redirectUri: string): Promise<{ readonly url: string; readonly checks: OidcChecks }>;
+  /** Validates the provider's response. Rejects with UNAUTHENTICATED. */
+  finish(callbackUrl: URL, checks: OidcChecks): Promise<OidcIdentity>;
 }

@@ -138,7 +138,7 @@ test('an invalid command line exits with 2 and suggests a correction', async () 
     ['run --cpus 0 -- x', /--cpus: invalid value '0'/],
     ['run --memory lots -- x', /--memory: 'lots' is not a size/],
     ['run --timeout 5 -- x', /the unit is missing/],
-    ['run --env 1A=1 -- x', /invalid environment variable name '1A'/],
+    ['run --env =1 -- x', /invalid environment variable name ''/],
     ['run --env SURELY_NOT_SET -- x', /variable SURELY_NOT_SET is not set/],
     ['run --env-from /nowhere -- x', /cannot read the --env-from file/],
     ['run --input /etc/hostname:../x -- x', /must be inside the work directory/],

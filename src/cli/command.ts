@@ -286,7 +286,8 @@ function valueOrWordOption<T>(
 /** A repeatable flag whose value is a list. */
 function repeatedOption(flags: string, description: string): Option {
   return new ListOption(flags, `${description} (repeatable)`).argParser(
-    (text: string, previous: readonly string[] | undefined) => [...(previous ?? []), text],
+    // The previous value is false after the flag's `--no-` form.
+    (text: string, previous: readonly string[] | false | undefined) => [...(previous || []), text],
   );
 }
 

@@ -13,6 +13,7 @@ export type { UserView } from '../accounts/api/users.ts';
 export type { ApiRole } from '../accounts/model/roles.ts';
 export type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
 export type { ClusterView, ControllerView, StatusView } from '../cluster/api.ts';
+export type { ControllerStateView, ControllersView } from '../cluster/controllers/api.ts';
 export type {
   DiscoveredNodeView,
   DiscoveryView,

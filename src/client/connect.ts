@@ -13,8 +13,9 @@ import {
   nodeSocketPath,
 } from '../lib/data-directory.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
-import { findLogin, readLogins } from './logins.ts';
+import { findLogin, readLogins, saveControllers } from './logins.ts';
 import { MusterClient } from './muster-client.ts';
+import { firstToRespond } from './servers.ts';
 import { type Endpoint, Transport } from './transport.ts';
 
 /** Either the local node's Unix socket, or the address of any node and an API key. */
@@ -29,6 +30,10 @@ export type ConnectOptions = {
       readonly apiKey: string;
       /** PEM file to trust instead of the CA whose fingerprint is embedded in the API key. */
       readonly caFile?: string;
+      /** Addresses to try if `server` is down. Once connected, the client learns them by itself. */
+      readonly controllers?: readonly string[];
+      /** Called with the origins of the cluster's controllers, if it has several. */
+      readonly onControllers?: (origins: readonly string[]) => void;
     }
 );
 
@@ -61,12 +66,16 @@ function keyFingerprint(apiKey: string): Uint8Array {
  * Returns the CA that must have signed the server's certificate, and whether to skip the host name
  * check.
  */
-async function trust(origin: string, options: { apiKey: string; caFile?: string }) {
+async function trust(
+  origin: string,
+  options: { apiKey: string; caFile?: string },
+  signal: AbortSignal,
+) {
   // Imported lazily because local connections need no certificates.
   const { fetchClusterCa, hasFingerprint, parseCertificates } = await import('./trust.ts');
   const fingerprint = keyFingerprint(options.apiKey);
   if (options.caFile === undefined) {
-    return { ca: await fetchClusterCa(origin, fingerprint), skipHostnameCheck: true };
+    return { ca: await fetchClusterCa(origin, fingerprint, signal), skipHostnameCheck: true };
   }
   const { readFile } = await import('node:fs/promises');
   const pem = await readFile(options.caFile, 'utf8').catch((error: unknown) => {
@@ -91,6 +100,15 @@ function isWritable(socketPath: string): boolean {
   }
 }
 
+/** Returns the settings of a saved login, which keeps its list of controllers up to date. */
+function loginOptions(
+  env: Readonly<Record<string, string | undefined>>,
+  name: string,
+): ConnectOptions {
+  const login = findLogin(readLogins(env), name);
+  return { ...login, onControllers: (origins) => saveControllers(env, name, origins) };
+}
+
 /**
  * Resolves the connection settings that the CLI uses, in order of precedence: the named cluster,
  * `MUSTER_SERVER` with `MUSTER_API_KEY`, the local node, and the current cluster from `muster
@@ -102,7 +120,7 @@ export function defaultConnectOptions(
   uid?: number,
   cluster?: string,
 ): ConnectOptions {
-  if (cluster !== undefined) return findLogin(readLogins(env), cluster);
+  if (cluster !== undefined) return loginOptions(env, cluster);
   const server = env['MUSTER_SERVER'];
   if (!server) {
     const home = musterHome(env, uid);
@@ -118,7 +136,7 @@ export function defaultConnectOptions(
     if (existsSync(groupSocketPath) && (!isSignedIn || isWritable(groupSocketPath))) {
       return { socketPath: groupSocketPath };
     }
-    return isSignedIn ? findLogin(logins, logins.current) : local;
+    return isSignedIn ? loginOptions(env, logins.current) : local;
   }
   const apiKey = env['MUSTER_API_KEY'];
   if (!apiKey) {
@@ -154,12 +172,14 @@ export async function connect(
     const { socketPath } = options;
     return new MusterClient(new Transport({ origin: 'http://localhost', socketPath, ...timeout }));
   }
-  const origin = serverOrigin(options.server);
-  const endpoint: Endpoint = {
+  const { apiKey, onControllers } = options;
+  const preferred = serverOrigin(options.server);
+  const alternatives = (options.controllers ?? []).map(serverOrigin);
+  const others = alternatives.filter((origin) => origin !== preferred);
+  const server = await firstToRespond(preferred, others, async (origin, signal) => ({
     origin,
-    ...timeout,
-    apiKey: options.apiKey,
-    tls: await trust(origin, options),
-  };
+    tls: await trust(origin, options, signal),
+  }));
+  const endpoint: Endpoint = { ...server, ...timeout, apiKey, alternatives, onControllers };
   return new MusterClient(new Transport(endpoint));
 }

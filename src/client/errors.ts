@@ -1,13 +1,7 @@
 /** Converts network, HTTP and file system failures in the client to `MusterError`. */
 import { existsSync } from 'node:fs';
 import { groupSocketPath, rootHome } from '../lib/data-directory.ts';
-import {
-  type ErrorCode,
-  errorMeanings,
-  MusterError,
-  reworded,
-  toMusterError,
-} from '../lib/errors.ts';
+import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
 import { tlsError } from '../lib/tls-errors.ts';
 
@@ -24,9 +18,17 @@ const networkFailures: Readonly<Record<string, ErrorMapping>> = {
   PAUSE_TIMEOUT: ['TIMEOUT', 'the server stopped sending data', tryAgain],
   ECONNRESET: connectionReset,
   EPIPE: connectionReset,
+  SERVER_ABANDONED: connectionReset,
   CLIENT_CLOSED: ['UNAVAILABLE', 'the client was closed', 'create a new client'],
   EAI_AGAIN: ['UNAVAILABLE', 'temporary failure in host name resolution', tryAgain],
 };
+
+/** A failure that a change of leader, or of the client's server, may have caused. */
+export class FailoverError extends MusterError {
+  constructor({ code, message, details, suggestion, cause }: MusterError) {
+    super(code, message, { details, suggestion, cause });
+  }
+}
 
 function systemCode(error: unknown): string {
   return error instanceof Error && 'code' in error && typeof error.code === 'string'
@@ -46,11 +48,12 @@ export function networkFailure(error: unknown, target: string): unknown {
   const { code, message, details, suggestion } = known
     ? { code: known[0], message: known[1], details: originalMessage, suggestion: known[2] }
     : (tlsError(error) ?? toMusterError(error));
-  return new MusterError(code, message, {
+  const failure = new MusterError(code, message, {
     details: details ? `${target}: ${printable(details)}` : target,
     suggestion,
     cause: error,
   });
+  return systemCode(error) === 'SERVER_ABANDONED' ? new FailoverError(failure) : failure;
 }
 
 const timeoutCodes = ['ANSWER_TIMEOUT', 'PAUSE_TIMEOUT'];
@@ -63,16 +66,13 @@ export function isConnectionReset(error: unknown): boolean {
 /** Returns whether the request was sent but no complete response arrived. */
 export function isResponseLost(error: unknown): boolean {
   const isTimeout = error instanceof MusterError && timeoutCodes.includes(systemCode(error.cause));
-  return isTimeout || isConnectionReset(error);
+  return isTimeout || isConnectionReset(error) || error instanceof FailoverError;
 }
 
-/**
- * Rewords the error of a mutating request whose response was lost, since the change may or may not
- * have been applied. Other errors are returned unchanged.
- */
-export function unknownOutcome(error: unknown, what: string, suggestion: string): unknown {
-  if (!(error instanceof MusterError) || !isResponseLost(error)) return error;
-  return reworded(error, { message: `${error.message}: ${what}`, suggestion });
+/** Returns whether the request failed before a connection was established. */
+export function isUnsent(error: unknown): boolean {
+  const codes = ['CONNECT_TIMEOUT', 'ECONNREFUSED'];
+  return error instanceof MusterError && codes.includes(systemCode(error.cause));
 }
 
 /**

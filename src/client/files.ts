@@ -10,9 +10,10 @@ import { MusterError, toMusterError } from '../lib/errors.ts';
 import { readTar } from '../lib/tar-reader.ts';
 import { taskLimits } from '../tasks/limits.ts';
 import type { FileRef } from '../tasks/model/spec.ts';
-import { fileError, networkFailure, notAFileError } from './errors.ts';
+import { fileError, isConnectionReset, networkFailure, notAFileError } from './errors.ts';
 import { HttpFailure } from './http-connections.ts';
 import type { MusterClient } from './muster-client.ts';
+import { retryDuringFailover } from './reconnecting.ts';
 
 /** Progress callback, called with the size of each transferred chunk. */
 export type OnBytes = (count: number) => void;
@@ -58,11 +59,37 @@ async function hashFile(file: FileHandle): Promise<{ sha256: string; size_bytes:
  * Uploads a file unless the cluster already has it. Rejects with CONFLICT if it changed after
  * hashing.
  */
-export async function uploadFile(
+export function uploadFile(
   client: MusterClient,
   local: string | Buffer,
   file: FileRef,
   onBytes: OnBytes = () => {},
+): Promise<void> {
+  return retryTransfer((count) => uploadOnce(client, local, file, count), onBytes);
+}
+
+/** Restarts a transfer that a failover has interrupted. `onBytes` counts each byte once. */
+export function retryTransfer<Result>(
+  transfer: (onBytes: OnBytes) => Promise<Result>,
+  onBytes: OnBytes,
+): Promise<Result> {
+  let reportedBytes = 0;
+  const attempt = () => {
+    let doneBytes = 0;
+    return transfer((count) => {
+      doneBytes += count;
+      if (doneBytes > reportedBytes) onBytes(doneBytes - reportedBytes);
+      reportedBytes = Math.max(reportedBytes, doneBytes);
+    });
+  };
+  return retryDuringFailover(attempt, isConnectionReset);
+}
+
+async function uploadOnce(
+  client: MusterClient,
+  local: string | Buffer,
+  file: FileRef,
+  onBytes: OnBytes,
 ): Promise<void> {
   if (await client.hasBlob(file.sha256)) {
     onBytes(file.size_bytes);

@@ -114,7 +114,7 @@ class Worker {
         MUSTER_WORKER_MEMORY: String(spec.resources?.memory_bytes ?? 0),
       },
     };
-    const { id } = await transport.post<TaskView>(apiPath('tasks'), task);
+    const { id } = await transport.submit<TaskView>(apiPath('tasks'), task);
     return new Worker(transport, id, token);
   }
 

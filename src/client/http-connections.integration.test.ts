@@ -149,7 +149,13 @@ test('exchange over a Unix socket sends the request and returns the response unc
     response.writeHead(302, { location: 'http://127.0.0.1:1/' }).end(seen.join(' '));
   });
   const call = { ...get, path: '/a?b=ü', headers: { 'x-own': 'yes' } };
-  assert.deepEqual(await connections.exchange({ ...call, method: 'POST', body: 'ö' }), {
+  const { headers, ...response } = await connections.exchange({
+    ...call,
+    method: 'POST',
+    body: 'ö',
+  });
+  assert.equal(headers.location, 'http://127.0.0.1:1/');
+  assert.deepEqual(response, {
     status: 302,
     text: 'POST /a?b=%C3%BC yes ö',
   });

@@ -3,7 +3,7 @@
  * timeouts.
  */
 import type Http from 'node:http';
-import type { Agent, ClientRequest, IncomingMessage } from 'node:http';
+import type { Agent, ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { ConnectionOptions } from 'node:tls';
 import { MusterError } from '../lib/errors.ts';
@@ -36,6 +36,7 @@ export interface HttpCall {
 /** A fully read response. */
 export interface HttpTextResponse {
   readonly status: number;
+  readonly headers: IncomingHttpHeaders;
   readonly text: string;
 }
 
@@ -43,7 +44,8 @@ export type HttpFailureCode =
   | 'CONNECT_TIMEOUT'
   | 'ANSWER_TIMEOUT'
   | 'PAUSE_TIMEOUT'
-  | 'CLIENT_CLOSED';
+  | 'CLIENT_CLOSED'
+  | 'SERVER_ABANDONED';
 
 /** A request failure raised by the client itself. OS errors are passed through unchanged. */
 export class HttpFailure extends Error {
@@ -83,7 +85,8 @@ export class HttpConnections {
       return await this.#fetch(call, socketPath);
     }
     const response = await this.request(call);
-    return { status: response.statusCode ?? 0, text: await readBodyText(response) };
+    const { statusCode: status = 0, headers } = response;
+    return { status, headers, text: await readBodyText(response) };
   }
 
   /**
@@ -116,6 +119,7 @@ export class HttpConnections {
       const chunks = reply.body ?? [];
       return {
         status: reply.status,
+        headers: Object.fromEntries(reply.headers),
         text: await readBodyText(idleTimer.watch(chunks, bodyIdleTimeoutMs)),
       };
     } finally {
@@ -149,9 +153,19 @@ export class HttpConnections {
   /** Aborts the requests in progress and closes all connections. */
   close(): void {
     this.#isClosed = true;
-    const closed = new HttpFailure('CLIENT_CLOSED', 'the request was in progress');
-    for (const end of this.#running) end(closed);
+    this.abort(new HttpFailure('CLIENT_CLOSED', 'the request was in progress'));
+  }
+
+  /** Like `close`, but later requests open new connections. */
+  abort(reason: HttpFailure): void {
+    for (const end of this.#running) end(reason);
     this.#agent?.destroy();
+    this.#agent = undefined;
+  }
+
+  /** Whether any request is in progress. */
+  get isBusy(): boolean {
+    return this.#running.size > 0;
   }
 
   #follow(exchange: ClientRequest, call: HttpCall): Promise<IncomingMessage> {

@@ -17,6 +17,8 @@ type Environment = Readonly<Record<string, string | undefined>>;
 export interface Login {
   readonly server: string;
   readonly apiKey: string;
+  /** The origins of all controllers, which are tried if `server` is down. */
+  readonly controllers?: readonly string[];
 }
 
 /** The clusters that a user has signed in to, keyed by local name. */
@@ -48,7 +50,9 @@ export function readLogins(env: Environment): Logins {
     // Validated by hand because loading a schema validator would dominate a command's run time.
     const { current, clusters } = JSON.parse(readFileSync(path, 'utf8')) as Partial<Logins>;
     const isLogin = (one?: Partial<Login>) =>
-      typeof one?.server === 'string' && typeof one.apiKey === 'string';
+      typeof one?.server === 'string' &&
+      typeof one.apiKey === 'string' &&
+      (one.controllers ?? []).every((origin) => typeof origin === 'string');
     if (typeof current === 'string' && Object.values(clusters ?? {}).every(isLogin)) {
       return { current, clusters: clusters ?? {} };
     }
@@ -74,6 +78,25 @@ export function writeLogins(env: Environment, logins: Logins): void {
     renameSync(temporary, path);
   } finally {
     rmSync(temporary, { force: true });
+  }
+}
+
+/** Updates the controllers of a saved login. Ignores failures, because the next command tries again. */
+export function saveControllers(
+  env: Environment,
+  name: string,
+  controllers: readonly string[],
+): void {
+  try {
+    const logins = readLogins(env);
+    const login = findLogin(logins, name);
+    if (String(login.controllers) === String(controllers)) return;
+    writeLogins(env, {
+      ...logins,
+      clusters: { ...logins.clusters, [name]: { ...login, controllers } },
+    });
+  } catch {
+    // The file may be read-only, or the user may have signed out since.
   }
 }
 

@@ -236,7 +236,7 @@ const errorMappings: Readonly<Partial<Record<number, readonly [ErrorCode, sugges
     "free some regions (muster mem list), or raise memory.lend in the node's muster.toml",
   ],
   [memoryErrors.INVALID]: ['INVALID_ARGUMENT', 'see: muster mem --help'],
-  [memoryErrors.CORRUPT]: ['NOT_FOUND', 'allocate a new region: muster mem alloc'],
+  [memoryErrors.CORRUPT]: ['DATA_LOSS', 'allocate a new region: muster mem alloc'],
   [memoryErrors.OVERFLOW]: ['INVALID_ARGUMENT', "check the region's size: muster mem stat HANDLE"],
   [memoryErrors.TIMEOUT]: ['TIMEOUT', 'check which nodes are up: muster nodes list'],
   [memoryErrors.NOTFOUND]: ['NOT_FOUND', 'list the regions: muster mem list'],

@@ -10,10 +10,10 @@ import type { Platform } from '../lib/executable.ts';
 import type { LogLineView } from '../lib/log-line.ts';
 import type { MemoryAccessView } from '../memory/api.ts';
 import type { EventView } from '../observability/events/api.ts';
+import { failoverMsMax } from '../platform/http/model/failover.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import type { GroupView } from '../tasks/arrays/api.ts';
 import type { TaskSpec } from '../tasks/model/spec.ts';
-import { isResponseLost, unknownOutcome } from './errors.ts';
 import {
   type FollowedEvent,
   type FollowOptions,
@@ -43,19 +43,11 @@ export interface LogQuery {
  * longer.
  */
 const waitMsMax = 60_000;
-const responseMarginMs = 15_000;
+const responseMarginMs = 15_000 + failoverMsMax;
 /** Upload response timeout. The server flushes a large file to disk before it responds. */
 const storeMs = 600_000;
 /** Backup response timeout. The server copies the whole store before it responds. */
 const backupMs = 600_000;
-
-/** How many times a submission is retried if its response is lost. */
-const resubmissionsMax = 2;
-
-function unknownSubmission(error: unknown): unknown {
-  const what = 'the task may have been submitted';
-  return unknownOutcome(error, what, 'check before submitting again: muster tasks list');
-}
 
 export interface SubmitOptions {
   /**
@@ -212,12 +204,15 @@ export class MusterClient {
 
   /** Submits a job array. Resolves once it is on stable storage. */
   submitGroup(group: InputOf<'POST /groups'>): Promise<GroupView> {
-    return this.#submit(apiPath('groups'), { idempotency_key: crypto.randomUUID(), ...group }, {});
+    return this.#transport.submit(apiPath('groups'), {
+      idempotency_key: crypto.randomUUID(),
+      ...group,
+    });
   }
 
   /** Submits a task. Resolves once it is on stable storage. */
   submitTask(spec: TaskSpec, options: SubmitOptions = {}): Promise<TaskView> {
-    return this.#submit(apiPath('tasks'), spec, options);
+    return this.#transport.submit(apiPath('tasks'), spec, options.idempotencyKey);
   }
 
   /**
@@ -229,19 +224,12 @@ export class MusterClient {
     options: SubmitOptions = {},
   ): Promise<readonly string[]> {
     const path = apiPath('tasks', 'batch');
-    const result = await this.#submit<{ ids: readonly string[] }>(path, { tasks: specs }, options);
+    const result = await this.#transport.submit<{ ids: readonly string[] }>(
+      path,
+      { tasks: specs },
+      options.idempotencyKey,
+    );
     return result.ids;
-  }
-
-  async #submit<Data>(path: string, json: unknown, options: SubmitOptions): Promise<Data> {
-    const headers = { 'idempotency-key': options.idempotencyKey ?? crypto.randomUUID() };
-    for (let retries = 0; ; retries++) {
-      try {
-        return (await this.#transport.json<Data>({ method: 'POST', path, json, headers })).data;
-      } catch (error) {
-        if (retries === resubmissionsMax || !isResponseLost(error)) throw unknownSubmission(error);
-      }
-    }
   }
 
   /**
@@ -261,7 +249,7 @@ export class MusterClient {
 
   /** Submits a new task with the same spec. */
   retryTask(id: string): Promise<TaskView> {
-    return this.#submit(apiPath('tasks', id, 'retry'), {}, {});
+    return this.#transport.submit(apiPath('tasks', id, 'retry'), {});
   }
 
   /** Returns the current content of an output stream as bytes. */
@@ -284,10 +272,12 @@ export class MusterClient {
 
   /**
    * Streams `content` to a task's stdin, followed by EOF, and resolves with the number of bytes
-   * accepted. Reconnects if the connection fails before the first byte is sent. A later failure
-   * rejects, because data in transit was lost.
+   * accepted. Reconnects if the connection fails before the first byte is sent, or if the leader
+   * changes within the first `taskLimits.stdinReplayBytesMax` bytes. Any other failure rejects, because
+   * data in transit was lost.
    */
   async sendStdin(id: string, content: Readable, signal?: AbortSignal): Promise<number> {
+    const { sendStdin } = await import('./stdin.ts');
     return await sendStdin(this.#transport, apiPath('tasks', id, 'stdin'), content, signal);
   }
 
@@ -308,6 +298,22 @@ export class MusterClient {
       path: apiPath('tasks', id, 'retained-files', ...pattern.split('/')),
       query: { archive: true },
     });
+  }
+
+  /** Downloads a volume as a tar archive. The stream fails if the archive is incomplete. */
+  async exportVolume(name: string): Promise<Readable> {
+    return await this.#transport.open({ path: apiPath('volumes', name, 'archive') });
+  }
+
+  /** Creates or replaces a volume from a tar archive. Resolves when the files are in place. */
+  async importVolume(
+    name: string,
+    archive: Readable,
+    query: { readonly node?: string; readonly replace?: boolean; readonly stop?: boolean } = {},
+  ): Promise<void> {
+    const path = apiPath('volumes', name, 'archive');
+    const call = { method: 'PUT', path, query, stream: archive, responseTimeoutMs: 0 } as const;
+    (await this.#transport.open(call)).resume();
   }
 
   async readExecutable(platform: Platform): Promise<Readable> {
@@ -355,34 +361,6 @@ export class MusterClient {
   async caCertificate(): Promise<string> {
     return await this.#transport.text({ path: '/ca.pem' });
   }
-}
-
-/** Uploads a stdin stream, retrying until its first byte is sent. See `MusterClient.sendStdin`. */
-export async function sendStdin(
-  transport: Transport,
-  path: string,
-  content: Readable,
-  signal: AbortSignal | undefined,
-): Promise<number> {
-  const options = signal === undefined ? {} : { signal };
-  async function* send(): AsyncGenerator<number> {
-    const result = await transport.json<{ size_bytes: number }>({
-      method: 'PUT',
-      path,
-      stream: content,
-      // Interactive input can be idle for hours, so disable the timeout.
-      responseTimeoutMs: 0,
-      ...options,
-    });
-    yield result.data.size_bytes;
-  }
-  const onDisconnect = (error: MusterError) => {
-    if (content.readableDidRead) throw error;
-  };
-  // Disable the warning about leaked listeners, because each connection attempt adds an error
-  // listener.
-  content.setMaxListeners(0);
-  return (await reconnecting(send, path, { ...options, onDisconnect }).next()).value;
 }
 
 /** MCP response timeout: the longest time that a tool waits, plus a margin. */

@@ -1,6 +1,8 @@
 /** Reconnects streams and retries requests with exponential backoff and jitter. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { MusterError } from '../lib/errors.ts';
+import { failoverMsMax } from '../platform/http/model/failover.ts';
+import { FailoverError } from './errors.ts';
 
 /** Controls how a stream reconnects. */
 export interface ReconnectOptions {
@@ -67,6 +69,32 @@ export async function retryWhileUnavailable<Result>(
   };
   const retryTimeoutMs = Math.min(leftMs, giveUpMsDefault);
   return (await reconnecting(read, target, { retryTimeoutMs }).next()).value;
+}
+
+const failoverPauseMs = 250;
+
+/**
+ * Repeats an idempotent request while it fails because of a failover. A node holds each attempt until
+ * there is a leader. If none appears, the error is final, so the holds do not add up.
+ * @param isLost Selects other errors, after which the request is repeated `lostRetriesMax` times.
+ */
+export async function retryDuringFailover<Result>(
+  send: () => Promise<Result>,
+  isLost: (error: unknown) => boolean = () => false,
+  lostRetriesMax = 1,
+): Promise<Result> {
+  let endMs: number | undefined;
+  for (let lostCount = 0; ; ) {
+    try {
+      return await send();
+    } catch (error) {
+      if (error instanceof FailoverError) {
+        endMs ??= performance.now() + failoverMsMax;
+        if (performance.now() > endMs) throw error;
+        await delay(failoverPauseMs);
+      } else if (!isLost(error) || lostCount++ === lostRetriesMax) throw error;
+    }
+  }
 }
 
 /** Returns `{ signal }`, or an empty object if there is no signal. */

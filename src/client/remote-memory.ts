@@ -86,7 +86,10 @@ export class RemoteMemory {
     this.#connections.clear();
   }
 
-  /** Allocates a zero-filled region. Resolves with its handle and the name of its node. */
+  /**
+   * Allocates a zero-filled region. Resolves with its handle, the name of its node, and a warning if the
+   * region depends on the only controller.
+   */
   async allocate(
     sizeBytes: number,
     {
@@ -99,11 +102,12 @@ export class RemoteMemory {
       gpu,
       allowUntrusted,
     }: AllocateOptions = {},
-  ): Promise<{ readonly handle: string; readonly node: string }> {
+  ): Promise<{ readonly handle: string; readonly node: string; readonly warning?: string }> {
     const access = await this.#find({
       size_bytes: sizeBytes,
       ...(node !== undefined && { node }),
       ...(gpu && { gpu }),
+      ...(replicas === 2 && { replicas }),
       ...(allowUntrusted && replicas === 1 && { allow_untrusted: true }),
     });
     const lease = keep ? leases.untilFreed : leases.connection;
@@ -120,7 +124,7 @@ export class RemoteMemory {
     const client = await this.#open(access);
     const handle = handleText((await client.request(commands.ALLOC, undefined, request)).handle);
     this.#locations.set(handle, serverKey(access));
-    return { handle, node: access.node };
+    return { handle, node: access.node, ...(access.warning && { warning: access.warning }) };
   }
 
   /**
@@ -235,6 +239,7 @@ export class RemoteMemory {
     const access = await this.#find({
       size_bytes: size,
       gpu: isOnGpu,
+      ...(replicas === 2 && { replicas }),
       ...(allowUntrusted && replicas === 1 && { allow_untrusted: true }),
     });
     const response = await (await this.#open(access)).request(command, undefined, payload);
@@ -257,14 +262,13 @@ export class RemoteMemory {
         !client.isOpen && error instanceof MusterError && error.code !== 'TIMEOUT';
       // Remove unknown handles from the location cache, so that requests for them cannot make it
       // grow.
-      if (error instanceof MusterError && error.code === 'NOT_FOUND') this.#locations.delete(text);
+      if (isGone(error)) this.#locations.delete(text);
       if (!isDisconnected || !idempotentCommands.includes(command)) throw error;
     }
     try {
       return await (await this.#clientFor(text)).request(command, handle, payload);
     } catch (error) {
-      const isGone = error instanceof MusterError && error.code === 'NOT_FOUND';
-      if (command !== commands.FREE || !isGone) throw error;
+      if (command !== commands.FREE || !isGone(error)) throw error;
       // The region is gone on retry, so the first FREE succeeded although its response was lost.
       return { handle, payload: new Uint8Array(0) };
     }
@@ -333,6 +337,11 @@ async function openConnection(
 ): Promise<MemoryClient> {
   const { MemoryClient } = await import('./memory-client.ts');
   return await MemoryClient.open(access, responseTimeoutMs);
+}
+
+/** Whether the error reports a region that was freed or lost. */
+function isGone(error: unknown): boolean {
+  return error instanceof MusterError && ['NOT_FOUND', 'DATA_LOSS'].includes(error.code);
 }
 
 function lengthMismatch(): MusterError {

@@ -21,7 +21,17 @@ export interface BuiltApiRequest {
   readonly path: string;
   readonly query?: Readonly<Record<string, string>>;
   readonly json?: object;
+  /** Whether a second, identical POST has no further effect. */
+  readonly isIdempotent?: boolean;
 }
+
+const idempotentRoutes: ReadonlySet<Route> = new Set([
+  'POST /secrets',
+  'POST /services',
+  'POST /projects/plan',
+  'POST /services/:id/scale',
+  'POST /services/:id/update',
+] as const);
 
 export function buildApiRequest(route: Route, input: object = {}): BuiltApiRequest {
   const [method, pattern = ''] = route.split(' ');
@@ -32,7 +42,10 @@ export function buildApiRequest(route: Route, input: object = {}): BuiltApiReque
     return encodeURIComponent(value);
   });
   const fullPath = `/api/v1${path}`;
-  if (method === 'POST') return { method, path: fullPath, json: Object.fromEntries(remaining) };
+  if (method === 'POST') {
+    const json = Object.fromEntries(remaining);
+    return { method, path: fullPath, json, isIdempotent: idempotentRoutes.has(route) };
+  }
   const query = Object.fromEntries([...remaining].map(([name, value]) => [name, textOf(value)]));
   return { method: method === 'DELETE' ? method : 'GET', path: fullPath, query };
 }

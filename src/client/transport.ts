@@ -2,20 +2,31 @@
  * The client's HTTP layer: authentication, response envelopes, pagination, event streams and
  * WebSockets.
  */
-import type { IncomingMessage } from 'node:http';
+import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { ConnectionOptions } from 'node:tls';
 import type { WebSocket } from 'ws';
-import { MusterError } from '../lib/errors.ts';
+import { MusterError, reworded } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
 import type { PaginationView, SuccessEnvelope } from '../platform/http/api/envelope.ts';
-import { errorFromResponse, isConnectionReset, localFailure, networkFailure } from './errors.ts';
+import { controllersHeader, shouldRetryHeader } from '../platform/http/model/failover.ts';
+import {
+  errorFromResponse,
+  FailoverError,
+  isConnectionReset,
+  isResponseLost,
+  isUnsent,
+  localFailure,
+  networkFailure,
+} from './errors.ts';
 import {
   type HttpCall,
-  HttpConnections,
+  type HttpConnections,
   type HttpTarget,
   readBodyText,
 } from './http-connections.ts';
+import { retryDuringFailover } from './reconnecting.ts';
+import { Servers } from './servers.ts';
 import { readSse, type SseEvent } from './sse.ts';
 
 type Query = Readonly<Record<string, string | number | boolean | undefined>>;
@@ -34,6 +45,8 @@ interface Call {
   /** Idle timeout while reading the response body. 0 disables it. */
   readonly bodyIdleTimeoutMs?: number;
   readonly signal?: AbortSignal | undefined;
+  /** Whether the request may be repeated. Defaults to true for GET and HEAD. */
+  readonly isIdempotent?: boolean;
 }
 
 interface JsonResponse<Data> {
@@ -59,6 +72,8 @@ const answerMsDefault = 60_000;
  * s.
  */
 const pauseMsDefault = 60_000;
+/** How many times a submission is retried if its response is lost. */
+const resubmissionsMax = 2;
 
 /** Appends the query string to a path, omitting undefined and empty values. */
 function requestPath(path: string, query: Query = {}): string {
@@ -69,14 +84,20 @@ function requestPath(path: string, query: Query = {}): string {
   return search.size === 0 ? path : `${path}?${search}`;
 }
 
-/** Sends authenticated HTTP requests to one node and converts failures to `MusterError`. */
+/**
+ * Sends authenticated HTTP requests to a node and converts failures to `MusterError`. Idempotent requests
+ * are repeated during a failover.
+ */
 export class Transport {
   readonly #endpoint: Endpoint;
-  readonly #connections: HttpConnections;
+  readonly #servers: Servers;
+  /** The latest value of `controllersHeader`. */
+  #controllers = '';
 
   constructor(endpoint: Endpoint) {
     this.#endpoint = endpoint;
-    this.#connections = new HttpConnections({ ...endpoint, tls: tlsOptions(endpoint) });
+    this.#servers = new Servers({ ...endpoint, tls: tlsOptions(endpoint) });
+    this.#servers.setAlternatives(endpoint.alternatives ?? []);
   }
 
   /** The default response timeout. */
@@ -86,27 +107,41 @@ export class Transport {
 
   /** Aborts the requests in progress and closes all connections. */
   close(): void {
-    this.#connections.close();
+    this.#servers.close();
   }
 
   /** Returns the body of a successful response as text. */
-  async text(call: Call): Promise<string> {
-    const { status, text } = await this.#send(call, (it) => this.#connections.exchange(it));
-    if (isSuccess(status)) return text;
-    throw errorFromResponse(status, text, this.#address);
+  text(call: Call): Promise<string> {
+    return retrying(call, async () => {
+      const { status, headers, text } = await this.#send(call, (via, it) => via.exchange(it));
+      if (isSuccess(status)) return text;
+      throw this.responseError(status, text, headers);
+    });
   }
 
-  /**
-   * Returns the `data` and `pagination` of a JSON response. A GET is retried once after a
-   * connection reset.
-   */
+  /** Returns the `data` and `pagination` of a JSON response. */
   async json<Data>(call: Call): Promise<JsonResponse<Data>> {
-    const text = await this.text(call).catch(async (error: unknown) => {
-      const isRead = call.method === undefined || call.method === 'GET';
-      if (!isRead || !isConnectionReset(error)) throw error;
-      return await this.text(call);
-    });
-    return this.#parse(text, `${call.method ?? 'GET'} ${call.path}`);
+    return this.#parse(await this.text(call), `${call.method ?? 'GET'} ${call.path}`);
+  }
+
+  /** Submits tasks, and repeats the request with the same idempotency key if its response is lost. */
+  async submit<Data>(
+    path: string,
+    json: unknown,
+    key: string = crypto.randomUUID(),
+  ): Promise<Data> {
+    const call = { method: 'POST', path, json, headers: { 'idempotency-key': key } } as const;
+    let lostCount = 0;
+    const send = () =>
+      this.json<Data>(call).catch((error: unknown) => {
+        if (isResponseLost(error)) lostCount += 1;
+        throw error;
+      });
+    try {
+      return (await retryDuringFailover(send, isResponseLost, resubmissionsMax)).data;
+    } catch (error) {
+      throw lostCount > 0 ? unknownSubmission(error) : error;
+    }
   }
 
   /**
@@ -157,19 +192,23 @@ export class Transport {
   /**
    * Returns a successful response as a stream. The caller must read it to the end or destroy it.
    */
-  async open(call: Call): Promise<IncomingMessage> {
-    const response = await this.#request(call);
-    const { statusCode = 0 } = response;
+  open(call: Call): Promise<IncomingMessage> {
+    return retrying(call, () => this.#openOnce(call));
+  }
+
+  async #openOnce(call: Call): Promise<IncomingMessage> {
+    const response = await this.#send(call, (via, it) => via.request(it));
+    const { statusCode = 0, headers } = response;
     if (isSuccess(statusCode)) return response;
     const text = await readBodyText(response).catch((error: unknown) => {
       throw this.failure(error);
     });
-    throw errorFromResponse(statusCode, text, this.#address);
+    throw this.responseError(statusCode, text, headers);
   }
 
   /** Returns the HTTP status, including error statuses. Used for HEAD requests. */
   async status(call: Call): Promise<number> {
-    const response = await this.#request(call);
+    const response = await this.#send(call, (via, it) => via.request(it));
     return response.resume().statusCode ?? 0;
   }
 
@@ -185,7 +224,7 @@ export class Transport {
       accept: 'text/event-stream',
       ...(lastEventId !== '' && { 'last-event-id': lastEventId }),
     };
-    const response = await this.open({ ...call, headers });
+    const response = await this.#openOnce({ ...call, headers });
     try {
       yield* readSse(response);
     } catch (error) {
@@ -196,24 +235,28 @@ export class Transport {
   /** Starts opening a WebSocket and returns it before the handshake completes. */
   async webSocket(path: string, query: Query): Promise<WebSocket> {
     const ws = await import('ws');
-    const { origin, socketPath, apiKey } = this.#endpoint;
+    const { socketPath, apiKey } = this.#endpoint;
+    const { origin, sockets } = this.#servers.current;
     const target = requestPath(path, query);
     const url =
       socketPath === undefined
         ? origin.replace(/^http/, 'ws') + target
         : `ws+unix:${socketPath}:${target}`;
-    return new ws.WebSocket(url, {
+    const socket = new ws.WebSocket(url, {
       ...(apiKey === undefined ? {} : { headers: { authorization: `Bearer ${apiKey}` } }),
       ...tlsOptions(this.#endpoint),
       handshakeTimeout: answerMsDefault,
       maxPayload: limits.terminalMessageBytesMax,
       perMessageDeflate: false,
     });
+    sockets.add(socket);
+    return socket.once('close', () => sockets.delete(socket));
   }
 
   /** Builds the error for an unsuccessful response. */
-  responseError(status: number, body: string): MusterError {
-    return errorFromResponse(status, body, this.#address);
+  responseError(status: number, body: string, headers: IncomingHttpHeaders = {}): MusterError {
+    const error = errorFromResponse(status, body, this.#address);
+    return headers[shouldRetryHeader] === 'true' ? new FailoverError(error) : error;
   }
 
   /** Converts a connection or stream error to a `MusterError`. */
@@ -239,21 +282,33 @@ export class Transport {
   }
 
   get #address(): string {
-    return this.#endpoint.socketPath ?? this.#endpoint.origin;
+    return this.#endpoint.socketPath ?? this.#servers.current.origin;
   }
 
-  #request(call: Call): Promise<IncomingMessage> {
-    return this.#send(call, (it) => this.#connections.request(it));
+  /** Adopts the controllers that a response lists as alternatives to the current server. */
+  #learnControllers({ [controllersHeader]: listed }: IncomingHttpHeaders): void {
+    const { tls, onControllers } = this.#endpoint;
+    if (tls === undefined || typeof listed !== 'string' || listed === this.#controllers) return;
+    this.#controllers = listed;
+    const origins = listed
+      .split(',')
+      .flatMap((address) => URL.parse(`https://${address}`)?.origin ?? []);
+    this.#servers.setAlternatives(origins);
+    onControllers?.(origins);
   }
 
-  async #send<Result>(call: Call, send: (call: HttpCall) => Promise<Result>): Promise<Result> {
+  async #send<Result extends { readonly headers: IncomingHttpHeaders }>(
+    call: Call,
+    send: (via: HttpConnections, call: HttpCall) => Promise<Result>,
+  ): Promise<Result> {
+    const server = this.#servers.current;
     const { apiKey } = this.#endpoint;
     const headers: Record<string, string> = { ...call.headers };
     if (apiKey !== undefined) headers['authorization'] = `Bearer ${apiKey}`;
     if (call.json !== undefined) headers['content-type'] = 'application/json';
     if (call.stream !== undefined) headers['content-type'] = 'application/octet-stream';
     try {
-      return await send({
+      const result = await send(server.connections, {
         method: call.method ?? 'GET',
         path: requestPath(call.path, call.query),
         headers,
@@ -263,10 +318,35 @@ export class Transport {
         ...(call.stream === undefined ? {} : { body: call.stream }),
         signal: call.signal,
       });
+      this.#learnControllers(result.headers);
+      return result;
     } catch (error) {
-      throw this.failure(error);
+      const failure = this.failure(error);
+      if (call.signal?.aborted || !(failure instanceof MusterError)) throw failure;
+      await this.#servers.check();
+      if (this.#servers.current === server) throw failure;
+      if (isUnsent(failure) && call.stream === undefined) return await this.#send(call, send);
+      throw new FailoverError(failure);
     }
   }
+}
+
+/** Repeats an idempotent request during a failover, and once after a connection reset. */
+function retrying<Result>(call: Call, send: () => Promise<Result>): Promise<Result> {
+  const { method = 'GET', isIdempotent = method === 'GET' || method === 'HEAD' } = call;
+  return isIdempotent ? retryDuringFailover(send, isConnectionReset) : send();
+}
+
+/** Adds to a transient error that an earlier request may have taken effect. */
+function unknownSubmission(error: unknown): unknown {
+  if (!(error instanceof MusterError) || (error.code !== 'UNAVAILABLE' && error.code !== 'TIMEOUT'))
+    return error;
+  const check = 'check before submitting again: muster tasks list';
+  return reworded(error, {
+    message: `${error.message}: the task may have been submitted`,
+    suggestion:
+      isResponseLost(error) || !error.suggestion ? check : `${error.suggestion}; ${check}`,
+  });
 }
 
 function isSuccess(status: number): boolean {
@@ -285,6 +365,10 @@ function tlsOptions({ tls }: Endpoint): ConnectionOptions {
 /** The server's address and the credentials to use. */
 export interface Endpoint extends Omit<HttpTarget, 'tls'> {
   readonly apiKey?: string;
+  /** The origins to which the client may switch if its server fails. */
+  readonly alternatives?: readonly string[];
+  /** Called with the origins of the cluster's controllers, if it has several. */
+  readonly onControllers?: ((origins: readonly string[]) => void) | undefined;
   /** Response timeout. Defaults to one minute. */
   readonly responseTimeoutMs?: number;
   readonly tls?: {

@@ -40,10 +40,17 @@ export function hasFingerprint(certificate: X509Certificate, fingerprint: Uint8A
  * key's fingerprint or is cross-signed by the CA that does, which prevents a man-in-the-middle
  * attack. No secret is sent on this connection.
  */
-export async function fetchClusterCa(origin: string, fingerprint: Uint8Array): Promise<string> {
-  const [current] = parseCertificates(await fetchFile(origin, '/ca.pem'), `${origin}/ca.pem`);
+export async function fetchClusterCa(
+  origin: string,
+  fingerprint: Uint8Array,
+  signal?: AbortSignal,
+): Promise<string> {
+  const [current] = parseCertificates(
+    await fetchFile(origin, '/ca.pem', signal),
+    `${origin}/ca.pem`,
+  );
   if (current && hasFingerprint(current, fingerprint)) return current.toString();
-  const history = certificatesIn(await fetchFile(origin, '/ca-history.pem'));
+  const history = certificatesIn(await fetchFile(origin, '/ca-history.pem', signal));
   const known = history.find((certificate) => hasFingerprint(certificate, fingerprint));
   if (current && known && leadsTo(known, current, history)) return current.toString();
   throw new MusterError('UNAUTHENTICATED', "the server does not belong to this API key's cluster", {
@@ -77,12 +84,22 @@ function leadsTo(
   return hasKeyOf(issuer, current);
 }
 
-async function fetchFile(origin: string, path: string): Promise<string> {
+async function fetchFile(
+  origin: string,
+  path: string,
+  signal: AbortSignal | undefined,
+): Promise<string> {
   // TLS verification is off because the response is verified by its fingerprint.
   const connections = new HttpConnections({ origin, tls: { rejectUnauthorized: false } });
   try {
     const wait = { responseTimeoutMs, bodyIdleTimeoutMs: responseTimeoutMs };
-    const response = await connections.request({ method: 'GET', path, headers: {}, ...wait });
+    const response = await connections.request({
+      method: 'GET',
+      path,
+      headers: {},
+      signal,
+      ...wait,
+    });
     let pem = '';
     // With an encoding set, the stream yields strings.
     for await (const chunk of response.setEncoding('latin1') as AsyncIterable<string>) {

@@ -12,6 +12,8 @@ export const Status = namedObject('Status', {
     roles: Texts,
     version: Type.String(),
   }),
+  /** `node` is the leader. See `GET /controllers` for details. */
+  controllers: Type.Object({ total: Count, online: Count, survives_failure: Type.Boolean() }),
   nodes: Type.Object({
     total: Count,
     joining: Count,

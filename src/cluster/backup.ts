@@ -371,11 +371,13 @@ function corruptBackupError(path: string, what: string): MusterError {
  * Changes nothing, but blocks the event loop while it reads a controller's entire store.
  * @param findStore Returns the path of the SQLite store, or null if the store is on a server.
  * @param roles The node's roles; null if it is not in a cluster or its membership is unreadable.
+ * @param hasOtherControllers If true, missing keys or state are no problem, because the leader sends them.
  */
 export async function stateProblem(
   home: string,
   findStore: () => string | null,
   roles: readonly string[] | null = null,
+  hasOtherControllers = false,
 ): Promise<MusterError | null> {
   try {
     await assertNoInterruptedRestore(home);
@@ -389,11 +391,14 @@ export async function stateProblem(
         : null;
     }
     if (!roles.includes('controller')) return null;
-    if (!hasAuthority) return lostStateError('its CA key', `${home}/ca is incomplete`);
+    if (!hasAuthority && !hasOtherControllers)
+      return lostStateError('its CA key', `${home}/ca is incomplete`);
     const store = findStore();
     if (store === null) return null;
     const { hasCluster } = verifyBackup(store);
-    return hasCluster ? null : lostStateError('its cluster record', `${store} contains no cluster`);
+    return hasCluster || hasOtherControllers
+      ? null
+      : lostStateError('its cluster record', `${store} contains no cluster`);
   } catch (error) {
     const problem = toMusterError(error);
     // The store is from a newer version, or a restore was interrupted. These errors already include
@@ -402,6 +407,14 @@ export async function stateProblem(
     // Only these two codes mean that the store is lost or damaged. Other errors can have other
     // causes, such as an unresponsive daemon that holds the store's lock.
     const isLost = problem.code === 'NOT_FOUND' || problem.code === 'INVALID_ARGUMENT';
+    if (isLost && hasOtherControllers) {
+      if (problem.code === 'NOT_FOUND') return null;
+      return new MusterError('INVALID_CONFIG', 'this controller’s copy of the store is damaged', {
+        details: problem.details,
+        suggestion:
+          'replace the copy: run `muster controllers remove NODE`, start this node, then run `muster controllers add NODE`',
+      });
+    }
     return isLost ? lostStateError('its store', problem.details ?? problem.message) : null;
   }
 }

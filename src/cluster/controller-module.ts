@@ -9,6 +9,7 @@ import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
 import { type ControllerView, cluster as clusterEndpoints, type StatusView } from './api.ts';
 import { clusterOperations } from './controller.ts';
+import type { ControllersView } from './controllers/api.ts';
 import type { LocalControllerHandle } from './identity/ports.ts';
 import type { ClusterCa } from './pki/controller.ts';
 
@@ -21,6 +22,7 @@ interface ClusterDeps {
   readonly uploads: Uploads;
   controllers(): readonly ControllerView[];
   backup(): StatusView['backup'];
+  controllerStates(): ControllersView;
 }
 
 export function clusterModule(

@@ -12,6 +12,7 @@ import type { NodeStatus } from '../tasks/model/scheduler/fleet-node.ts';
 import type { TaskState } from '../tasks/model/states.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
 import type { ClusterView, ControllerView, cluster as endpoints, StatusView } from './api.ts';
+import type { ControllersView } from './controllers/api.ts';
 import type { ClusterRecord } from './identity/model/node-record.ts';
 import type { Authority } from './identity/ports.ts';
 
@@ -31,6 +32,7 @@ export interface ClusterOperationsDeps {
   node(): ThisNode;
   backup(): StatusView['backup'];
   controllers(): readonly ControllerView[];
+  controllerStates(): ControllersView;
 }
 
 /** Creates the handlers for cluster status and cluster details. */
@@ -47,6 +49,7 @@ export function clusterOperations(
       return {
         cluster: { id: cluster.id, name: cluster.name },
         node: node(),
+        controllers: controllerCounts(deps.controllerStates()),
         nodes: nodeCounts(nodes),
         tasks: allCounts(await queue.counts()),
         orphans: queue.orphans().length,
@@ -67,6 +70,14 @@ export function clusterOperations(
     },
     show: () => clusterView({ ...cluster, caFingerprint: ca.fingerprint }, controllers()),
   };
+}
+
+function controllerCounts({
+  controllers,
+  survives_failure,
+}: ControllersView): StatusView['controllers'] {
+  const online = controllers.filter((controller) => controller.online).length;
+  return { total: controllers.length, online, survives_failure };
 }
 
 function nodeCounts(nodes: readonly NodeStatus[]): StatusView['nodes'] {

@@ -93,7 +93,7 @@ export const host = defineEndpoints('node', {
   }),
 });
 
-/** Local-socket endpoints that exist only on a controller. */
+/** Local-socket endpoints that succeed only on the leader. */
 export const state = defineEndpoints('node', {
   backup: endpoint({
     route: 'POST /backup',

@@ -11,6 +11,7 @@ import {
   restoreExtracted,
   stateProblem,
 } from '../cluster/backup.ts';
+import { etcdVersion } from '../cluster/controllers/etcd-program.ts';
 import type { DiscoveryView } from '../cluster/discovery/api.ts';
 import { readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
@@ -19,6 +20,7 @@ import { assertNotMember, readMembershipStatus } from '../cluster/identity/membe
 import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
+import { toMusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type HelperProcess, startUnprivileged } from '../lib/system/confined-process.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
@@ -134,7 +136,16 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
   const tools: DoctorTools = {
     readLocalMember: async () => readMembershipStatus(home, await readMachineIds(process.env)),
     stateProblem: (localMember) =>
-      stateProblem(home, findStore, localMember?.membership.node.roles),
+      stateProblem(
+        home,
+        findStore,
+        localMember?.membership.node.roles,
+        (localMember?.membership.controllers.length ?? 0) > 1,
+      ),
+    etcdProblem: async () =>
+      isPostgresUrl(store)
+        ? null
+        : await etcdVersion(process.env['PATH'] ?? '').then(() => null, toMusterError),
     readMachine: async (isController) => ({
       ...(await readMachineFacts(home, process.env)),
       hostSignin: isController ? await hostSigninFacts(config, clock) : null,

@@ -2,6 +2,7 @@
 
 import { join, resolve } from 'node:path';
 import { hostRoles } from '../accounts/controller/host-signins.ts';
+import { oidcProviderOf } from '../accounts/oidc-provider.ts';
 import { ScryptPasswords } from '../accounts/scrypt-passwords.ts';
 import { secretsDirectory } from '../cluster/backup.ts';
 import { ArchiveDirectory, sizeSetting } from '../cluster/backups/archive-directory.ts';
@@ -11,7 +12,9 @@ import type { ControllerRole } from '../cluster/controllers/role.ts';
 import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
 import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
+import { acmeIssuerOf } from '../gateway/acme-issuer.ts';
 import { lookUpHost } from '../gateway/mdns-lookup.ts';
+import { MdnsResponder } from '../gateway/mdns-responder.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
 import { parseDuration } from '../lib/duration.ts';
 import type { CommandLine } from '../lib/ports/process.ts';
@@ -80,6 +83,10 @@ export async function openControllerDeps(
     passwords: new ScryptPasswords(),
     secretBox: await openSecretBox(join(home, secretsDirectory)),
     hostAccounts: textOf(config, 'pam.enabled') === 'on' ? { accounts, roles } : null,
+    oidcProvider: oidcProviderOf(config, await host.readSecretSetting('oidc.client_secret_file')),
+    consoleUrl: config['console.url'].text?.replace(/\/$/, '') ?? null,
+    baseDomain: config['gateway.domain'].text,
+    acmeIssuer: acmeIssuerOf(config, env),
     fileRetention: fileRetentionPolicy(config),
     stdinDirectory: join(home, 'stdin'),
     alertChannels: await alertChannels(config, clock, env, host.readSecretSetting),
@@ -117,6 +124,8 @@ export async function openControllerDeps(
     },
     address: () => controllerAddressOf(context),
     leadership: role,
+    nameResponder: (options) =>
+      new MdnsResponder({ ...options, clock, bind: textOf(config, 'bind'), random: Math.random }),
     holdsLease: () => role.holdsLease,
     gossipKeys: () => gossipKeys(config, membership()),
     isGossipKeyPinned: isKeyPinned(config),

@@ -43,7 +43,7 @@ const retryMs = 2000;
 /** The role is checked when the controller set changes, so the periodic check can be rare. */
 const checkMs = 3_600_000;
 /** The settings that only the leader applies, and that should therefore be equal on all controllers. */
-const leaderSettings = /^(alerts|pam|files|controllers)\./;
+const leaderSettings = /^(alerts|pam|oidc|files|controllers|console|gateway|acme)\./;
 
 export interface LocalControllerDeps {
   readonly home: string;
@@ -129,6 +129,7 @@ export class LocalController {
   async backup(directory: string): Promise<BackupView> {
     const { home, context } = this.#deps;
     if (!this.#store) throw notController();
+    if (!this.#controller) throw backupNeedsLeader();
     const { createBackup } = await import('../cluster/backup.ts');
     const target = resolve(directory);
     const { text: bucket } = context.config['files.s3'];
@@ -400,6 +401,14 @@ async function importController() {
 function notController(): MusterError {
   return new MusterError('CONFLICT', 'this node is not a controller', {
     suggestion: 'run the command on a controller, or restore a backup: muster restore BACKUP',
+  });
+}
+
+function backupNeedsLeader(): MusterError {
+  return new MusterError('CONFLICT', 'only the leader can write a backup', {
+    details: 'this controller is not the leader, so its copy of the state may be incomplete',
+    suggestion:
+      'run the command on the leader, which `muster controllers list` shows; if the other controllers are permanently lost, first run: muster promote',
   });
 }
 

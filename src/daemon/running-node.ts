@@ -148,6 +148,7 @@ export class RunningNode {
       group: await groupSocketOf(config, membership().node.id),
       console: consoleDirectory(),
       channels: new WebSocketAcceptor(clock),
+      controllerAddresses: () => membership().controllers.map(({ https }) => https),
     };
     const { leader, gossip } = node.modules;
     const server = createForwardingServer({

@@ -8,7 +8,7 @@ import { MachineGpus } from '../cluster/inventory/probes/machine-gpus.ts';
 import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
 import { InputPresence } from '../cluster/lending/user-activity.ts';
 import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
-import { openNetworkAccess } from '../drivers/network/socket-client.ts';
+import { openNetworkAccess } from '../drivers/network/network-access.ts';
 import { gatewayFilesIn } from '../gateway/gateway-files.ts';
 import { serviceKeysIn } from '../gateway/service-keys.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';

@@ -9,6 +9,17 @@ export const driverLimits = {
    * as root.
    */
   processesDefault: 2048,
+  /** Host names of one member of a project network. */
+  networkNamesPerTaskMax: 32,
+  /** Networks of a project that one task can join. */
+  networksPerTaskMax: 16,
+  /** Total length of a task's project name, host names and network names. */
+  networkNamesLengthMax: 800,
+  /**
+   * Replicas of one service that are connected to the members of its project on other nodes. The limit is
+   * also at most 1,000 divided by the number of services in all projects.
+   */
+  projectReplicasMax: 256,
   /** Files and directories in one container image. An image with more is rejected. */
   imageFilesMax: 2_000_000,
   /** Total size of the files in one container image. A larger image is rejected. */
@@ -44,4 +55,8 @@ export const driverLimits = {
    * Disk space that a running task with a cache must leave free. Below it, the task is terminated.
    */
   cachesFreeBytesMin: 256 << 20,
+  /** Exports, imports and backups that run on one node at a time. Further ones are rejected. */
+  volumeJobsMax: 8,
+  /** Run time of a pre-backup command, after which the backup fails. */
+  preBackupCommandMsMax: 3_600_000,
 } as const;

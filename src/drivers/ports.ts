@@ -1,8 +1,15 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
+
 import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
+import type { BuildOptions } from './container/model/build-options.ts';
+import type { ContainerOptions } from './container/model/container-options.ts';
 import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
+import type { ProjectNetwork } from './network/projects/model/project-network.ts';
+import type { NodeRoutes } from './network/projects/model/topology.ts';
+import type { OciFeature } from './oci/model/oci-features.ts';
 import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
+import type { VolumeJob } from './volumes/model/jobs.ts';
 
 /** An attempt's identity on its node. */
 export interface AttemptKey {
@@ -25,6 +32,8 @@ export interface DriverCapabilities {
    * device.
    */
   readonly networkFeatures?: readonly NetworkFeature[];
+  /** Absent: at the sandbox level, images run in bubblewrap, without container settings. */
+  readonly ociFeatures?: readonly OciFeature[];
   /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
   readonly notes: readonly string[];
 }
@@ -59,6 +68,8 @@ export interface ImageSource {
     /** Opens the archive. Called only if the image is not cached. */
     fetch(): Promise<Readable>;
   };
+  /** Set if `archive` is a build context, which only a container engine can build. */
+  readonly build?: BuildOptions;
   /**
    * Requests the image from another node after the registry has failed. A string result explains
    * why no node can supply it.
@@ -71,6 +82,34 @@ export interface ImageSource {
   readonly account?: string;
   /** Aborted when the attempt is to be stopped. A download has no other time limit. */
   readonly abort?: AbortSignal;
+}
+
+/** How one entry of `Launch.volumes` or `Launch.mounts` is mounted. */
+export interface MountOptions {
+  /** For a volume, which is writable by default. */
+  readonly readOnly?: boolean;
+  /** The directory or file in the volume to mount. A missing directory is created. */
+  readonly subpath?: string;
+  /** Do not copy the image's files into an empty volume. */
+  readonly noCopy?: boolean;
+  /** The subdirectory of `uploadsDirectory` with which an empty volume is filled. */
+  readonly seed?: string;
+  /** For a host path, which is read-only by default. Requires `share`. */
+  readonly writable?: boolean;
+  /** Create a missing host directory. Requires `share`. */
+  readonly create?: boolean;
+  /** The outermost directory around the host path that is shared for writing, if there is one. */
+  readonly share?: string;
+}
+
+/** A network namespace that was prepared for an attempt. Its DNS resolver is `projectResolver`. */
+export interface JoinedNetwork {
+  /** A process in the namespace. */
+  readonly pid: number;
+  /** The address of its interface. */
+  readonly address: string;
+  /** The Docker container that owns the namespace, if there is one. */
+  readonly container?: string;
 }
 
 export interface Launch {
@@ -92,6 +131,10 @@ export interface Launch {
   readonly entrypoint?: readonly string[];
   /** The image id returned by `Driver.pullImage`. Absent: the attempt uses the host file system. */
   readonly image?: string;
+  /** Requires an image, and a container engine or `DriverCapabilities.ociFeatures`. */
+  readonly container?: ContainerOptions;
+  /** Run the container as root on the host, even if no setting in `container` requires that. */
+  readonly privileged?: boolean;
   readonly env: Readonly<Record<string, string>>;
   /**
    * Secret values, keyed by environment variable name or by a file path under /run/secrets (which
@@ -102,8 +145,12 @@ export interface Launch {
   readonly volumes?: Readonly<Record<string, string>>;
   /** The names in `volumes` that must already exist. See `VolumeDirectories.assertExist`. */
   readonly existingVolumes?: readonly string[];
-  /** Read-only host directories, as mount path → host path. Requires a sandbox. */
+  /** Host directories and files, as mount path → host path without links. Requires a sandbox. */
   readonly mounts?: Readonly<Record<string, string>>;
+  /** Options for `volumes` and `mounts`, by mount path. */
+  readonly mountOptions?: Readonly<Record<string, MountOptions>>;
+  /** The mount paths of read-only files. Entry N is the input `file-N` in `uploadsDirectory`. */
+  readonly files?: readonly string[];
   /**
    * Cache directories that may be reused between attempts, as mount path → cache id (owner and
    * name).
@@ -140,6 +187,10 @@ export interface Launch {
   readonly ports?: readonly { readonly host: number; readonly container: number }[];
   /** Services reachable from the attempt's network, as service name → port. */
   readonly links?: Readonly<Record<string, number>>;
+  /** The project networks that the attempt joins. Requires a sandbox. */
+  readonly project?: ProjectNetwork;
+  /** The namespace to run in, which replaces `network`. Only `withProjectNetworks` sets it. */
+  readonly joinedNetwork?: JoinedNetwork;
   /** UUIDs of the GPUs assigned to the attempt. */
   readonly gpus?: readonly string[];
   /** Device files, such as those of GPUs, to expose in the sandbox. */
@@ -270,11 +321,17 @@ export interface Driver {
   ownerOf(pid: number): Promise<AttemptKey | undefined>;
 }
 
+/** The part of a driver that maintains project networks. */
+export interface ProjectDriver {
+  /** Updates the routers of this node's projects. */
+  setProjectRoutes(routes: NodeRoutes): Promise<void>;
+}
+
 /**
  * The part of a driver that the daemon uses. `enter` returns a command that needs the driver's
  * privileges, so the daemon uses `Terminals` instead.
  */
-export type WorkerDriver = Omit<Driver, 'enter'>;
+export type WorkerDriver = Omit<Driver, 'enter'> & Partial<ProjectDriver>;
 
 export interface TerminalRequest {
   /** The attempt to enter. Absent: the command runs on the node itself. */
@@ -292,4 +349,15 @@ export interface Terminals {
   isMainCommand(request: TerminalRequest): Promise<boolean>;
   /** Resolves when the command is running. Rejects with UNAVAILABLE if no terminal can be opened. */
   open(request: TerminalRequest, size: TerminalSize): Promise<Pty>;
+}
+
+/** Runs jobs on the files of this node's volumes. */
+export interface VolumeJobs {
+  /**
+   * Starts a job and returns its output in the format of volumes/model/jobs.ts, which includes any error.
+   * Destroying the output cancels the job.
+   * @param share The writable share around the job's repository, if that is a directory. The repository's
+   *   location must then contain no symbolic link.
+   */
+  run(job: VolumeJob, input: Readable, share?: string): Promise<Readable>;
 }

@@ -1,20 +1,32 @@
-/** Controller module for gateways: service certificates, custom certificates and access logs. */
+/** Controller module for gateways: certificates, host names, access control and access logs. */
 
+import type { Identities } from '../accounts/controller/identities.ts';
+import type { Keys } from '../accounts/controller/keys.ts';
+import type { Sessions } from '../accounts/controller/sessions.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../cluster/identity/ports.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
 import type { LanProbe } from '../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import type { Services } from '../services/controller/services.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
 import { certificates as certificateEndpoints } from './api.ts';
+import { ServiceAccess } from './controller/access.ts';
+import { AcmeCertificates } from './controller/acme-certificates.ts';
 import { Certificates } from './controller/certificates.ts';
+import { ServiceHosts } from './controller/hosts.ts';
 import { Gateways } from './controller/reports.ts';
 import { ServiceCertificates } from './controller/service-certificates.ts';
+import type { AcmeIssuer } from './ports.ts';
 
 export interface GatewayAdapters {
   readonly secretBox: SecretBox;
   readonly lanProbe: LanProbe;
+  /** Null if ACME is turned off. */
+  readonly acmeIssuer: AcmeIssuer | null;
+  /** The `gateway.domain` setting. */
+  readonly baseDomain: string | null;
 }
 
 interface GatewayModuleDeps {
@@ -22,20 +34,60 @@ interface GatewayModuleDeps {
   readonly enrolment: Enrolment;
   readonly queue: Queue;
   readonly services: Services;
+  readonly accounts: {
+    readonly keys: Keys;
+    readonly sessions: Sessions;
+    readonly identities: Identities;
+  };
 }
 
 export function gatewayModule(
   context: ControllerContext & GatewayAdapters,
-  { ca, enrolment, queue, services }: GatewayModuleDeps,
+  { ca, enrolment, queue, services, accounts }: GatewayModuleDeps,
 ) {
-  const { store, clock, secretBox, lanProbe } = context;
+  const { store, clock, log, secretBox, lanProbe, baseDomain, consoleOrigin } = context;
   const { links } = queue;
   const isService = (name: string) => services.find(name) !== undefined;
+  const gatewayPorts = () =>
+    [...queue.dispatcher.nodes()]
+      .filter(({ isUntrusted }) => !isUntrusted)
+      .flatMap(({ registration }) => registration?.gateway_port ?? []);
   const certificates = new Certificates({
     store,
     clock,
     secretBox,
-    broadcast: (data) => links.broadcast({ message_type: 'custom_certificates', data }),
+    onChange() {
+      links.broadcast(certificatesMessage());
+      acme.refresh();
+    },
+  });
+  const hosts = new ServiceHosts({
+    baseDomain,
+    gatewayPorts,
+    services: () => services.routed,
+    lanDomain: () => lanProbe.domain(),
+    hasCustomCertificate: (host) => certificates.covers(host),
+  });
+  const acme = new AcmeCertificates({
+    store,
+    clock,
+    log,
+    secretBox,
+    issuer: context.acmeIssuer,
+    domains: () => hosts.uncertifiedNames(),
+    hasGateway: () => gatewayPorts().length > 0,
+    onChange: () => links.broadcast(certificatesMessage()),
+  });
+  const access = new ServiceAccess({
+    ...accounts,
+    clock,
+    log,
+    secretBox,
+    consoleOrigin,
+    services: () =>
+      services.routed.flatMap(({ id, name, auth }) => (auth ? { id, name, rule: auth } : [])),
+    serviceAt: (host) => hosts.serviceAt(host),
+    broadcast: (data) => links.broadcast({ message_type: 'gateway_credentials', data }),
   });
   const serviceCertificates = new ServiceCertificates({
     clock,
@@ -46,14 +98,48 @@ export function gatewayModule(
   });
   const nameOf = (nodeId: string) => queue.nodes().find(({ id }) => id === nodeId)?.name;
   const gateways = new Gateways({ links, clock, nameOf, isService });
+
+  /** Gateways use the first certificate that covers a host, so uploaded ones come first. */
+  function certificatesMessage(): OutgoingMessage {
+    const obtained = acme.forGateways;
+    const all = [...certificates.forGateways.certificates, ...obtained.certificates];
+    return { message_type: 'custom_certificates', data: { ...obtained, certificates: all } };
+  }
+
+  /** The messages that only trusted nodes receive. The link withholds them from the others. */
+  const secrets = (): readonly OutgoingMessage[] => [
+    certificatesMessage(),
+    { message_type: 'gateway_credentials', data: access.currentTable() },
+  ];
+
   const module: ControllerModule = {
-    start: () => certificates.start(),
+    async start() {
+      await certificates.start();
+      await acme.start();
+      access.start();
+    },
+    async stop() {
+      await access.stop();
+      await acme.stop();
+    },
     addEndpoints: (endpoints) => endpoints.add(certificateEndpoints, certificates.endpoints),
     linkHandlers: { certify_service: (request) => serviceCertificates.certify(request) },
-    onRegister: () => [{ message_type: 'custom_certificates', data: certificates.forGateways }],
-    // A node that has become trusted needs the certificates. The link withholds them from the others.
-    onMemberChanged: ({ id }) =>
-      links.get(id)?.send({ message_type: 'custom_certificates', data: certificates.forGateways }),
+    onRegister: secrets,
+    // The node may have become trusted.
+    onMemberChanged({ id }) {
+      for (const message of secrets()) links.get(id)?.send(message);
+    },
   };
-  return { ...module, certificates, gateways };
+  return {
+    ...module,
+    gateways,
+    access,
+    acme,
+    hosts,
+    certificateExpiries: () => [...certificates.expiries, ...acme.expiries],
+    onServicesChanged() {
+      access.refresh();
+      acme.refresh();
+    },
+  };
 }

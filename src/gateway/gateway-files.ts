@@ -1,15 +1,18 @@
-/** Stores the gateway's routes and custom certificates in files that only the daemon's user can read. */
+/**
+ * Stores the gateway's routes, certificates and credentials in files that only the daemon's user can read.
+ */
 import { mkdir } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { Type } from '../lib/schema.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../lib/system/private-files.ts';
 import { matches } from '../lib/validate.ts';
+import { AccessTable } from './model/access.ts';
 import { CustomCertificates } from './model/custom-certificates.ts';
 import { ServiceRoutes } from './model/routes.ts';
 import type { GatewayConfig, GatewayStore } from './ports.ts';
 
 const SavedFile = Type.Object({ node_id: Type.String(), value: Type.Unknown() });
-const schemas = { routes: ServiceRoutes, certificates: CustomCertificates };
+const schemas = { routes: ServiceRoutes, certificates: CustomCertificates, access: AccessTable };
 
 export function gatewayFilesIn(directory: string, nodeId: string): GatewayStore {
   const pathOf = (part: string) => join(directory, `${part}.json`);

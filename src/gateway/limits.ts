@@ -7,8 +7,17 @@ export const gatewayLimits = {
    * Further services are rejected with HTTP 429.
    */
   servicesMax: 500,
-  /** Published TCP ports, which every gateway forwards to services. */
-  publishedPortsMax: 500,
+  /** Published TCP and UDP ports, which every gateway forwards to services. */
+  publishedPortsMax: 1000,
+  /**
+   * UDP sessions per gateway, for its own clients and again for those of other gateways. At the limit,
+   * the longest idle session is evicted, preferably one whose client has sent nothing since a reply.
+   */
+  udpSessionsMax: 1024,
+  /** Time after a client's last datagram at which its UDP session ends. */
+  udpIdleMsMax: 120_000,
+  /** Concurrent DNS queries of a project member for external names. Further ones fail with SERVFAIL. */
+  dnsQueriesMax: 64,
   /**
    * Client connections per gateway. At the limit, the oldest connection from the address with the
    * most connections is closed.
@@ -23,6 +32,19 @@ export const gatewayLimits = {
   gatewayHeadMsMax: 30_000,
   /** Idle timeout of a keep-alive connection to a gateway. */
   gatewayIdleMsMax: 120_000,
+  /** Time for which a gateway holds a client while a sleeping service starts. It then returns HTTP 503. */
+  gatewayHoldMsMax: 5 * 60_000,
+  /** Users and API keys that one service admits by name (`--auth-user`). */
+  admittedUsersMax: 16,
+  /**
+   * API keys and sessions that gateways accept, half of each. At the limit, the oldest ones of the user
+   * who has the most are omitted.
+   */
+  gatewayCredentialsMax: 2400,
+  /** Domains given with `--domain`, and separately, certificates obtained by ACME. */
+  domainsMax: 100,
+  /** Size of a certificate chain from an ACME server. All chains must fit in one control link message. */
+  acmeChainBytesMax: 6 << 10,
   /** Custom TLS certificates uploaded for services. Further uploads are rejected with HTTP 429. */
   customCertificatesMax: 16,
   /** Size of a custom certificate chain, and separately of its private key. */

@@ -2,10 +2,13 @@
 import type { Socket } from 'node:net';
 import { MachineLoopback } from '../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
+import { openNetworkAccess } from '../drivers/network/network-access.ts';
 import type { NetworkAccess } from '../drivers/network/network-namespaces.ts';
-import { openNetworkAccess } from '../drivers/network/socket-client.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { addressGroup } from '../lib/fair-share.ts';
+import { limits } from '../lib/limits.ts';
 import { handOverPorts } from '../lib/net/reuse-port.ts';
+import { SourceRates } from '../lib/rate-limit.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { returnIdleMemory, watchMemoryLimit } from '../lib/system/current-process.ts';
 import {
@@ -17,6 +20,7 @@ import { RestartFile } from '../lib/system/restart-file.ts';
 import { serverMemoryBytesMax } from '../lib/system/server-process.ts';
 import { version } from '../lib/version.ts';
 import { MdnsResponder } from './mdns-responder.ts';
+import { emptyAccessTable } from './model/access.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
 import type { FromGateway, GatewayListenAddress, ServiceCertificate, ToGateway } from './ports.ts';
@@ -142,6 +146,10 @@ class RunningGateway {
         this.#gateway?.useCredentials(message.credentials);
         this.#settings &&= { ...this.#settings, credentials: message.credentials };
         break;
+      case 'access':
+        this.#gateway?.accessControl.setTable(message.access);
+        this.#settings &&= { ...this.#settings, access: message.access };
+        break;
       case 'routes':
         this.#updateRoutes(message.routes);
         break;
@@ -176,8 +184,11 @@ class RunningGateway {
   async #listen(message: Listen): Promise<void> {
     this.#settings = message;
     const { nodeId, place, takesOver, credentials, routes } = message;
+    const clock = createSystemClock();
+    // Limit the reports, so that a flood of invalid keys does not become a flood of messages to the daemon.
+    const authFailures = new SourceRates(1, 4, limits.loggedAddressesMax);
     const gateway = new Gateway({
-      clock: createSystemClock(),
+      clock,
       nodeId,
       credentials,
       loopback: new MachineLoopback(this.#networks),
@@ -186,14 +197,19 @@ class RunningGateway {
       handOverPorts: (servers) =>
         // Only report the failure. The gateway retires regardless, which resets just the
         // connections that it has not accepted yet.
-        handOverPorts(createSystemClock(), servers).catch((error: unknown) =>
+        handOverPorts(clock, servers).catch((error: unknown) =>
           this.#send({ kind: 'handover_failed', problem: String(error) }),
         ),
       certificateFor: (service) => this.#certificateFor(service),
-      tunnelRejected: (address) => this.#send({ kind: 'auth_failed', address }),
+      authFailed: (listener, address) => {
+        if (authFailures.take(clock.now(), addressGroup(address)))
+          this.#send({ kind: 'auth_failed', listener, address });
+      },
+      serviceUsed: (service) => this.#send({ kind: 'service_used', service }),
       publishFailed: (port, problem) => this.#send({ kind: 'port_taken', port, problem }),
     });
     this.#routes = routes;
+    gateway.accessControl.setTable(message.access ?? emptyAccessTable);
     gateway.setRoutes(routes);
     try {
       await listenHttps(gateway, message);
@@ -221,7 +237,7 @@ class RunningGateway {
       clock: createSystemClock(),
       bind: place.host,
       random: Math.random,
-      isService: (name) => gateway.replicas.has(name),
+      isPublished: (name) => gateway.replicas.has(name),
     });
     await this.#mdns.start();
   }

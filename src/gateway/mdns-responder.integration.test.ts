@@ -53,7 +53,7 @@ test('responds for service names unless another host owns the name', async (cont
     clock: createSystemClock(),
     bind: host,
     random: () => 0,
-    isService: (name) => services.has(name),
+    isPublished: (name) => services.has(name),
   });
   const printer = await startPrinter('printer.local');
   await responder.start();
@@ -65,4 +65,25 @@ test('responds for service names unless another host owns the name', async (cont
   assert.equal(await until('web.local resolves', () => query('web.local')), 'web.local');
   assert.equal(await query('other.local'), undefined);
   assert.equal(await query('printer.local'), undefined);
+});
+
+test('a name stays with the cluster that published it first', async (context) => {
+  const start = async (bind: string) => {
+    const responder = new MdnsResponder({
+      clock: createSystemClock(),
+      bind,
+      random: () => 0,
+      isPublished: (name) => name === 'twin',
+      isPeer: () => false,
+    });
+    context.after(() => responder.stop());
+    await responder.start();
+    responder.probe(['twin']);
+    return responder;
+  };
+  const first = await start(host);
+  await until('twin.local resolves', () => query('twin.local'));
+  const second = await start('127.0.2.22');
+  await until('the second cluster has noticed the conflict', () => second.isTaken('twin'));
+  assert.equal(first.isTaken('twin'), false);
 });

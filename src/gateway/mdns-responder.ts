@@ -1,4 +1,4 @@
-/** Publishes the names of services on the local network with multicast DNS. */
+/** Publishes the names of services, or of the cluster, on the local network with multicast DNS. */
 import { createSocket, type RemoteInfo, type Socket } from 'node:dgram';
 import { once } from 'node:events';
 import { BlockList } from 'node:net';
@@ -41,12 +41,19 @@ export interface MdnsResponderOptions {
   readonly bind: string;
   /** Returns a random number in [0, 1). */
   random(): number;
-  /** Returns whether a service with this name exists. */
-  isService(name: string): boolean;
+  /** Returns whether to publish this name, which is given without `.local`. */
+  isPublished(name: string): boolean;
+  /**
+   * Returns whether a Muster responder at this address may publish the same names. Otherwise its
+   * response is a conflict. Default: true.
+   */
+  isPeer?(address: string): boolean;
+  /** Shortens the TTL of the responses. */
+  readonly ttlSeconds?: number;
 }
 
 /**
- * Responds to queries for `NAME.local` with this node's address, for every service name that no
+ * Responds to queries for `NAME.local` with this node's address, for every published name that no
  * host owns.
  */
 export class MdnsResponder {
@@ -65,6 +72,7 @@ export class MdnsResponder {
   );
   #lastInterfaces = '';
   #cancelPoll: () => void = () => {};
+  #isStopped = false;
 
   constructor(options: MdnsResponderOptions) {
     this.#options = options;
@@ -75,10 +83,12 @@ export class MdnsResponder {
     await this.#pollInterfaces().catch(() => {
       this.#lastInterfaces = '';
     });
+    if (this.#isStopped) return this.stop();
     this.#cancelPoll = this.#options.clock.after(interfacePollMs, () => void this.start());
   }
 
   stop(): void {
+    this.#isStopped = true;
     this.#cancelPoll();
     for (const { socket } of this.#sockets.values()) socket.close();
     this.#sockets.clear();
@@ -91,8 +101,13 @@ export class MdnsResponder {
   probe(names: readonly string[]): void {
     for (const name of names) this.#isFree(`${name}.local`);
     for (const known of this.#probed.keys()) {
-      if (!this.#options.isService(serviceOf(known))) this.#probed.delete(known);
+      if (!this.#options.isPublished(labelOf(known))) this.#probed.delete(known);
     }
+  }
+
+  /** Returns whether another host has claimed the name, which is given without `.local`. */
+  isTaken(name: string): boolean {
+    return (this.#taken.get(`${name}.local`) ?? 0) > this.#options.clock.now();
   }
 
   async #pollInterfaces(): Promise<void> {
@@ -140,21 +155,32 @@ export class MdnsResponder {
     const message = isWithinRate() ? readMdns(bytes) : undefined;
     if (message === undefined) return;
     for (const { name, isGateway } of message.answers) {
+      const isPeer =
+        isGateway && (this.#isOwn(from.address) || (this.#options.isPeer?.(from.address) ?? true));
       const count = this.#waiting.get(name);
-      if (isGateway && count !== undefined) this.#waiting.set(name, count + 1);
-      if (!isGateway && this.#options.isService(serviceOf(name))) {
+      if (isPeer && count !== undefined) this.#waiting.set(name, count + 1);
+      if (!isPeer && this.#options.isPublished(labelOf(name))) {
         this.#taken.set(name, this.#options.clock.now() + conflictBackoffMs);
       }
     }
     for (const { name, type, isUnicast } of message.questions) {
-      if (!this.#options.isService(serviceOf(name)) || !this.#isFree(name)) continue;
+      if (!this.#options.isPublished(labelOf(name)) || !this.#isFree(name)) continue;
       if (from.port !== mdns.port) {
         // One packet with a forged source and many questions would otherwise be amplified.
         if (!isWithinRate()) return;
-        const response = mdnsResponse(name, iface.host, { id: message.id, type });
+        const response = mdnsResponse(
+          name,
+          iface.host,
+          { id: message.id, type },
+          this.#options.ttlSeconds,
+        );
         iface.socket.send(response, from.port, from.address, () => {});
       } else this.#respondLater(iface, name, isUnicast ? from.address : mdns.address);
     }
+  }
+
+  #isOwn(address: string): boolean {
+    return this.#sockets.has(address);
   }
 
   #respondLater({ socket, host }: InterfaceSocket, name: string, to: string): void {
@@ -164,8 +190,13 @@ export class MdnsResponder {
     clock.after(waitMinMs + random() * (waitMaxMs - waitMinMs), () => {
       const count = this.#waiting.get(name) ?? 0;
       this.#waiting.delete(name);
-      if (count >= responsesMax || !this.#isFree(name)) return;
-      socket.send(mdnsResponse(name, host), mdns.port, to, () => {});
+      if (this.#isStopped || count >= responsesMax || !this.#isFree(name)) return;
+      socket.send(
+        mdnsResponse(name, host, undefined, this.#options.ttlSeconds),
+        mdns.port,
+        to,
+        () => {},
+      );
     });
   }
 
@@ -176,7 +207,8 @@ export class MdnsResponder {
   #isFree(name: string): boolean {
     const now = this.#options.clock.now();
     if ((this.#taken.get(name) ?? 0) > now) return false;
-    this.#taken.delete(name);
+    // After a conflict, probe again, because the other host may still own the name.
+    if (this.#taken.delete(name)) this.#probed.delete(name);
     const probedAt = this.#probed.get(name);
     if (probedAt !== undefined) return now - probedAt > probeMs;
     this.#probed.set(name, now);
@@ -188,6 +220,6 @@ export class MdnsResponder {
 }
 
 /** Returns `web` for `web.local`, and an empty string for any other form of name. */
-function serviceOf(name: string): string {
+function labelOf(name: string): string {
   return /^([^.]+)\.local$/.exec(name)?.[1] ?? '';
 }

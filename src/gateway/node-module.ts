@@ -13,7 +13,7 @@ import { NodeGateway, serviceCertificate } from './node.ts';
 
 export function gatewayModule(
   context: NodeContext,
-  { gateways, serviceKeys, gatewayStore }: NodeWorkerDeps,
+  { gateways, serviceKeys, gatewayStore, driver }: NodeWorkerDeps,
   { link, worker }: { readonly link: LinkClient; readonly worker: Worker },
 ) {
   const { config, clock, log, credentials, identity } = context;
@@ -28,6 +28,10 @@ export function gatewayModule(
         return (await link.request('certify_service', request)).certificate_pem;
       }),
   });
+  const authFailures = {
+    tunnel: authFailureReporter(context, 'tunnel', () => link),
+    gateway: authFailureReporter(context, 'gateway', () => link),
+  };
   const gateway: NodeGateway = new NodeGateway({
     store: gatewayStore,
     servingPort: (key, routedPort) => worker.servingPort(key, routedPort),
@@ -43,7 +47,14 @@ export function gatewayModule(
       port: port === null ? null : Number(port),
     },
     certify: (service) => prefetch.get(service),
-    authFailed: authFailureReporter(context, 'tunnel', () => link),
+    authFailed: (listener, address) => authFailures[listener](address),
+    serviceUsed: (name) => link.send({ message_type: 'service_used', data: { name } }),
+    projectsChanged: (routes) =>
+      void driver
+        .setProjectRoutes?.({ nodeId: identity.nodeId, routes })
+        .catch((error: unknown) => {
+          log.warn('failed to update the project networks', { problem: String(error) });
+        }),
     portChanged: () => link.renew(),
   });
   const module: NodeModule = {
@@ -55,6 +66,7 @@ export function gatewayModule(
         void prefetch.run();
       },
       custom_certificates: (certificates) => gateway.setCustomCertificates(certificates),
+      gateway_credentials: (table) => gateway.setAccessTable(table),
       async access_log_request({ lines: count, service }) {
         const report = await gateway.report();
         if (report === null) return { connections: 0, services: {}, lines: [] };

@@ -63,6 +63,7 @@ async function testHome(context: TestContext) {
         credentials: () => credentials,
         certify: certificateFor,
         portChanged: () => {},
+        serviceUsed() {},
         authFailed: () => {},
       });
       last = gateway;

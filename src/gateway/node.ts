@@ -2,15 +2,18 @@
  * The daemon's side of the gateway: starts, configures, upgrades and stops the gateway process, and
  * obtains certificates for services.
  */
+
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { credentialsOf, validityOf } from '../cluster/identity/node/membership.ts';
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import { isValidAt, renewalDue } from '../cluster/pki/model/certificates.ts';
+import type { ProjectRoute } from '../drivers/network/projects/model/project-network.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
 import type { NodeContext } from '../platform/node/context.ts';
+import { type AccessTable, emptyAccessTable } from './model/access.ts';
 import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import {
@@ -23,6 +26,7 @@ import type {
   FromGateway,
   GatewayConfig,
   GatewayListenAddress,
+  GatewayListener,
   GatewayProcess,
   GatewayProcesses,
   GatewayStore,
@@ -49,10 +53,14 @@ export interface NodeGatewayDeps {
   credentials(): TlsCredentials;
   /** Returns the certificate for a service. Rejects if none is available at the moment. */
   certify(service: string): Promise<ServiceCertificate>;
+  /** Called with the project routes of each new table. */
+  projectsChanged?(routes: readonly ProjectRoute[]): void;
   /** Called when the gateway listens on a different port than before. */
   portChanged(): void;
-  /** Called when the gateway rejects a tunnel from this address. */
-  authFailed(address: string): void;
+  /** Called when the gateway rejects a credential from this address. */
+  authFailed(listener: GatewayListener, address: string): void;
+  /** Called at intervals while a service that scales to zero is in use. */
+  serviceUsed(service: string): void;
 }
 
 type Hello = Extract<FromGateway, { kind: 'here' }>;
@@ -66,6 +74,7 @@ export class NodeGateway {
   /** The table as the controller sent it. See `#currentRoutes`. */
   #routes: ServiceRoutes | null = null;
   #customCertificates: CustomCertificates | null = null;
+  #access = emptyAccessTable;
   #current: GatewayProcess | null = null;
   /** All connected gateway processes, including those that are draining. */
   readonly #all = new Set<GatewayProcess>();
@@ -79,6 +88,7 @@ export class NodeGateway {
   readonly #saved: Record<keyof GatewayConfig, unknown> = {
     routes: { services: [] },
     certificates: { certificates: [] },
+    access: emptyAccessTable,
   };
   /** Serialises writes to the store. They are separate from `#work`, so that a slow disk delays no route. */
   #saving: Promise<void> = Promise.resolve();
@@ -100,6 +110,8 @@ export class NodeGateway {
     await this.#enqueue(async () => {
       this.#routes = await this.#deps.store.read('routes');
       this.#customCertificates = await this.#deps.store.read('certificates');
+      this.#access = (await this.#deps.store.read('access')) ?? this.#access;
+      this.#saved.access = this.#access;
       this.#saved.routes = this.#routes ?? this.#saved.routes;
       this.#saved.certificates = this.#customCertificates ?? this.#saved.certificates;
       for (const gateway of await this.#deps.processes.find()) {
@@ -152,7 +164,10 @@ export class NodeGateway {
   setRoutes(received: ServiceRoutes): void {
     const routes = mergeRoutes(this.#routes, received);
     this.#routes = routes;
-    if (routes.is_tunnel_only) this.setCustomCertificates({ certificates: [] });
+    if (routes.is_tunnel_only) {
+      this.setCustomCertificates({ certificates: [] });
+      this.setAccessTable(emptyAccessTable);
+    }
     this.#save('routes', () => this.#routes);
     this.#applyRoutes();
   }
@@ -167,10 +182,12 @@ export class NodeGateway {
 
   #applyRoutes(): void {
     if (this.#routes === null) return;
+    this.#deps.projectsChanged?.(this.#routes.projects ?? []);
     void this.#enqueue(async () => {
       const routes = this.#currentRoutes();
       if (this.#current !== null) this.#current.send({ kind: 'routes', routes });
-      if (routes.services.length === 0 && !routes.links?.length) this.#retire();
+      if (routes.services.length === 0 && !routes.links?.length && !routes.projects?.length)
+        this.#retire();
       else if (this.#current === null) await this.#launch(null);
     });
   }
@@ -203,6 +220,15 @@ export class NodeGateway {
     this.#customCertificates = own;
     this.#save('certificates', () => this.#customCertificates);
     void this.#enqueue(async () => this.#current?.send({ kind: 'own_certificates', own }));
+  }
+
+  setAccessTable(access: AccessTable): void {
+    this.#access = access;
+    this.#save('access', () => this.#access);
+    void this.#enqueue(async () => {
+      // Include draining gateways, whose open connections can still send requests.
+      for (const gateway of this.#all) gateway.send({ kind: 'access', access });
+    });
   }
 
   credentialsChanged(): void {
@@ -284,6 +310,7 @@ export class NodeGateway {
         published: old?.published ?? [],
         credentials: credentials(),
         routes,
+        access: this.#access,
       });
       const cancel = clock.after(responseTimeoutMs, () =>
         reject(new Error('the gateway process did not respond')),
@@ -341,7 +368,9 @@ export class NodeGateway {
           const { port, problem } = message;
           this.#deps.log.warn('cannot listen on published port', { port, problem });
         } else if (message.kind === 'auth_failed') {
-          this.#deps.authFailed(message.address);
+          this.#deps.authFailed(message.listener ?? 'tunnel', message.address);
+        } else if (message.kind === 'service_used') {
+          this.#deps.serviceUsed(message.service);
         } else if (message.kind === 'handover_failed') {
           const { problem } = message;
           this.#deps.log.warn('gateway port handover failed; connections may be reset', {

@@ -7,6 +7,7 @@ import type {
   DetachedProcesses,
   UncaughtErrorReport,
 } from '../lib/ports/process.ts';
+import type { AccessTable } from './model/access.ts';
 import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
@@ -29,6 +30,9 @@ export interface GatewayListenAddress {
   readonly ownPorts: readonly number[];
 }
 
+/** What a client failed to authenticate for: a tunnel between gateways, or a service with `--auth`. */
+export type GatewayListener = 'tunnel' | 'gateway';
+
 /** A message from the daemon to the gateway process. */
 export type ToGateway =
   /** The first message to a newly started gateway. */
@@ -45,7 +49,10 @@ export type ToGateway =
       readonly published: readonly number[];
       readonly credentials: TlsCredentials;
       readonly routes: ServiceRoutes;
+      /** Absent if the daemon has an older version. */
+      readonly access?: AccessTable;
     }
+  | { readonly kind: 'access'; readonly access: AccessTable }
   | { readonly kind: 'credentials'; readonly credentials: TlsCredentials }
   | { readonly kind: 'routes'; readonly routes: ServiceRoutes }
   /** Custom certificates, served instead of cluster-issued ones for the names that they cover. */
@@ -91,8 +98,9 @@ export type FromGateway =
   | { readonly kind: 'port_taken'; readonly port: number; readonly problem: string }
   /** A retiring gateway could not route new connections to its replacement. */
   | { readonly kind: 'handover_failed'; readonly problem: string }
-  /** The gateway rejected a tunnel from this address. */
-  | { readonly kind: 'auth_failed'; readonly address: string }
+  /** The gateway rejected a credential from this address. An older gateway names no listener. */
+  | { readonly kind: 'auth_failed'; readonly address: string; readonly listener?: GatewayListener }
+  | { readonly kind: 'service_used'; readonly service: string }
   | { readonly kind: 'certificate_wanted'; readonly service: string }
   | { readonly kind: 'report'; readonly report: GatewayReport };
 
@@ -103,6 +111,7 @@ export type GatewayProcesses = DetachedProcesses<ToGateway, FromGateway>;
 export interface GatewayConfig {
   readonly routes: ServiceRoutes;
   readonly certificates: CustomCertificates;
+  readonly access: AccessTable;
 }
 
 /** Stores the gateway's configuration durably, so that it can start without a controller. */
@@ -118,4 +127,18 @@ export interface GatewayStore {
 export interface ServiceKeys {
   read(service: string): Promise<string | undefined>;
   write(service: string, pem: string): Promise<void>;
+}
+
+/** An ACME certificate authority. */
+export interface AcmeIssuer {
+  readonly directoryUrl: string;
+  /** Whether it uses DNS-01 challenges. Otherwise gateways respond to HTTP-01 challenges. */
+  readonly usesDns: boolean;
+  /** Resolves with the certificate chain as PEM. Rejects with the reason that the CA gave. */
+  issue(order: {
+    readonly domain: string;
+    readonly accountKeyPem: string;
+    /** The private key of the certificate. */
+    readonly keyPem: string;
+  }): Promise<string>;
 }

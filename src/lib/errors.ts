@@ -24,6 +24,7 @@ export const errorMeanings = {
   NOT_FOUND: { httpStatus: 404, grpcStatus: 5, exitCode: 6 },
   METHOD_NOT_ALLOWED: { httpStatus: 405, grpcStatus: 12, exitCode: 2 },
   CONFLICT: { httpStatus: 409, grpcStatus: 9, exitCode: 1 },
+  DATA_LOSS: { httpStatus: 410, grpcStatus: 15, exitCode: 1 },
   PAYLOAD_TOO_LARGE: { httpStatus: 413, grpcStatus: 8, exitCode: 2 },
   UNSATISFIABLE: { httpStatus: 422, grpcStatus: 9, exitCode: 1 },
   RESOURCE_EXHAUSTED: { httpStatus: 429, grpcStatus: 8, exitCode: 1 },

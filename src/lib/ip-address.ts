@@ -104,3 +104,8 @@ export function splitHostPort(text: string): Address | undefined {
 export function addressText({ host, port }: Address): string {
   return host.includes(':') ? `[${host}]:${port}` : `${host}:${port}`;
 }
+
+/** Whether a canonical address is in 127.0.0.0/8 or is ::1. */
+export function isLoopback(address: string): boolean {
+  return address.startsWith('127.') || address === '::1';
+}

@@ -16,6 +16,10 @@ export interface TarEntry {
   readonly sizeBytes: number;
   /** Permission bits. */
   readonly mode: number;
+  /** The setuid, setgid and sticky bits. */
+  readonly specialMode: number;
+  readonly uid: number;
+  readonly gid: number;
   /** Modification time, in seconds since 1970. */
   readonly changedAt: number;
   /** Offset of the content in the archive. */
@@ -224,7 +228,10 @@ function toEntry(header: Header, offsetBytes: number, input: RawInput): TarEntry
     : header.linkname || '';
   if (Math.max(name.length, link.length) > pathBytesMax) throw nameTooLong();
   const changedAt = header.mtime.getTime() / 1000 || 0;
-  return { name, type, link, sizeBytes, mode: header.mode & 0o777, changedAt, offsetBytes };
+  const modes = { mode: header.mode & 0o777, specialMode: header.mode & 0o7000 };
+  const idOf = (key: 'uid' | 'gid') => Number(pax.get(key) ?? header[key]) || 0;
+  const owner = { uid: idOf('uid'), gid: idOf('gid') };
+  return { name, type, link, sizeBytes, ...modes, ...owner, changedAt, offsetBytes };
 }
 
 /** Recovers the original bytes of a PAX value that tar-stream has decoded as UTF-8. */

@@ -61,8 +61,11 @@ function inlineReferences(schema: TSchema): object {
 export function findViolation(schema: TSchema, value: unknown): Violation | null {
   const validator = validatorFor(schema);
   if (validator(value)) return null;
-  // For a union, the first error is that of its first alternative.
-  const [error] = validator.errors ?? [];
+  // For a union, the first error is that of its first alternative. For a union of a list and a map, report
+  // the error of the form that the value has.
+  const [first, second] = validator.errors ?? [];
+  const isMap = first?.keyword === 'type' && first.schema === 'array' && isObject(first.data);
+  const error = (isMap && second?.schema !== 'null' && second) || first;
   // Clear the errors, or the validator would retain the rejected value until its next call.
   validator.errors = null;
   if (error === undefined) throw new Error('Ajv rejected a value without reporting an error');

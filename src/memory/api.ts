@@ -38,7 +38,14 @@ export const NodeMemory = namedObject('NodeMemory', {
 });
 export type NodeMemoryView = Wire<typeof NodeMemory>;
 
-export const MemoryAccess = namedObject('MemoryAccess', memoryAccessFields);
+export const MemoryAccess = namedObject('MemoryAccess', {
+  ...memoryAccessFields,
+  warning: Type.Optional(
+    Type.String({
+      description: 'set if a new replicated region needs a copy on the only controller',
+    }),
+  ),
+});
 export type MemoryAccessView = Wire<typeof MemoryAccess>;
 
 export const memory = defineEndpoints('memory', {
@@ -63,6 +70,11 @@ export const memory = defineEndpoints('memory', {
           description: 'free memory required',
         }),
         node: Type.String({ maxLength: 64, description: 'consider only this node' }),
+        replicas: Type.Integer({
+          minimum: 1,
+          maximum: 2,
+          description: 'number of replicas that the new region will have',
+        }),
         allow_untrusted: Type.Boolean({
           description:
             'also consider untrusted nodes, which can read and change the region but not replicate it',

@@ -1,6 +1,7 @@
 /** Controller module for remote memory: region placement, access checks and replica records. */
 
 import type { Identities } from '../accounts/controller/identities.ts';
+import type { Controllers } from '../cluster/controllers/controller.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
 import { toMusterError } from '../lib/errors.ts';
@@ -12,6 +13,7 @@ import { ReplicaRecords } from './controller/replica-records.ts';
 
 interface MemoryModuleDeps {
   readonly ca: ClusterCa;
+  readonly controllers: Pick<Controllers, 'view'>;
   readonly enrolment: Enrolment;
   readonly identities: Identities;
   readonly queue: Queue;
@@ -19,7 +21,7 @@ interface MemoryModuleDeps {
 
 export function memoryModule(
   { store, clock, log }: ControllerContext,
-  { ca, enrolment, identities, queue }: MemoryModuleDeps,
+  { ca, controllers, enrolment, identities, queue }: MemoryModuleDeps,
 ): ControllerModule {
   const replicas = new ReplicaRecords(store);
   const memory = new Memory({
@@ -32,6 +34,10 @@ export function memoryModule(
     record: (nodeId) => enrolment.node(nodeId),
     members: () => enrolment.listNodes().filter(({ state }) => state === 'active'),
     caPem: () => ca.facts.ca_pem,
+    soleController() {
+      const [voter, ...others] = controllers.view().controllers.filter((each) => each.voter);
+      return others.length === 0 ? (voter?.id ?? null) : null;
+    },
   });
   return {
     start: () => replicas.start(),

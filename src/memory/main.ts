@@ -31,6 +31,7 @@ import {
   Replication,
 } from './model/replication.ts';
 import type { ForwardedResponse } from './model/session-state.ts';
+import { LossMarker } from './persistence/loss-marker.ts';
 import { RegionStore } from './persistence/region-store.ts';
 import {
   defaultMemoryPort,
@@ -104,6 +105,7 @@ class RunningMemory {
   #regions: Regions | null = null;
   #memoryServer: MemoryServer | null = null;
   #store: RegionStore | null = null;
+  #lossMarker: LossMarker | null = null;
   #gpu: CudaMemory | null = null;
   /** How many seconds the GPU process has had no regions and no connections. */
   #idleSeconds = 0;
@@ -221,8 +223,15 @@ class RunningMemory {
   /** Closes the server and the store, and lets the process exit. Never rejects. */
   async #end(): Promise<void> {
     this.#memoryServer?.close();
+    await this.#updateLossMarker();
     await this.#store?.close();
     this.#ended.resolve();
+  }
+
+  /** Never rejects. */
+  async #updateLossMarker(): Promise<void> {
+    const regions = this.#regions;
+    if (regions) await this.#lossMarker?.update(regions.count > regions.persistent.count);
   }
 
   /** Exits once the process has no regions and no clients, because a daemon may never reconnect. */
@@ -247,7 +256,7 @@ class RunningMemory {
       return;
     }
     regions.lentBytes = message.lentBytes;
-    if (message.hasLost) regions.unknown = memoryErrors.CORRUPT;
+    if (message.hasLost || this.#lossMarker?.wasFound) regions.unknown = memoryErrors.CORRUPT;
     const memoryServer = new MemoryServer({
       regions,
       clock: this.#clock,
@@ -309,6 +318,7 @@ class RunningMemory {
         this.#send({ kind: 'problem', problem, details }),
     });
     this.#store = store;
+    this.#lossMarker = new LossMarker(this.#home);
     regions.replicas = this.#replicasOf(regions, nodeId);
     return regions;
   }
@@ -381,6 +391,7 @@ class RunningMemory {
     const text = `${use.lentBytes} ${use.usedBytes} ${use.regions}`;
     if (text !== this.#reportedUsage) this.#send({ kind: 'use', use });
     this.#reportedUsage = text;
+    void this.#updateLossMarker();
     // Exit when idle: a CUDA context uses several hundred MiB of GPU memory, and after a GPU reset
     // only a new process can use the device.
     this.#idleSeconds = this.#gpu !== null && this.#isEmpty ? this.#idleSeconds + 1 : 0;

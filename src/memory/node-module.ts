@@ -86,7 +86,7 @@ export function memoryModule(
         const memory = isGpu ? vram : ram;
         if (isGpu) await memory.ready();
         const { port, use } = memory;
-        if (port === 0) throw notLent();
+        if (port === 0) throw memory.isLending ? notRunning() : notLent();
         const ticket = memory.ticketFor(principal);
         const holding = handle === undefined ? {} : { holding: await memory.roleOf(handle) };
         const { raw } = new X509Certificate(credentials().certificatePem);
@@ -173,6 +173,12 @@ function authRequest(
 ): DataOf<'auth_request'> {
   if (request.kind === 'node') return { node_id: request.nodeId };
   return request.kind === 'key' ? { key: request.key } : { name: request.name };
+}
+
+function notRunning(): MusterError {
+  return new MusterError('UNAVAILABLE', "the node's memory server is not running", {
+    suggestion: 'retry shortly, or run `muster logs` on the node',
+  });
 }
 
 function notLent(): MusterError {

@@ -279,9 +279,9 @@ for (const kind of ['mem', 'gpu'] as const) {
     if (isForGpu) await memory.ready();
     await until('a new process is listening', () => memory.port > 0);
     const later = await home.client(memory);
-    const lost = { code: 'NOT_FOUND', message: /this node lost its regions/ };
+    const lost = { code: 'DATA_LOSS', message: /this node lost its regions/ };
     await assert.rejects(later.request(commands.READ, handle, encodeRead(0, 1)), lost);
-    await assert.rejects(later.request(commands.FREE, handle), lost);
+    await assert.rejects(later.request(commands.FREE, handle), { ...lost, code: 'NOT_FOUND' });
     later.close();
     // The next daemon cleans up after the killed process.
     await home.daemon(ownVersion, 64 * megabyte, isForGpu);

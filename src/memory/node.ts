@@ -97,6 +97,11 @@ export class NodeMemory {
     return this.#port;
   }
 
+  /** Whether the node lends host memory, even if its process is restarting. */
+  get isLending(): boolean {
+    return this.#deps.lentBytes > 0;
+  }
+
   get use(): MemoryUsage {
     return this.#use;
   }
@@ -375,5 +380,6 @@ const codes: Readonly<Partial<Record<string, number>>> = {
   UNAUTHENTICATED: memoryErrors.DENIED,
   PERMISSION_DENIED: memoryErrors.DENIED,
   NOT_FOUND: memoryErrors.NOTFOUND,
+  DATA_LOSS: memoryErrors.CORRUPT,
   RESOURCE_EXHAUSTED: memoryErrors.NOMEM,
 };

@@ -1,6 +1,6 @@
 /** Writes root's record of the lending rules. Only the CLI and the start of a node run this code. */
 import { join } from 'node:path';
-import type { OwnerChange } from '../cluster/lending/model/approval.ts';
+import { changedShares, type OwnerChange } from '../cluster/lending/model/approval.ts';
 import {
   changedRules,
   type LendingRules,
@@ -47,12 +47,10 @@ export async function withApproval<Result>(
 }
 
 async function changed(home: string, rules: Rules, change: OwnerChange): Promise<Rules> {
-  const { directories = [] } = rules;
-  if ('unshare' in change)
-    return { ...rules, directories: directories.filter((path) => path !== change.unshare) };
+  if ('unshare' in change) return { ...rules, ...changedShares(rules, change) };
   if ('share' in change) {
-    const path = await new HostDirectories([home]).shareable(change.share);
-    return { ...rules, directories: [...new Set([...directories, path])] };
+    const share = await new HostDirectories([home]).shareable(change.share, change.isWritable);
+    return { ...rules, ...changedShares(rules, { ...change, share }) };
   }
   const now = createSystemClock().wallNow();
   const { off_until } = changedRules(unrestrictedLending, change.rules, now, anyMachine);
@@ -79,7 +77,8 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
   const directories = (rules.directories ?? []).filter(
     (path) => isTrusted || shared.includes(path),
   );
-  await approvedRulesFile(home).write({ ...rules, directories });
+  const { writable_directories: _writable, privileged: _privileged, ...readOnly } = rules;
+  await approvedRulesFile(home).write({ ...(isTrusted ? rules : readOnly), directories });
   if (run.stat(legacySharesName)) await run.remove(legacySharesName);
 }
 

@@ -7,8 +7,15 @@
 
 import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
+import type { SharedPath } from '../cluster/inventory/ports.ts';
 import type { LendingRules } from '../cluster/lending/model/rules.ts';
+import { BuildOptions } from '../drivers/container/model/build-options.ts';
+import { ContainerOptions } from '../drivers/container/model/container-options.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
+import {
+  ProjectNetwork,
+  ProjectRoutes,
+} from '../drivers/network/projects/model/project-network.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -19,6 +26,7 @@ import type {
   SentImage,
 } from '../drivers/ports.ts';
 import type { PtyExit } from '../drivers/pty/ports.ts';
+import { VolumeJob } from '../drivers/volumes/model/jobs.ts';
 import type { LogFields, LogLevel } from '../lib/ports/log.ts';
 import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
 import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts';
@@ -60,7 +68,8 @@ const launch = fields({
   key,
   directory,
   command: Texts,
-  env: Type.Record(matching('^[A-Za-z_][A-Za-z0-9_]*$'), Text),
+  /** The drivers validate the names. */
+  env: Type.Record(matching('^[^=\\s\\u0000]+$'), Text),
   stdin: Flag,
   isolationLevel: Count,
   network: Type.Enum([...networkModes]),
@@ -69,6 +78,8 @@ const launch = fields({
   ...optional({
     account: Text,
     entrypoint: Texts,
+    container: ContainerOptions,
+    privileged: Flag,
     image: matching('^[A-Za-z0-9][A-Za-z0-9:._-]*$'),
     secrets: Type.Record(
       matching('^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$'),
@@ -77,11 +88,20 @@ const launch = fields({
     volumes: Type.Record(AbsolutePath, Name),
     existingVolumes: Type.Array(Name),
     mounts: Type.Record(AbsolutePath, AbsolutePath),
+    mountOptions: Type.Record(
+      AbsolutePath,
+      fields({
+        ...optional({ readOnly: Flag, subpath: Text, noCopy: Flag, seed: Name }),
+        ...optional({ writable: Flag, create: Flag, share: AbsolutePath }),
+      }),
+    ),
+    files: Type.Array(AbsolutePath),
     caches: Type.Record(AbsolutePath, Name),
     workdir: AbsolutePath,
     terminal: Flag,
     ports: Type.Array(fields({ host: Port, container: Port, ...optional({ name: Name }) })),
     links: Type.Record(Name, Port),
+    project: ProjectNetwork,
     gpus: Type.Array(Name),
     devices: Type.Array(AbsolutePath),
     memoryBytes: Amount,
@@ -92,7 +112,8 @@ const launch = fields({
     diskBytes: Amount,
     leaseMs: Amount,
   }),
-} satisfies Record<keyof Launch, TSchema>);
+  // The daemon must not choose a namespace to join.
+} satisfies Record<Exclude<keyof Launch, 'joinedNetwork'>, TSchema>);
 
 /** The privileged process stores an assignment for the next daemon, and reads only its key. */
 const assignment = Type.Unsafe<Assignment>(Type.Object({ taskId: TaskId, attempt: Count }));
@@ -159,8 +180,13 @@ export const privilegedOperations = {
   'driver.check': operation(fields({ key, command: Texts, timeoutMs: Amount })).returns<
     string | null
   >(),
+  'driver.setProjectRoutes': operation(
+    fields({ nodeId: Text, routes: ProjectRoutes }),
+  ).returns<void>(),
   'driver.ownerOf': operation(fields({ pid: Count })).returns<AttemptKey | undefined>(),
   'driver.removeVolume': operation(fields({ name: Name })).returns<void>(),
+  /** `VolumeJobs.run`. The privileged process finds the repository's share itself. */
+  'driver.runVolumeJob': operationWithBody(fields({ job: VolumeJob })).returns<WithBody>(),
   'driver.removeCache': operation(fields({ name: Name })).returns<void>(),
   /** `pull` identifies this call in the `image.*` callbacks. */
   'driver.pullImage': operation(
@@ -169,7 +195,11 @@ export const privilegedOperations = {
       name: matching('^[^\\u0000-][^\\u0000]*$'),
       isolationLevel: Count,
       hasPeers: Flag,
-      ...optional({ archiveSha256: matching('^[0-9a-f]{64}$'), account: Text }),
+      ...optional({
+        archiveSha256: matching('^[0-9a-f]{64}$'),
+        account: Text,
+        build: BuildOptions,
+      }),
     }),
   ).returns<string>(),
   'driver.findImage': operation(fields({ name: Text })).returns<HeldImage | null>(),
@@ -241,8 +271,11 @@ export const privilegedOperations = {
   'terminal.close': operation(fields({ id: Count })).returns<void>(),
 
   // `SharedDirectories`
-  'shares.shareable': operation(fields({ path: Text })).returns<string>(),
-  'shares.find': operation(fields({ path: Text, shared: Texts, isWhole: Flag })).returns<string>(),
+  'shares.shareable': operation(fields({ path: Text, isWritable: Flag })).returns<string>(),
+  /** Uses the directories that root has approved. `source` must be a host path. */
+  'shares.find': operation(
+    fields({ source: AbsolutePath, writable: Flag, create: Flag, isWhole: Flag }),
+  ).returns<SharedPath>(),
 
   // `HostAccounts`
   'accounts.isLockedOrExpired': operation(fields({ account })).returns<boolean>(),

@@ -1,5 +1,5 @@
 /** API schemas and endpoints for services and the access log. */
-import { gatewayLimits } from '../gateway/limits.ts';
+import { GatewaySettings } from '../gateway/model/settings.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
   actionEndpointsFor,
@@ -14,7 +14,6 @@ import {
 import { platformLimits } from '../platform/limits.ts';
 import { Spec, State } from '../tasks/api/tasks.ts';
 import { TaskSpec } from '../tasks/model/spec.ts';
-import { ComposeProject } from './compose/model/project.ts';
 import { serviceLimits } from './limits.ts';
 import { serviceStates } from './model/service.ts';
 
@@ -29,7 +28,7 @@ export const Service = namedObject('Service', {
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
   replicas: Type.Integer({ minimum: 0, description: 'desired number of replicas' }),
   each_node: Type.Boolean({ description: 'whether one replica runs on every matching node' }),
-  sticky: Type.Boolean({ description: 'whether a cookie keeps each client on one replica' }),
+  ...GatewaySettings.properties,
   ready: Type.Integer({ minimum: 0, description: 'number of ready replicas' }),
   url: nullable(Type.String({ description: 'null if the service has no public port' })),
   private_ports: Type.Array(Type.String(), {
@@ -96,7 +95,7 @@ const eachNode = Type.Boolean({
   description: 'run one replica on every matching node instead of a fixed number',
 });
 
-const adopt = Type.Boolean({
+export const adopt = Type.Boolean({
   description: 'take over services and volumes that belong to another Compose project, or to none',
 });
 
@@ -139,19 +138,14 @@ export const services = defineEndpoints('services', {
     summary: 'Create or update a service',
     description:
       'If the service exists, this starts a rolling update, which is rolled back if the new replicas do not ' +
-      'become ready. An unchanged spec has no effect.',
+      'become ready. An unchanged spec has no effect. Omitted gateway settings, such as `auth`, keep their values.',
     role: 'owner',
     input: {
       name,
       replicas: Type.Optional(replicas),
       each_node: Type.Optional(eachNode),
-      sticky: Type.Optional(
-        Type.Boolean({
-          description: 'keep each client on one replica with a cookie; default: unchanged',
-        }),
-      ),
+      ...optional(GatewaySettings.properties),
       spec: refTo(Spec),
-      project: Type.Optional(ComposeProject),
       adopt: Type.Optional(adopt),
       dry_run: Type.Optional(
         Type.Boolean({
@@ -166,44 +160,13 @@ export const services = defineEndpoints('services', {
       ...(dryRun && { details: 'dry run' }),
     }),
   }),
-  checkProject: endpoint({
-    route: 'POST /services/check-project',
-    summary: 'Check all services of a Compose project for conflicts before deploying any of them',
-    description:
-      'Returns 409 if a service, a volume or a secret belongs to another project or to none. ' +
-      'The request changes nothing.',
-    role: 'owner',
-    input: {
-      project: ComposeProject,
-      services: Type.Array(
-        Type.Object(
-          {
-            name,
-            replicas: Type.Optional(replicas),
-            each_node: Type.Optional(eachNode),
-            spec: refTo(Spec),
-          },
-          closed,
-        ),
-        { maxItems: gatewayLimits.servicesMax },
-      ),
-      secrets: Type.Optional(
-        Type.Array(Id, {
-          maxItems: serviceLimits.secretsMax,
-          description: 'names of the secrets that the deploy sets',
-        }),
-      ),
-      adopt: Type.Optional(adopt),
-    },
-    output: Type.Object({}),
-  }),
   update: endpoint({
     route: 'POST /services/:id/update',
-    summary: 'Update part of a service spec',
+    summary: 'Update part of a service spec, or its gateway settings',
     description:
       'Omitted fields keep their values. Environment variables, resources and requirements are merged by key.',
     role: 'owner',
-    input: { id: Id, change: SpecChange },
+    input: { id: Id, ...optional({ change: SpecChange, ...GatewaySettings.properties }) },
     output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.update', subject: id }),
   }),

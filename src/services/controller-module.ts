@@ -1,14 +1,26 @@
 /** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
 
-import type { Gateways } from '../gateway/controller/reports.ts';
-import { tunnelRoutes } from '../gateway/model/routes.ts';
+import {
+  tunnelRoutes,
+  withoutPortOptions,
+  withoutProtectedRoutes,
+} from '../gateway/model/routes.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
+import type { FileOperations } from '../tasks/controller/files.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
-import type { TaskOperations } from '../tasks/controller/tasks.ts';
+import type { OwnerOf } from '../tasks/model/scheduler/active-task.ts';
 import { services as serviceEndpoints } from './api.ts';
-import { type ImageByDigest, ServiceOperations } from './controller/operations.ts';
+import { projects as projectEndpoints } from './compose/api.ts';
+import { ProjectOperations } from './compose/controller/projects.ts';
+import {
+  type ImageByDigest,
+  ServiceOperations,
+  type ServiceOperationsDeps,
+} from './controller/operations.ts';
 import { Services } from './controller/services.ts';
+import type { Secrets } from './secrets/controller.ts';
 import type { Volumes } from './volumes/controller.ts';
 
 export interface ServicesAdapters {
@@ -17,12 +29,18 @@ export interface ServicesAdapters {
 
 interface ServicesDeps {
   readonly volumes: Volumes;
-  later(): { readonly queue: Queue; readonly tasks: TaskOperations; readonly gateways: Gateways };
+  onRoutesChanged(this: void): void;
+  later(): {
+    readonly queue: Queue;
+    readonly secrets: Secrets;
+    readonly files: FileOperations;
+    readonly ownerOf: OwnerOf;
+  } & Pick<ServiceOperationsDeps, 'tasks' | 'gateways' | 'hosts' | 'acme'>;
 }
 
 export function servicesModule(
   context: ControllerContext & ServicesAdapters,
-  { volumes, later }: ServicesDeps,
+  { volumes, onRoutesChanged, later }: ServicesDeps,
 ) {
   const { store, clock, random, imageByDigest } = context;
   const services = new Services({
@@ -31,16 +49,24 @@ export function servicesModule(
     random,
     wake: () => later().queue.wake(),
     addressOf: (nodeId) => later().queue.addressOf(nodeId),
-    publishRoutes: () => later().queue.links.nodeIds.forEach(sendRoutes),
+    publishRoutes() {
+      later().queue.links.nodeIds.forEach(sendRoutes);
+      onRoutesChanged();
+    },
   });
 
-  function routesFor(nodeId: string): OutgoingMessage[] {
+  function routesFor(
+    nodeId: string,
+    registration = later().queue.dispatcher.node(nodeId)?.registration,
+  ): OutgoingMessage[] {
     const { routes } = services;
     if (routes === null) return [];
-    const isUntrusted = later().queue.dispatcher.node(nodeId)?.isUntrusted !== false;
-    return [
-      { message_type: 'service_routes', data: isUntrusted ? tunnelRoutes(routes, nodeId) : routes },
-    ];
+    if (later().queue.dispatcher.node(nodeId)?.isUntrusted !== false)
+      return [{ message_type: 'service_routes', data: tunnelRoutes(routes, nodeId) }];
+    const features = registration?.features ?? [];
+    const guarded = features.includes(gatewayAuthFeature) ? routes : withoutProtectedRoutes(routes);
+    const data = features.includes('port_options') ? guarded : withoutPortOptions(guarded);
+    return [{ message_type: 'service_routes', data }];
   }
 
   function sendRoutes(nodeId: string): void {
@@ -56,9 +82,13 @@ export function servicesModule(
         volumes,
         clock,
         imageByDigest,
+        stableName: context.stableName,
       });
       endpoints.add(serviceEndpoints, operations.endpoints);
+      const projects = new ProjectOperations({ ...later(), operations, services, volumes, clock });
+      endpoints.add(projectEndpoints, projects.endpoints);
     },
+    linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
     onRegister: routesFor,
     onMemberChanged: ({ id }) => sendRoutes(id),
   };

@@ -147,6 +147,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
   const { accountBytesMax } = fileRetention;
   const uploads = new Uploads({ blobs, clock, accountBytesMax, neededFiles });
   const stdin: StdinSpool = new StdinSpool({
+    hasSeveralControllers: context.hasSeveralControllers,
     directory: stdinDirectory,
     queue,
     clock,

@@ -131,8 +131,8 @@ export const taskLimits = {
    * task fails so that it cannot bring down more nodes.
    */
   crashedNodesMax: 2,
-  /** Listening ports per task. */
-  portsPerTaskMax: 8,
+  /** Listening ports per task. Each port of a range counts. */
+  portsPerTaskMax: 512,
   /** Length of a port name. */
   portNameLengthMax: 32,
   /** Connections to task ports that one controller proxies. One caller may use half. */
@@ -184,8 +184,8 @@ export const taskLimits = {
   cachesPerTaskMax: 16,
   /** Caches per node that the scheduler tracks. The oldest entries are dropped first. */
   trackedCachesMax: 1000,
-  /** Volumes per task. */
-  volumesPerTaskMax: 16,
+  /** Entries in each of a task's `volumes`, `mounts` and `files`. */
+  mountsPerTaskMax: 64,
   /** Secrets per task. */
   secretsPerTaskMax: 16,
   /**
@@ -206,6 +206,11 @@ export const taskLimits = {
    * Streamed stdin data that the task's node has not yet read. At the limit, the sender is paused.
    */
   stdinBufferBytesMax: 64 << 20,
+  /**
+   * Streamed stdin that the client keeps in memory to send again after a change of leader. If more
+   * has been sent and the stream is still open, the task is cancelled.
+   */
+  stdinReplayBytesMax: 16 << 20,
   /**
    * How long a process that reads streamed stdin waits for the sender. After this time, the task is
    * cancelled.

@@ -63,8 +63,8 @@ export function tasksModule(
     secretsOf: (key) => fetchSecrets(link, key),
     requestRegionAccess: ({ taskId: task_id, attempt }, region) =>
       link.request('region_access_request', { task_id, attempt, ...region }),
-    sharedDirectory: (path, isWhole) =>
-      adapters.sharedDirectories.find(path, lending.state.rules.directories ?? [], isWhole),
+    sharedDirectory: (mount, isWhole) =>
+      adapters.sharedDirectories.find(mount, lending.state.rules, isWhole),
     onDiskUnwritable: () => void metricsSampler.reportNow(),
     register: () => link.renew(),
     send: (message) => link.send(message),

@@ -222,6 +222,15 @@ test('approves a join request, and the new node serves the console', async () =>
   await otherTab.close();
 });
 
+test('the upgrade dialog reports the result for each node', async () => {
+  await page.getByRole('button', { name: 'Upgrade…' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Upgrade', exact: true }).click();
+  const results = page.getByRole('table', { name: 'Upgrade results' });
+  await results.getByText('it is the leader').waitFor();
+  assert.equal(await results.getByText(/^(up to date|skipped)$/).count(), 2);
+  await page.getByRole('button', { name: 'Done' }).click();
+});
+
 test('makes a node untrusted and explains the effects', async () => {
   await page.getByRole('row').nth(2).getByRole('link').click();
   await page.getByRole('button', { name: 'Untrust…' }).click();

@@ -128,3 +128,32 @@ test('without a controller, a node shows its local view of the fleet and later r
   await page.getByText(/Controller unreachable/).waitFor({ state: 'detached' });
   await page.getByText('2 of 2').waitFor();
 });
+
+test('an admin adds a controller and transfers the leadership, and the session continues', async () => {
+  await page.goto(`${second.origin}/settings/controllers`);
+  await page.getByText('Add two controllers').waitFor();
+  await page.getByRole('button', { name: 'Add controller…' }).click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByRole('option').nth(1).waitFor({ state: 'attached' });
+  await dialog.getByLabel('Node').selectOption({ index: 1 });
+  await dialog.getByRole('button', { name: 'Add' }).click();
+  await dialog.waitFor({ state: 'detached' });
+  await page.getByText(/is a standby/).waitFor();
+
+  const tasks = await page.context().newPage();
+  await tasks.goto(`${second.origin}/tasks`);
+  await tasks.getByRole('row', { name: /afterwards/ }).waitFor();
+  await page.bringToFront();
+  await page.getByRole('button', { name: 'Make leader…' }).click();
+  await dialog.getByRole('button', { name: 'Transfer' }).click();
+  await page.getByRole('row', { name: /leader .*127\.0\.11\.3/ }).waitFor();
+  await controller.muster('run', '--detach', '--name', 'new-leader', '--', 'true');
+  await tasks.getByRole('row', { name: /new-leader/ }).waitFor();
+  await tasks.close();
+
+  const former = page.getByRole('row', { name: /standby/ });
+  await former.getByRole('button', { name: 'Remove…' }).click();
+  await dialog.getByRole('textbox').fill(await dialog.locator('code').innerText());
+  await dialog.getByRole('button', { name: 'Remove' }).click();
+  await page.getByText('Add two controllers').waitFor();
+});

@@ -28,8 +28,13 @@ export interface MusterHome {
 
 /**
  * @param controller Address of the controller to join. If omitted, the node creates a new cluster.
+ * @param settings Further environment variables.
  */
-export async function startMuster(bind: string, controller?: string): Promise<MusterHome> {
+export async function startMuster(
+  bind: string,
+  controller?: string,
+  settings: Readonly<Record<string, string>> = {},
+): Promise<MusterHome> {
   const home = await mkdtemp(join(tmpdir(), 'muster-browser-'));
   // Drop the variables that npm and the test runner add, to resemble a user's environment.
   const inherited = Object.entries(process.env).filter(([name]) => !/^(npm|NODE)_/.test(name));
@@ -39,6 +44,7 @@ export async function startMuster(bind: string, controller?: string): Promise<Mu
     ...Object.fromEntries(inherited),
     MUSTER_HOME: home,
     MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
+    ...settings,
   };
   const muster = async (...args: readonly string[]) => {
     if (canRunInProcess(args)) {

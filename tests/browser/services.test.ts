@@ -52,6 +52,30 @@ test('deploys a service with a secret and a volume', async () => {
   assert.deepEqual(pageErrors, []);
 });
 
+test('exports a volume, imports it under another name and backs it up', async () => {
+  await page.goto(`${muster.origin}/services`);
+  const table = page.getByRole('table', { name: 'Volumes and caches' });
+  const downloaded = page.waitForEvent('download');
+  await table.getByRole('link', { name: 'Export' }).click();
+  const archive = await (await downloaded).path();
+  const dialog = page.getByRole('dialog');
+  await page.getByRole('button', { name: 'Import volume…' }).click();
+  await dialog.getByLabel('Name').fill('copy');
+  await dialog.getByLabel('Archive').setInputFiles(archive);
+  await dialog.getByRole('button', { name: 'Import' }).click();
+  const row = table.getByRole('row', { name: /^copy .*KiB.*import succeeded/ });
+  await row.getByRole('button', { name: 'Back up…' }).click();
+  await dialog.getByLabel('Repository').fill('/mnt/usb');
+  await dialog.getByRole('button', { name: 'Back up' }).click();
+  await dialog.getByText('the repository needs the secret RESTIC_PASSWORD').waitFor();
+  await dialog.getByRole('button', { name: 'Cancel' }).click();
+  // The browser logs the rejected request.
+  assert.deepEqual(
+    pageErrors.splice(0).filter((error) => !error.includes('404')),
+    [],
+  );
+});
+
 test('the service panel shows logs and the access log', async () => {
   await muster.muster(
     'deploy',

@@ -43,6 +43,7 @@ const headlessBrowser = '/usr/bin/chromium-headless-shell';
 export async function launchBrowser(
   env: Readonly<Record<string, string>> = {},
   program: 'whole' | 'headless' = 'headless',
+  extraArguments: readonly string[] = [],
 ): Promise<Browser> {
   // `npm test` builds the console once, together with the executable.
   if (builtExecutable === undefined) {
@@ -53,7 +54,13 @@ export async function launchBrowser(
   return await chromium.launch({
     executablePath: isHeadless ? headlessBrowser : fullBrowser,
     chromiumSandbox: false,
-    args: ['--disable-gpu', '--disable-quic', '--no-first-run', '--disable-background-networking'],
+    args: [
+      '--disable-gpu',
+      '--disable-quic',
+      '--no-first-run',
+      '--disable-background-networking',
+      ...extraArguments,
+    ],
     env: { ...process.env, ...env },
   });
 }

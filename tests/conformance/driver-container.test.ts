@@ -1,4 +1,5 @@
 /** Tests the container driver against real Docker and Podman engines. */
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -24,6 +25,8 @@ import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { engineSkipReason, startEngine, type TestEngine } from '../support/test-engine.ts';
 import { startRegistry } from '../support/test-registry.ts';
 import { timeoutMs, until } from '../support/until.ts';
+import { defineContainerTests } from './container-settings.ts';
+import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import { DriverWorld, endSharedWorlds, makeWorld, sharedWorld } from './driver-world.ts';
 import { openScreen } from './screen.ts';
 
@@ -107,6 +110,8 @@ describe('a container image', { skip: missing ?? false }, () => {
     await endSharedWorlds();
     await engine.stop();
   });
+
+  defineContainerTests(3, async (t) => (await start(t))?.world);
 
   test('runs again in the same directory with its log and volume, unless the volume is missing', async (t) => {
     const { world, at: base } = (await start(t, defaultImage, makeWorld)) ?? {};
@@ -396,6 +401,33 @@ describe('a container image', { skip: missing ?? false }, () => {
     }
   });
 
+  // The test engine has its own mount namespace. The Podman test covers staged mounts.
+  test('shares a volume, and mounts subpaths, seeds and files', async (t) => {
+    const { world, at } = (await start(t)) ?? {};
+    if (!world || !at) return;
+    await world.run(['true'], {
+      ...at,
+      volumes: { '/a': 'probe' },
+      mountOptions: { '/a': { subpath: 'a' } },
+    });
+    await checkSharedVolumes(world, at, false);
+  });
+
+  test('a container writes to a share, and cannot leave setuid files', async (t) => {
+    const { world, at } = (await start(t)) ?? {};
+    if (!world) return;
+    const share = await mkdtemp(join(tmpdir(), 'muster-share-'));
+    t.after(() => rm(share, { recursive: true, force: true }));
+    const run = (script: string, source = share) => {
+      const mountOptions = { '/s': { writable: true, share } };
+      return world.run(['sh', '-c', script], { ...at, mounts: { '/s': source }, mountOptions });
+    };
+    const { stderr } = await run('cd /s; cp /bin/sh sh; chmod 4755 sh; mkdir -p a/b; chown 999 a');
+    assert.match(stderr, /^chmod: sh: Operation not permitted\n$/);
+    assert.deepEqual(readdirSync(share).toSorted(), ['a', 'sh']);
+    await assert.rejects(run('true', join(share, 'a', 'b')), /cannot safely mount/);
+  });
+
   test('keeps its cache across users, and its outputs can be collected', async (t) => {
     const caches = { '/work/.cache/pip': 'ada.pip' };
     const runAs = async (User: string, script: string) => {
@@ -601,6 +633,28 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     secrets: { TOKEN: 'hidden' },
   });
   assert.deepEqual([ended.exit.exitCode, ended.stdout, ended.stderr], [7, 'a b hidden\n', 'err\n']);
+  const container = {
+    user: 'web',
+    hostname: 'app',
+    read_only: true,
+    tmpfs: { '/cache': { mode: 0o1777 } },
+    cap_drop: ['ALL'],
+    extra_hosts: { nas: ['10.0.0.9'] },
+  };
+  const probeSettings =
+    'echo $$ $(id -u) $(hostname) $(grep nas /etc/hosts) $(grep CapBnd /proc/self/status); touch /cache/a';
+  const set = await world.run(['sh', '-c', probeSettings], {
+    ...base,
+    container,
+    network: 'outbound',
+  });
+  assert.deepEqual(
+    [set.stdout, set.exit.exitCode],
+    [`1 33 app 10.0.0.9 nas CapBnd: ${'0'.repeat(16)}\n`, 0],
+    set.exit.reason,
+  );
+  await checkSharedVolumes(world, { ...base });
+  await checkWritableShare(t, world, { ...base }, { fileSystem: 'local', createdUid: 0 });
 
   // The node can reach the container, but other containers cannot.
   const server = 'hostname -i > address; exec httpd -f -p 80 -h /work';

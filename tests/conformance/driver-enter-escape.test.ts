@@ -8,7 +8,7 @@ import { after, describe, type TestContext, test } from 'node:test';
 import { runCommand } from '../../src/drivers/pty/run-command.ts';
 import { makeImage, needsBusybox, type TestImage } from '../support/images.ts';
 import { timeoutMs, until } from '../support/until.ts';
-import { execDriver } from './driver-exec.ts';
+import { execDriverWithoutOci } from './driver-exec.ts';
 import { type DriverWorld, endSharedWorlds, needsLevel, sharedWorld } from './driver-world.ts';
 import { openScreen } from './screen.ts';
 
@@ -16,7 +16,7 @@ const sandboxed = { isolationLevel: 2 };
 
 async function sandboxWorld(t: TestContext): Promise<DriverWorld | undefined> {
   if (!needsBusybox(t)) return undefined;
-  const world = await sharedWorld(t, execDriver);
+  const world = await sharedWorld(t, execDriverWithoutOci);
   return needsLevel(t, world, 2) ? world : undefined;
 }
 

@@ -19,7 +19,7 @@ const runs = [
   },
   {
     more: [],
-    files: ['images/confinement', 'process/volumes'].map(
+    files: ['images/confinement', 'process/volumes', 'volumes/volume-jobs'].map(
       (name) => `../../src/drivers/${name}.integration.test.ts`,
     ),
   },

@@ -7,15 +7,20 @@ import type { DriverSubject } from './driver-world.ts';
 
 const silent = () => undefined;
 
-export const execDriver: DriverSubject = {
+const subjectWith = (usesOciRuntime: boolean): DriverSubject => ({
   name: 'exec',
   create: (attemptsDirectory) =>
     new ExecDriver({
       attemptsDirectory,
+      usesOciRuntime,
       clock: createSystemClock(),
       log: { debug: silent, info: silent, warn: console.warn, error: console.error },
     }),
   supervisorPid: async (directory) =>
     Number.parseInt(await readFile(join(directory, 'runner', 'claim'), 'utf8'), 10),
   daemonCommand: [process.execPath, join(import.meta.dirname, 'driver-daemon.ts')],
-};
+});
+
+export const execDriver = subjectWith(true);
+/** Runs images in bubblewrap, as on a node that has no OCI runtime. */
+export const execDriverWithoutOci = subjectWith(false);

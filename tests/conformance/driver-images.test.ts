@@ -1,4 +1,4 @@
-/** Tests running container images in the exec driver's sandbox, without a container engine. */
+/** Tests running container images in bubblewrap, as on a node that has no OCI runtime. */
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
@@ -29,7 +29,7 @@ const log = { debug: silent, info: silent, warn: console.warn, error: console.er
 const subject = {
   name: 'exec',
   create: (attemptsDirectory: string): Driver =>
-    new ExecDriver({ attemptsDirectory, clock: createSystemClock(), log }),
+    new ExecDriver({ attemptsDirectory, clock: createSystemClock(), log, usesOciRuntime: false }),
   supervisorPid: () => Promise.reject(new Error('not needed')),
   daemonCommand: ['false'] as const,
 };

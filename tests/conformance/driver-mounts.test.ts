@@ -8,6 +8,7 @@ import { after, type TestContext, test } from 'node:test';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { until } from '../support/until.ts';
 import { execDriver } from './driver-exec.ts';
+import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import { endSharedWorlds, needsLevel, sharedWorld } from './driver-world.ts';
 
 const sandboxed = { isolationLevel: 2 };
@@ -109,7 +110,7 @@ test('a running task cannot race the mount points in its volume or cache', async
     ...sandboxed,
     volumes: { '/a': 'raced', '/a/point': 'inner' },
   });
-  await assert.rejects(inVolume, { message: /the volume raced is still in use/ });
+  await assert.rejects(inVolume, { message: /a mount conflicts with one of attempt/ });
   // A concurrent attempt gets its own copy of the cache.
   const inCache = { ...sandboxed, caches, volumes: { '/work/.cache/r/point': 'inner' } };
   assert.equal((await world.run(['ls', '-A', '.cache/r'], inCache)).stdout, 'point\n');
@@ -181,3 +182,15 @@ test('a cache is not mounted through a symbolic link in the work directory', asy
   const { exit } = await world.run(['touch', '.cache/proc/1', '/tmp/a/1', '/tmp/ab/1'], siblings);
   assert.equal(exit.exitCode, 0);
 });
+
+test('sandboxes share a volume, and mount subpaths, seeds and files', async (t) => {
+  const world = await sharedWorld(t, execDriver);
+  if (needsLevel(t, world, 2)) await checkSharedVolumes(world, sandboxed);
+});
+
+for (const fileSystem of ['local', 'FUSE'] as const) {
+  test(`a sandbox writes to a ${fileSystem} share as its owner, and cannot leave setuid files`, async (t) => {
+    const world = await sharedWorld(t, execDriver);
+    if (needsLevel(t, world, 2)) await checkWritableShare(t, world, sandboxed, { fileSystem });
+  });
+}

@@ -63,7 +63,7 @@ class Rig {
       nodeName: () => 'test',
       baseEnv: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       secretsOf: async () => ({}),
-      sharedDirectory: async (path) => path,
+      sharedDirectory: async ({ source }) => ({ path: source }),
       regionFiles: async () => ({
         fetch: async () => {},
         store: (...args) => this.store(...args),

@@ -1,58 +1,269 @@
-/** End-to-end tests of deploying a Compose file. */
+/** End-to-end tests of Compose projects, with commands that run on the nodes' own programs. */
 import assert from 'node:assert/strict';
-import { writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { ServiceView } from '../../src/services/api.ts';
+import type { ProjectPlanView, ProjectView } from '../../src/services/compose/api.ts';
+import type { VolumeView } from '../../src/services/volumes/api.ts';
+import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
-import { useTestBed } from './support/test-bed.ts';
+import { type TestBed, useTestBed } from './support/test-bed.ts';
 
-const compose = `services:
-  web:
-    command: python3 -m http.server --directory /run/secrets 8000
-    ports: [8000:8000]
-    depends_on: [db]
-    secrets: [page]
-    healthcheck: { test: curl http://localhost:8000/page }
-  db:
-    command: [sh, -c, 'echo "$$GREETING" >>/data/log; exec sleep 1000']
-    environment: { GREETING: "\${GREETING}" }
-    volumes: [data:/data]
-volumes: { data: }
-secrets: { page: { file: page.txt } }
-`;
+const shell = (script: string) => ['sh', '-c', script.replaceAll('$', '$$$$')];
+const idle = (script = 'true') => shell(`${script}; exec sleep 1000`);
+const check = (script: string) => ({ test: script, interval: '200ms', retries: 100 });
+const needs = (condition: string) => ({ condition: `service_${condition}` });
 
-describe('deploying a Compose file', () => {
+/** A database that starts slowly, a migration that needs it, and an application that needs both. */
+const shop = {
+  services: {
+    app: {
+      command: idle(
+        'echo "$GREETING $(cat /run/secrets/token /app.conf /site/page /data/schema)"; curl -s http://db:5432/ready',
+      ),
+      environment: ['GREETING'],
+      depends_on: { migrate: needs('completed_successfully') },
+      volumes: ['data:/data:ro', './site:/site:ro'],
+      secrets: ['token'],
+      configs: ['app.conf'],
+    },
+    migrate: {
+      command: shell('curl -sf http://db:5432/ready && printf schema >/data/schema'),
+      depends_on: { db: needs('healthy') },
+      volumes: ['data:/data'],
+    },
+    db: {
+      command: shell(
+        'cd /db; echo "started with $(cat seed)"; echo answered >ready; sleep 1; exec python3 -m http.server 5432 2>/dev/null',
+      ),
+      healthcheck: check('curl -sf http://localhost:5432/ready'),
+      volumes: ['./db:/db'],
+      restart: 'always',
+    },
+  },
+  volumes: { data: null },
+  secrets: { token: { file: 'token' } },
+  configs: { 'app.conf': { content: 'config ' } },
+};
+const shopFiles = {
+  '.env': 'GREETING=hello\n',
+  token: 'secret ',
+  'site/page': 'page ',
+  'db/seed': 'the seed',
+};
+
+describe('Compose projects', () => {
+  let bed: TestBed;
   let controller: MusterNode;
-  let directory: string;
+  let worker: MusterNode;
 
-  useTestBed(async (bed) => {
-    directory = bed.directory;
-    [controller] = await bed.cluster(['controller']);
-    await writeFile(join(directory, 'compose.yaml'), compose);
-    await writeFile(join(directory, '.env'), 'GREETING=hello\n');
-    await writeFile(join(directory, 'page.txt'), 'a page');
+  useTestBed(async (created) => {
+    bed = created;
+    [controller, worker] = await bed.cluster(['controller', 'worker']);
   });
 
-  test('starts each service after its dependencies', async () => {
-    const path = join(directory, 'compose.yaml');
-    const services = await controller.json<ServiceView[]>('deploy', '-f', path);
-    const states = services.map(({ name, state, ready }) => [name, state, ready]);
-    assert.deepEqual(states, [
-      ['db', 'running', 1],
-      ['web', 'running', 1],
+  async function deploy(
+    name: string,
+    file: object,
+    flags: readonly string[] = [],
+    files: Readonly<Record<string, string>> = {},
+  ) {
+    for (const [path, text] of Object.entries({
+      ...files,
+      'compose.yaml': JSON.stringify(file, null, 1),
+    })) {
+      await mkdir(dirname(join(bed.directory, name, path)), { recursive: true });
+      await writeFile(join(bed.directory, name, path), text);
+    }
+    return await controller.muster([
+      'deploy',
+      '-f',
+      join(bed.directory, name, 'compose.yaml'),
+      ...flags,
     ]);
-    await controller.expect('services', 'remove', 'db', '--yes');
-    const flags = ['--volume', 'data:/data', '--', 'cat', '/data/log'];
-    assert.equal(await controller.expect('run', ...flags), 'hello\n');
+  }
+  async function deployed(...args: Parameters<typeof deploy>) {
+    const { exitCode, stdout, stderr } = await deploy(...args);
+    assert.equal(exitCode, 0, stderr);
+    return stdout + stderr;
+  }
+  const show = async (name: string) =>
+    await (await controller.client()).request('GET /projects/:id', { id: name });
+  const column = <Field>(
+    { services }: ProjectView,
+    read: (service: ProjectView['services'][number]['service']) => Field,
+  ) => Object.fromEntries(services.map(({ key, service }) => [key, read(service)]));
+  const untilLogged = (project: string, pattern: RegExp) =>
+    until(`${project} logs ${pattern}`, async () =>
+      pattern.test(await controller.expect('projects', 'logs', project)),
+    );
+
+  test('services start in order on one node, and reach each other by name', async () => {
+    assert.match(
+      await deployed('shop', shop, ['--on', 'controller'], shopFiles),
+      /\.\/db is not shared on the node, so it becomes the volume/,
+    );
+    const project = await show('shop');
+    assert.deepEqual(
+      column(project, ({ name, state, tasks }) => [name, state, tasks?.map(({ node }) => node)]),
+      {
+        db: ['shop-db', 'running', ['controller']],
+        migrate: ['shop-migrate', 'completed', ['controller']],
+        app: ['shop-app', 'running', ['controller']],
+      },
+    );
+    await untilLogged(
+      'shop',
+      /db +\| started with the seed\n.*app +\| hello secret config page schema\napp +\| answered/s,
+    );
   });
 
-  test('changes nothing if the file has an unsupported key', async () => {
-    const path = join(directory, 'wrong.yaml');
-    await writeFile(path, `${compose}configs: {}\nmodels: {}\n`);
-    const { exitCode, stderr } = await controller.muster(['deploy', '--file', path]);
-    assert.equal(exitCode, 2);
-    assert.match(stderr, /line 14: configs: unsupported key\n {2}line 15: models: /);
-    assert.equal((await controller.json<ServiceView[]>('services', 'list')).length, 1);
+  test('a second deployment changes only what differs, and removes what the file lacks', async () => {
+    const { app, db } = shop.services;
+    const next = { ...shop, services: { db, app: { ...app, depends_on: ['db'] } } };
+    const files = {
+      ...shopFiles,
+      token: 'changed ',
+      'site/page': 'edited ',
+      'db/seed': 'not copied again',
+    };
+    const { stdout } = await deploy(
+      'shop',
+      next,
+      ['--on', 'controller', '--dry-run', '--format', 'json'],
+      files,
+    );
+    const plan: ProjectPlanView = JSON.parse(stdout);
+    assert.deepEqual(
+      plan.services.map(({ key, action }) => `${action} ${key}`),
+      ['keep db', 'update app', 'remove migrate'],
+    );
+    await deployed('shop', next, ['--on', 'controller']);
+    assert.deepEqual(
+      column(await show('shop'), ({ version }) => version),
+      { db: 1, app: 2 },
+    );
+    await untilLogged('shop', /hello changed config edited schema/);
+  });
+
+  test('two projects have services and volumes of the same names', async () => {
+    const db = { command: idle('echo "found [$(ls /data)]"'), volumes: ['data:/data'] };
+    await deployed('wiki', { services: { db }, volumes: { data: null } }, ['--on', 'controller']);
+    await untilLogged('wiki', /found \[\]/);
+    assert.equal((await show('shop')).state, 'running');
+    const other = await deploy('other/wiki', { services: { db }, volumes: { data: null } });
+    assert.equal(other.exitCode, 2);
+    assert.match(other.stderr, /belongs to the Compose project wiki in .*--project/);
+  });
+
+  test('a dry run distinguishes missing permissions from invalid files, and changes nothing', async () => {
+    const media = await bed.sharedDirectory('media');
+    const file = {
+      services: {
+        app: { command: idle('echo written >/media/file'), volumes: [`${media}:/media`] },
+      },
+    };
+    const flags = ['--on', 'controller'];
+    const denied = await deploy('player', file, [...flags, '--dry-run']);
+    assert.equal(denied.exitCode, 7);
+    assert.ok(
+      denied.stdout.includes(`On controller, run: muster share ${media} --write`),
+      denied.stdout,
+    );
+    assert.equal((await deploy('player', file, flags)).exitCode, 7);
+    const invalid = await deploy(
+      'player',
+      { services: { app: { image: 'app', restart: 'maybe', uts: 'host' } } },
+      ['--dry-run'],
+    );
+    assert.equal(invalid.exitCode, 2);
+    assert.match(
+      invalid.stderr,
+      /compose.yaml, line 5: .*restart: expected .*\n.*line 6: .*uts: not supported/,
+    );
+    assert.equal(await controller.expect('projects', 'list', '--quiet'), 'shop\nwiki\n');
+    await controller.expect('share', media, '--write');
+    await until(
+      'the share is known',
+      async () => (await deploy('player', file, ['--dry-run'])).exitCode === 0,
+    );
+    await deployed('player', file);
+    assert.equal(await readFile(join(media, 'file'), 'utf8'), 'written\n');
+  });
+
+  test('a pasted file cannot get power over the host without the flag, the role and consent', async () => {
+    const files = {
+      'compose.yaml':
+        'services: {agent: {image: agent, volumes: [/var/run/docker.sock:/var/run/docker.sock]}}',
+    };
+    const operator = await worker.client();
+    const plan = await operator.request('POST /projects/plan', { name: 'agent', files });
+    assert.equal(plan.verdict, 'needs_permissions');
+    assert.match(
+      plan.permissions.map(({ command }) => command).join('\n'),
+      /--allow-privileged\n.*--role admin\n.*--privileged/,
+    );
+    const forced = operator.request('POST /projects', {
+      name: 'agent',
+      files,
+      allow_privileged: true,
+    });
+    await assert.rejects(forced, { code: 'PERMISSION_DENIED' });
+  });
+
+  test('an unhealthy service keeps running, and blocks its dependants', async () => {
+    const db = {
+      command: idle(),
+      restart: 'always',
+      healthcheck: { ...check('test -e /tmp/never'), retries: 2 },
+    };
+    const app = { command: idle(), depends_on: { db: needs('healthy') } };
+    const { exitCode, stderr } = await deploy('sick', { services: { db, app } }, [
+      '--on',
+      'controller',
+    ]);
+    assert.equal(exitCode, 1);
+    assert.match(stderr, /app: blocked: the dependency sick-db is unhealthy/);
+    const replicas = column(await show('sick'), ({ tasks }) =>
+      tasks?.map(({ state, restarts }) => [state, restarts]),
+    );
+    assert.deepEqual(replicas, { db: [['running', 0]], app: [] });
+  });
+
+  test('a project without local data fails over as a whole, in dependency order', async () => {
+    const services = {
+      db: {
+        command: shell('sleep 1; exec python3 -m http.server 5432'),
+        healthcheck: check('curl -sf localhost:5432'),
+      },
+      app: {
+        command: idle('curl -sf db:5432 >/dev/null && echo "connected on $MUSTER_NODE"'),
+        depends_on: { db: needs('healthy') },
+      },
+    };
+    await controller.expect('nodes', 'drain', 'controller');
+    await deployed('mobile', { services });
+    await controller.expect('nodes', 'undrain', 'controller');
+    await untilLogged('mobile', /connected on worker/);
+    await worker.powerOff();
+    await until('the project has moved', async () => (await show('mobile')).node === 'controller');
+    await until('app has started again', async () => {
+      const { tasks = [] } = column(await show('mobile'), (service) => service)['app'] ?? {};
+      const moved = tasks.find(({ node }) => node === 'controller');
+      return (
+        moved !== undefined &&
+        (await controller.expect('logs', moved.id)).includes('connected on controller')
+      );
+    });
+  });
+
+  test('removing a project keeps its volumes unless they are deleted explicitly', async () => {
+    await controller.expect('projects', 'stop', 'wiki');
+    assert.equal((await show('wiki')).state, 'stopped');
+    await controller.expect('projects', 'remove', 'wiki', '--yes');
+    await controller.expect('projects', 'remove', 'shop', '--yes', '--volumes');
+    const names = (await controller.json<VolumeView[]>('volumes', 'list')).map(({ name }) => name);
+    assert.deepEqual(names, ['wiki_data']);
+    assert.deepEqual(await controller.json('secrets', 'list'), []);
   });
 });

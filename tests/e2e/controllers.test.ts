@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { describe, test } from 'node:test';
@@ -9,6 +10,7 @@ import type { ControllerStateView } from '../../src/cluster/controllers/api.ts';
 import { peerProtocols } from '../../src/cluster/controllers/model/peer-protocols.ts';
 import { encodeFrameHead } from '../../src/lib/rpc/frames.ts';
 import { until } from '../support/until.ts';
+import { startClients } from './support/clients-in-failover.ts';
 import { controllersOf, untilLeader, untilRedundant } from './support/controllers.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
@@ -88,17 +90,54 @@ describe('three controllers', () => {
     }
   });
 
+  test('a follower passes the doctor, and gives advice on backups and uninstalling', async () => {
+    const [follower = worker] = except(await untilLeader(worker, all));
+    const { stdout, exitCode } = await follower.muster(['doctor']);
+    assert.equal(exitCode, 0, stdout);
+    const backup = await follower.muster(['backup', join(bed.directory, 'backup')]);
+    assert.match(backup.stderr, /only the leader can write a backup/);
+    assert.match((await follower.muster(['uninstall'])).stderr, /controllers remove/);
+  });
+
+  test('every controller has a certificate for the stable name, which is reserved', async () => {
+    const ca = join(bed.directory, 'ca.pem');
+    await writeFile(ca, await worker.expect('ca', 'show', '--pem'));
+    for (const { name, machine } of all) {
+      const to = ['--resolve', `home.local:7443:${bed.lan.addressOf(machine)}`];
+      const curl = ['--silent', '--cacert', ca, ...to, 'https://home.local:7443/health'];
+      await until(
+        `${name} is trusted as home.local`,
+        async () => (await worker.machine.execute('curl', curl)).exitCode === 0,
+      );
+    }
+    assert.match((await worker.muster(['deploy', 'home', '--', 'true'])).stderr, /is reserved/);
+    const leader = await untilLeader(worker, all);
+    assert.match(
+      (await leader.muster(['nodes', 'rename', 'worker', 'home'])).stderr,
+      /cluster already has this name/,
+    );
+  });
+
   test('another controller takes over when the leader loses power', async (context) => {
     const leader = await untilLeader(worker, all);
     await setSecret(leader, 'second');
     const taskId = await submitWithFiles(worker, 'input and ');
+    const clients = await startClients(bed, leader, worker);
     await bed.lan.cut(leader.machine);
+    clients.duringFault();
     const startMs = performance.now();
     await leader.powerOff();
     const successor = await untilLeader(worker, except(leader));
     context.diagnostic(`failover took ${Math.round(performance.now() - startMs)} ms`);
     assert.equal(await successor.expect(...echoSecret), 'second\n');
     assert.match(await worker.expect('events', '--kind', 'cluster'), /took over from/);
+    await clients.check();
+    const lookUp = [join(import.meta.dirname, 'support', 'look-up.ts'), 'home.local'];
+    const { stdout: owners } = await worker.machine.execute(process.execPath, lookUp);
+    assert.equal(owners.trim(), bed.lan.addressOf(successor.machine));
+    const failoverAlerts = async () =>
+      (await worker.expect('alerts')).match(/leader_changed/g)?.length;
+    assert.equal(await failoverAlerts(), 1);
     await successor.expect('nodes', 'rename', 'worker', 'late');
     await successor.untilTask(taskId, 'the task completes', ({ state }) => state === 'completed');
     assert.equal(await successor.expect('tasks', 'logs', taskId), 'input and stdin');
@@ -113,6 +152,7 @@ describe('three controllers', () => {
     await untilRedundant(worker);
     await successor.expect('controllers', 'transfer', leader.name);
     assert.equal(await leader.expect(...echoSecret), 'second\n');
+    assert.equal(await failoverAlerts(), 1, 'a transfer raises no alert');
   });
 
   test('a removed controller deletes its keys, and the other becomes a standby', async () => {

@@ -2,14 +2,16 @@
  * Attacks every port of one node with slow readers, pipelining, long runs of one byte, and floods of
  * connections, handshakes and datagrams. See `support/hostile-client.ts`.
  */
+
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { readFileSync, statSync, writeFileSync } from 'node:fs';
+import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import type { JoinAnswer } from '../../src/cluster/enrolment/model/join-messages.ts';
 import { requestBodies, requestHeader } from '../../src/cluster/gossip/model/agent-rpc/messages.ts';
 import { encode } from '../../src/cluster/gossip/model/wire/struct.ts';
+import { gatewayLimits } from '../../src/gateway/limits.ts';
 import { mdnsQuery } from '../../src/gateway/model/mdns.ts';
 import { membershipPath } from '../../src/lib/data-directory.ts';
 import { commands, encodeFrame } from '../../src/memory/model/frames.ts';
@@ -53,7 +55,11 @@ async def serve(reader, writer):
             writer.write(bytes(1 << 16)); await writer.drain(); await asyncio.sleep(0)
     except Exception: pass
     writer.close()
+class Responder(asyncio.DatagramProtocol):
+    def connection_made(self, transport): self.transport = transport
+    def datagram_received(self, data, client): self.transport.sendto(b"hello", client)
 async def main():
+    await asyncio.get_running_loop().create_datagram_endpoint(Responder, ("127.0.0.1", ${ports.published}))
     servers = [await asyncio.start_server(serve, "127.0.0.1", port, backlog=4096) for port in (8000, ${ports.published})]
     await servers[0].serve_forever()
 asyncio.run(main())`;
@@ -126,7 +132,14 @@ describe('hostile clients', () => {
     );
     // Sockets in TIME_WAIT would use up the attacker's source ports, which slows down later floods.
     await attacker.expect('sh', '-c', 'echo 0 >/proc/sys/net/ipv4/tcp_max_tw_buckets');
-    const publish = ['--port', '8000', '--publish', String(ports.published)];
+    const publish = [
+      '--port',
+      '8000',
+      '--publish',
+      String(ports.published),
+      '--publish',
+      `${ports.published}/udp`,
+    ];
     await node.expect('deploy', 'web', ...publish, '--', 'python3', '-c', service);
     await node.expect('mem', 'alloc', '1m');
     const created = await node.expect('keys', 'create', '--role', 'submitter', '--name', 'ci');
@@ -357,6 +370,22 @@ describe('hostile clients', () => {
       runBytes: 15_996,
     };
     await withstand(context, { tcp }, () => request(ports.published, get('/'), 'hello'));
+  });
+
+  test('a published UDP port withstands hostile clients', async (context) => {
+    const target = { host, port: ports.published };
+    const udp = [{ ...target, prefix: '', bytesMax: 65_507, sourcePorts: 5000 }];
+    const descriptors = () => {
+      const [, gateway] =
+        [...memoryUse('VmRSS')].find(([name]) => name.startsWith('gateway')) ?? [];
+      return readdirSync(`/proc/${gateway?.pid}/fd`).length;
+    };
+    const before = descriptors();
+    await withstand(context, { udp }, async () => {
+      const from = bed.lan.addressOf(honest);
+      assert.equal(await exchange({ kind: 'udp', ...target, request: 'x', from }), 'hello');
+      assert.ok(descriptors() - before < gatewayLimits.udpSessionsMax + 300);
+    });
   });
 
   for (const [name, address, source] of [

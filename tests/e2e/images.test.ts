@@ -4,6 +4,7 @@ import { once } from 'node:events';
 import { request } from 'node:https';
 import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
+import { WebSocket } from 'ws';
 import { type MusterHome, startMuster } from '../browser/muster-home.ts';
 import { makeImage, needsBusybox } from '../support/images.ts';
 import { startRegistry } from '../support/test-registry.ts';
@@ -53,6 +54,68 @@ describe('container images', () => {
       await home.muster('services', 'list', '--format', 'json'),
     );
     assert.deepEqual([state, ready], ['running', 1]);
+  });
+
+  test('container flags apply to a task, and invalid ones are rejected', async (t) => {
+    if (!needsBusybox(t)) return;
+    const run = ['run', '--image', await makeImage(t)] as const;
+    const flags =
+      '--user web --hostname app --read-only --tmpfs /cache:size=1m -e a.b=c --ulimit nofile=99 --add-host nas:10.0.0.9';
+    const script =
+      'echo $$ $(id -u) $(hostname) $(ulimit -n) $(grep nas /etc/hosts); touch /cache/a && ! touch /a';
+    const output = await home.muster(...run, ...flags.split(' '), '--', 'sh', '-c', script);
+    assert.equal(output, '1 33 app 99 10.0.0.9 nas\n');
+    assert.match(await home.muster(...run, '-e', 'a.b=c', '--', 'env'), /^a\.b=c$/m);
+    await assert.rejects(home.muster(...run, '--tmpfs', '/a:suid'), /--tmpfs/);
+    await assert.rejects(home.muster(...run, '--sysctl', 'vm.swappiness=1'), /set it on the node/);
+    await assert.rejects(home.muster('run', '--user', '1', '--', 'id'), /require an image/);
+  });
+
+  test("a privileged container needs the flag, an admin and the owner's consent", async (t) => {
+    if (!needsBusybox(t)) return;
+    const flags = ['--image', await makeImage(t), '--cap-add', 'NET_ADMIN'];
+    const allowed = [...flags, '--allow-privileged'];
+    const command = ['--', 'sh', '-c', 'ip link set lo mtu 1500 && echo changed'];
+    await assert.rejects(home.muster('run', ...flags, ...command), /need --allow-privileged/);
+    await assert.rejects(home.muster('run', ...allowed, ...command), /lend set --privileged on/);
+    await home.muster('lend', 'set', '--privileged', 'on');
+    assert.equal(await home.muster('run', ...allowed, ...command), 'changed\n');
+
+    await home.muster('deploy', 'tool', ...allowed, '--grace', '1s', '--', 'sleep', '600');
+    const json = async (...args: string[]) =>
+      JSON.parse(await home.muster(...args, '--format', 'json'));
+    const { spec, tasks } = await json('services', 'show', 'tool');
+    const { key } = await json('keys', 'create', '--name', 'operator', '--role', 'operator');
+    const post = async (path: string, body: object) => {
+      const headers = { authorization: `Bearer ${key}`, 'content-type': 'application/json' };
+      const options = { method: 'POST', headers, rejectUnauthorized: false };
+      const sent = request(`${home.origin}/api/v1${path}`, options).end(JSON.stringify(body));
+      const [response] = await once(sent, 'response');
+      return await text(response);
+    };
+    const { lifetime: _lifetime, ...task } = spec;
+    const requests = {
+      '/tasks': task,
+      '/groups': { spec: task, array: { first: 1, last: 2 } },
+      '/schedules': { spec: task, cron: '0 3 * * *' },
+      '/services': { name: 'other', spec },
+      '/services/tool/update': { change: { command: ['id'] } },
+      '/services/tool/restart': {},
+      '/services/tool/scale': { replicas: 2 },
+      [`/tasks/${tasks[0].id}/retry`]: {},
+    };
+    for (const [path, body] of Object.entries(requests))
+      assert.match(await post(path, body), /a privileged workload requires the admin role/, path);
+    const headers = { authorization: `Bearer ${key}` };
+    const url = `${home.origin.replace('https', 'wss')}/api/v1/attach?task=${tasks[0].id}`;
+    const terminal = new WebSocket(url, { headers, rejectUnauthorized: false });
+    const [message] = await once(terminal, 'message');
+    terminal.close();
+    assert.match(String(message), /a privileged workload requires the admin role/);
+    assert.match(await post('/services/tool/stop', {}), /"stopp/);
+
+    await home.muster('lend', 'set', '--privileged', 'off');
+    await assert.rejects(home.muster('run', ...allowed, ...command), /lend set --privileged on/);
   });
 
   test('a node that cannot pull from the registry gets the image from another node', async (t) => {

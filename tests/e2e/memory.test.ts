@@ -1,10 +1,12 @@
 /** End-to-end tests of remote memory: persistence, replication, access control and quotas. */
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
+import { existsSync } from 'node:fs';
 import { readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import { memoryErrors } from '../../src/memory/model/frames.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
@@ -81,6 +83,19 @@ with muster.connect(home=home) as c:
             failed = failed or 1
     print(last, c.rstat(handle).size, flush=True)`;
 
+/** Client that sends STAT for a handle over TLS with an API key, and prints the error code. */
+const statCode = `import socket, ssl, struct, sys
+key, handle = sys.argv[1], int(sys.argv[2], 16)
+s = ssl._create_unverified_context().wrap_socket(socket.create_connection(("127.0.0.1", 9999)))
+stream = s.makefile("rb")
+def call(command, handle, payload):
+    s.sendall(struct.pack(">IBBHQII", 0xe7e7e7e7, 2, command, 0, handle, len(payload), 1) + payload)
+    head = struct.unpack(">IBBHQII", stream.read(24))
+    return head[2], stream.read(head[5])
+assert call(0x0f, 0, key.encode())[0] == 0xf0
+command, payload = call(0x24, handle, b"")
+print(struct.unpack(">i", payload[:4])[0] if command == 0xff else 0)`;
+
 describe('remote memory', () => {
   let bed: TestBed;
   let first: MusterNode;
@@ -128,7 +143,6 @@ describe('remote memory', () => {
   test('a persistent region survives a power failure with the same handle', async () => {
     const flags = ['--node', 'nas', '--persist', '--label', 'ledger'];
     const handle = await allocate('24m', ...flags);
-    const plain = await allocate('1m', '--node', 'nas');
     const data = randomBytes(24 << 20);
     const written = await first.muster(['mem', 'write', handle], { stdin: data });
     assert.equal(written.exitCode, 0, written.stderr);
@@ -137,9 +151,39 @@ describe('remote memory', () => {
     await nas.up(lend);
     await untilOnline(first, 2);
     assert.equal(hash(await read(first, handle)), hash(data));
-    assert.match((await first.muster(['mem', 'read', plain])).stderr, /region not found/);
     assert.match(await first.expect('mem', 'list'), /yes +1 +ledger/);
     await first.expect('mem', 'free', handle);
+  });
+
+  test('unavailable, lost and freed regions have distinct errors', async () => {
+    const client = await first.client();
+    const { key } = await client.request('POST /keys', { name: 'errors', role: 'submitter' });
+    /** Returns the error codes of the CLI and of the protocol, which `first` forwards to `nas`. */
+    const errorsOf = async (handle: string) => {
+      const { stderr } = await first.muster(['mem', 'stat', handle]);
+      const wire = await first.machine.expect('python3', '-c', statCode, key, handle);
+      return [/^Code: (\w+)/m.exec(stderr)?.[1], Number(wire)];
+    };
+    const plain = await allocate('1m', '--node', 'nas');
+    await until('the node has recorded that it holds regions', () =>
+      existsSync(join(nas.home, 'memory', 'in-use')),
+    );
+    await nas.powerOff();
+    await untilOnline(first, 1);
+    assert.deepEqual(await errorsOf(plain), ['UNAVAILABLE', memoryErrors.TIMEOUT]);
+    await bed.powerOn(nas);
+    await nas.up(lend);
+    await untilOnline(first, 2);
+    assert.deepEqual(await errorsOf(plain), ['DATA_LOSS', memoryErrors.CORRUPT]);
+    const freed = await allocate('1m', '--node', 'nas');
+    await first.expect('mem', 'free', freed);
+    assert.deepEqual(await errorsOf(freed), ['NOT_FOUND', memoryErrors.NOTFOUND]);
+  });
+
+  test('mem alloc warns about a replica on the only controller', async () => {
+    const { stdout, stderr } = await first.muster(['mem', 'alloc', '1m', '--replicas', '2']);
+    assert.match(stderr, /on nas\n.*warning: one replica is on first, the only active controller/);
+    await first.expect('mem', 'free', stdout.trim());
   });
 
   test('a replicated region survives the loss of either replica, but not of both', async () => {
@@ -244,7 +288,8 @@ describe('remote memory', () => {
     const unknownHandle = `${handle.slice(0, 15)}${handle.endsWith('0') ? '1' : '0'}`;
     const foreign = await run('--input', `mem:${unknownHandle}:x`, '--', 'true');
     assert.notEqual(foreign.exitCode, 0);
-    assert.match(foreign.stderr, /region not found/);
+    // Both nodes have lost regions in earlier tests, so they report unknown handles as lost.
+    assert.match(foreign.stderr, /the region is lost, unless it was freed earlier/);
     const client = await first.client();
     const key = await client.request('POST /keys', { name: 'other', role: 'submitter' });
     const env = {

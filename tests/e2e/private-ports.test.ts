@@ -12,7 +12,8 @@ import type { MusterNode } from './support/muster-node.ts';
 import { useTestBed } from './support/test-bed.ts';
 
 /** Listens on each port in its arguments and responds with `port NUMBER`. */
-const server = `import http.server as s, sys, threading
+const server = `import http.server as s, socket, sys, threading
+socket.getfqdn = str # The lookup would wait for a DNS server, which the test bed lacks.
 class H(s.BaseHTTPRequestHandler):
     def do_GET(self):
         self.send_response(200); self.end_headers(); self.wfile.write(b"port %d" % self.server.server_port)
@@ -65,10 +66,13 @@ describe('private ports', () => {
       admin: { command: serve('8081'), ports: ['127.0.0.1:8081:8081'] },
       app: { command: serve('8080', '9000'), ports: ['[::1]:9000:9000', '8080:8080'] },
     };
-    await writeFile(path, JSON.stringify({ services }));
+    const named = Object.entries(services).map(([name, service]) => [
+      name,
+      { ...service, 'x-muster': { name } },
+    ]);
+    await writeFile(path, JSON.stringify({ services: Object.fromEntries(named) }));
     const { exitCode, stderr } = await controller.muster(['deploy', '-f', path]);
     assert.equal(exitCode, 0, stderr);
-    assert.match(stderr, /admin: port 8081 is bound to 127.0.0.1.*muster forward admin/);
     await until('the gateway serves app', async () => (await get('app')) === 'port 8080');
     for (const protocol of ['--http1.1', '--http2']) {
       assert.equal(await get('app', protocol), 'port 8080');

@@ -350,6 +350,11 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     };
     for (const [name, attack] of Object.entries(attacks))
       await assert.rejects(attack(), { name: 'MusterError' }, name);
+    const container = { host_paths: [{ source: '/', target: '/host' }] };
+    await assert.rejects(
+      channel.call('driver.launch', { ...launch, image: 'a.oci', container }),
+      /has not allowed privileged workloads/,
+    );
     // The unmodified request is valid, so each rejection above was caused by its attack.
     await channel.call('driver.launch', launch);
     channel.close();
@@ -364,6 +369,9 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     await assert.rejects(client.request('POST /nodes/:id/lending', { id: node.name, cpus: null }), {
       code: 'PERMISSION_DENIED',
       suggestion: /sudo muster lend set --cpus/,
+    });
+    await assert.rejects(client.request('POST /node/lending', { privileged: true }), {
+      suggestion: /sudo muster lend set --privileged on/,
     });
     const directories = [await bed.sharedDirectory('unapproved')];
     await assert.rejects(client.request('POST /node/lending', { directories }), {

@@ -85,6 +85,7 @@ function extremeText({ minLength = 0, maxLength = 64, pattern }: Keywords, rando
   if (pattern?.startsWith('^[A-Za-z0-9+/]{86}')) return `${'A'.repeat(86)}==`;
   if (pattern === '^[0-9a-f]{64}$') return 'f'.repeat(64);
   if (pattern?.startsWith('^muster-')) return 'muster-ffffffff-9999-99-99T999999.999Z.tar.gz.age';
+  if (pattern?.startsWith('^/[^')) return '/\n';
   const allowed = new RegExp(pattern ?? '');
   const known = [...texts, '\u{1f9e8}'.repeat(maxLength / 2), 'x'.repeat(maxLength)].filter(
     (text) => text.length >= minLength && text.length <= maxLength && allowed.test(text),

@@ -2,6 +2,7 @@
  * The fuzz targets: Muster's parsers of untrusted input, each with the invariants that it must
  * keep.
  */
+
 import assert from 'node:assert/strict';
 import { posix } from 'node:path';
 import { formatApiKey, parseApiKey } from '../../src/accounts/model/api-key.ts';
@@ -19,6 +20,7 @@ import { BodyReader } from '../../src/gateway/model/body-reader.ts';
 import { ClientHelloReader } from '../../src/gateway/model/client-hello.ts';
 import { HeadError, readRequest } from '../../src/gateway/model/http1.ts';
 import { readMdns } from '../../src/gateway/model/mdns.ts';
+import { readQuery, responseTo } from '../../src/gateway/model/project-dns.ts';
 import { upstreamRequestHead } from '../../src/gateway/model/upstream-request.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { MusterError } from '../../src/lib/errors.ts';
@@ -274,6 +276,14 @@ function checkMdns(input: Uint8Array): boolean {
   return (message?.questions.length ?? 0) > 0;
 }
 
+/** A response must fit in a datagram for which the client has not announced a larger size. */
+function checkDnsQuery(input: Uint8Array): boolean {
+  const query = readQuery(Buffer.from(input));
+  const addresses = Array.from({ length: 50 }, () => '10.128.0.1');
+  assert.ok(query === undefined || responseTo(query, 0, addresses).length <= 512);
+  return query !== undefined;
+}
+
 /** The result must not depend on how the input is split into chunks. */
 async function checkTar(input: Uint8Array): Promise<boolean> {
   const attempt = async (chunks: readonly Uint8Array[]) => {
@@ -301,6 +311,7 @@ export const targets: readonly Target[] = [
   { name: 'chunked HTTP bodies', samples: corpora.chunks, check: checkChunks },
   { name: 'TLS ClientHello messages', samples: corpora.hellos, check: checkHello },
   { name: 'multicast DNS', samples: corpora.mdns, check: checkMdns },
+  { name: 'DNS queries', samples: corpora.mdns, check: checkDnsQuery },
   { name: 'image archives', samples: corpora.archives, check: checkTar },
   { name: 'control link messages', samples: corpora.lines, check: checkLine },
   { name: 'control link byte streams', samples: corpora.streams, check: checkStream },

@@ -42,16 +42,23 @@ const integrationTest = /\.integration\.test\.ts$/;
 const driverTests = [
   'tests/conformance/driver-exec.test.ts',
   'tests/conformance/driver-images.test.ts',
+  'tests/conformance/driver-oci.test.ts',
 ];
 /** @type {readonly PackageName[]} */
 const driverPackages = [
+  'bindfs',
   'bubblewrap',
   'busybox',
   'docker.io',
   'iproute2',
+  'nginx',
   'podman',
+  'postgresql',
   'python3',
+  'redis-server',
+  'runc',
   'slirp4netns',
+  'tini',
   'util-linux',
 ];
 
@@ -144,15 +151,23 @@ export const stages = [
     needs: ['bubblewrap', 'iproute2', 'nftables', 'util-linux'],
     wants: [
       'age',
+      'bindfs',
+      'restic',
       'busybox',
       'cargo',
+      'docker.io',
+      'e2fsprogs',
       'etcd-server',
       'faketime',
       'g++',
       'golang-go',
       'openssl',
+      'pebble',
+      'podman',
       'postgresql',
       'python3',
+      'runc',
+      'slirp4netns',
     ],
   },
   {
@@ -183,6 +198,7 @@ export const stages = [
     filesPerJob: 10,
     sharesModules: true,
     wants: [
+      'restic',
       'bubblewrap',
       'busybox',
       'ca-certificates',
@@ -193,12 +209,19 @@ export const stages = [
       'haproxy',
       'libnss3-tools',
       'openssl',
+      'pebble',
       'pgbouncer',
       'postgresql',
       'python3',
       'util-linux',
       'zsh',
     ],
+  },
+  {
+    name: 'peers',
+    about: 'comparisons with other programs that read the same input',
+    tests: ['tests/peers'],
+    wants: ['docker-compose'],
   },
   {
     name: 'package',
@@ -225,6 +248,7 @@ export const stages = [
     startsMuster: true,
     root: true,
     needs: ['bubblewrap', 'iproute2', 'nftables', 'util-linux'],
+    wants: ['e2fsprogs', 'etcd-server', 'postgresql', 'python3'],
     // A single test may use half of this, and the longest takes 30 minutes by design.
     minutesMax: 90,
   },

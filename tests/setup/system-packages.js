@@ -10,6 +10,7 @@ import { run } from './run.js';
  */
 export const systemPackages = /** @type {const} */ ({
   age: 'age',
+  bindfs: 'bindfs',
   bubblewrap: 'bwrap',
   busybox: 'busybox',
   'ca-certificates': 'update-ca-certificates',
@@ -17,6 +18,7 @@ export const systemPackages = /** @type {const} */ ({
   cargo: 'cargo',
   chromium: 'chromium',
   'chromium-headless-shell': 'chromium-headless-shell',
+  'docker-compose': 'docker-compose',
   'docker.io': 'dockerd',
   e2fsprogs: 'mkfs.ext4',
   'etcd-server': 'etcd',
@@ -29,17 +31,22 @@ export const systemPackages = /** @type {const} */ ({
   iproute2: 'ip',
   'libnss3-tools': 'certutil',
   nftables: 'nft',
+  'nghttp2-client': 'h2load',
   nginx: 'nginx',
   openssl: 'openssl',
   parallel: 'parallel',
+  pebble: 'pebble',
   pgbouncer: 'pgbouncer',
   podman: 'podman',
   postgresql: 'pg_ctlcluster',
   python3: 'python3',
   'python3-distributed': 'dask-scheduler',
   'redis-server': 'redis-server',
+  restic: 'restic',
+  runc: 'runc',
   serf: 'serf',
   slirp4netns: 'slirp4netns',
+  tini: 'tini-static',
   'util-linux': 'setpriv',
   wrk: 'wrk',
   zsh: 'zsh',
@@ -48,7 +55,7 @@ export const systemPackages = /** @type {const} */ ({
 /** @typedef {keyof typeof systemPackages} PackageName */
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
-const condaPackages = new Set(['garage']);
+const condaPackages = new Set(['docker-compose', 'garage']);
 const condaPrefix = fileURLToPath(new URL('../../node_modules/.cache/conda', import.meta.url));
 
 /** Directories of system programs, which are not on every user's PATH. */

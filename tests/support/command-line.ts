@@ -14,6 +14,7 @@ const machineCommands = [
   'config',
   'mem',
   'backup',
+  'share',
   'shares',
   'lend',
 ];

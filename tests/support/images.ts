@@ -2,7 +2,7 @@
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, readFileSync } from 'node:fs';
-import { cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
+import { chmod, chown, cp, mkdir, mkdtemp, rm, symlink, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -28,6 +28,12 @@ export interface TestImage {
   readonly executables?: Readonly<Record<string, string>>;
   /** Symbolic link targets by path. */
   readonly links?: Readonly<Record<string, string>>;
+  /** Owner, group and mode by path. Requires root. */
+  readonly attributes?: Readonly<Record<string, readonly [uid: number, gid: number, mode: number]>>;
+  /** Programs of this machine, to copy with their shared libraries. */
+  readonly hostPrograms?: readonly string[];
+  /** Files and directories of this machine to copy. */
+  readonly hostFiles?: readonly string[];
   /** Additional entries for the archive's manifest.json. */
   readonly others?: readonly unknown[];
 }
@@ -57,6 +63,12 @@ export async function makeImage(
   }
   for (const [name, target] of Object.entries(image.links ?? {})) {
     await symlink(target, join(root, name));
+  }
+  const { hostPrograms = [], hostFiles = [] } = image;
+  await copyFromHost(root, [...hostPrograms, ...hostFiles, ...hostPrograms.flatMap(librariesOf)]);
+  for (const [name, [uid, gid, mode]] of Object.entries(image.attributes ?? {})) {
+    await chown(join(root, name), uid, gid);
+    await chmod(join(root, name), mode);
   }
   execFileSync('tar', ['-cf', join(directory, 'layer.tar'), '-C', root, '.']);
   const layer = createHash('sha256')
@@ -118,10 +130,17 @@ async function installBusybox(root: string): Promise<void> {
   for (const name of names) {
     if (name !== '' && name !== 'busybox') await symlink('busybox', join(root, 'bin', name));
   }
-  const listed = execFileSync('sh', ['-c', 'ldd "$1" 2>/dev/null || :', 'sh', busybox], {
+  await copyFromHost(root, librariesOf(busybox));
+}
+
+function librariesOf(program: string): string[] {
+  const listed = execFileSync('sh', ['-c', 'ldd "$1" 2>/dev/null || :', 'sh', program], {
     encoding: 'utf8',
   });
-  for (const [, library = ''] of listed.matchAll(/(\/\S+) \(0x/g)) {
-    await cp(library, join(root, library), { dereference: true });
-  }
+  return [...listed.matchAll(/(\/\S+) \(0x/g)].map(([, library = '']) => library);
+}
+
+async function copyFromHost(root: string, paths: readonly string[]): Promise<void> {
+  for (const path of new Set(paths))
+    await cp(path, join(root, path), { dereference: true, recursive: true });
 }

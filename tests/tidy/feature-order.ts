@@ -174,6 +174,7 @@ export const backEdges: readonly BackEdge[] = [
     imports: [
       'tasks/limits.ts',
       'tasks/model/isolation-settings.ts',
+      'tasks/model/mount-points.ts',
       'tasks/model/placement/demand.ts',
       'tasks/model/placement/resources.ts',
       'tasks/model/placement/selector.ts',

@@ -15,9 +15,14 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/drivers/process/programs.ts': 'searches system directories for executables',
   'src/drivers/process/check-mounts.ts':
     'inspects a path in a shared directory, asynchronously because the file system may hang',
+  'src/drivers/mounts/mount-stage.ts':
+    'creates mount points in a directory that only root can write',
   'src/drivers/process/uid-range.ts': "claims under /run, and the driver's own directory",
   'src/drivers/sandbox/system-view.ts': "copies parts of /etc into the driver's own directory",
   'src/drivers/network/network-namespaces.ts': 'port records in a private directory',
+  'src/drivers/network/namespace-sockets.ts': 'opens /dev/net/tun',
+  'src/drivers/network/projects/records.ts':
+    'records in a directory that only the driver can write',
   'src/drivers/container/engine.ts': "builds a test container in the driver's own directory",
   'src/drivers/images/registry-login.ts':
     "reads Docker's settings in the home directory of the node's owner",
@@ -29,6 +34,10 @@ export const pathExemptions: Readonly<Record<string, string>> = {
     "copies Muster's own code to a directory that root owns",
   'src/privileged/startup/supervisor.ts':
     'keeps one record in a directory that only root can write',
+  'src/drivers/oci/host-files.ts':
+    "reads /etc, and inspects devices that the machine's owner allows",
+  'src/drivers/oci/mount-helper.ts':
+    'writes to its own new tmpfs, and opens sources through Directory',
   'src/drivers/pty/libc.ts': 'opens terminal devices, after checking that they are on devpts',
   'src/drivers/pty/run-command.ts': 'opens files that the driver names, in its own directory',
 };

@@ -10,6 +10,8 @@ import re
 import select
 import socket
 import ssl
+import time
+import uuid
 from functools import partial
 from typing import Any, Mapping, Optional
 from urllib.parse import quote, urlencode, urlsplit
@@ -19,6 +21,9 @@ from ._stream import Stream, upgrade
 _ALPHABET = "0123456789abcdefghjkmnpqrstvwxyz"
 _FINGERPRINT_BYTES = 16
 _DEFAULT_PORT = 7443
+#: How long an idempotent request is repeated while the cluster's leader changes.
+_FAILOVER_SECONDS = 15.0
+_FAILOVER_PAUSE_SECONDS = 0.25
 #: After one of these errors, the server may or may not have processed the request.
 _CONNECTION_LOST = (
     ConnectionResetError,
@@ -105,21 +110,31 @@ class Api:
             content = json.dumps(body).encode()
             sent["content-type"] = "application/json"
         exchange = partial(self._exchange, timeout or self._timeout, method, target, content, sent)
-        try:
+        is_idempotent = method == "GET" or "idempotency-key" in sent
+        deadline = None
+        while True:
             try:
-                status, payload = exchange()
-            except _CONNECTION_LOST:
-                # Retry only idempotent requests.
-                if method != "GET" and "idempotency-key" not in sent:
-                    raise
-                status, payload = exchange()
-        except (OSError, http.client.HTTPException) as error:
-            raise self._unreachable(error) from error
-        if 200 <= status < 300:
-            return payload
-        raise _decode_error(status, payload)
+                try:
+                    response, payload = exchange()
+                except _CONNECTION_LOST:
+                    if not is_idempotent:
+                        raise
+                    response, payload = exchange()
+            except (OSError, http.client.HTTPException) as error:
+                raise self._unreachable(error) from error
+            if 200 <= response.status < 300:
+                return payload
+            deadline = deadline or time.monotonic() + _FAILOVER_SECONDS
+            is_failover = response.getheader("muster-should-retry") == "true"
+            if not (is_idempotent and is_failover) or time.monotonic() > deadline:
+                raise _decode_error(response.status, payload)
+            time.sleep(_FAILOVER_PAUSE_SECONDS)
 
-    def _exchange(self, timeout: float, *request: Any) -> tuple[int, bytes]:
+    def submit(self, task: Mapping[str, Any]) -> Any:
+        """Submits a task with a new idempotency key, so that a retry creates no duplicate."""
+        return self.json("POST", "/tasks", task, headers={"idempotency-key": str(uuid.uuid4())})
+
+    def _exchange(self, timeout: float, *request: Any) -> tuple[http.client.HTTPResponse, bytes]:
         connection = self._take_idle() or self._connect(timeout)
         try:
             if connection.sock is not None:
@@ -132,7 +147,7 @@ class Api:
             raise
         if connection.sock is not None:
             self._idle.append(connection)
-        return response.status, payload
+        return response, payload
 
     def _take_idle(self) -> Optional[http.client.HTTPConnection]:
         """Returns an idle connection that is still open, or None."""

@@ -3,7 +3,6 @@
 from __future__ import annotations
 
 import os
-import uuid
 from functools import partial
 from types import TracebackType
 from typing import Any, Callable, Iterable, Iterator, Mapping, Optional, Sequence, Type, Union
@@ -136,8 +135,7 @@ class Client:
             suggestion = 'pass the program and its arguments separately: ["uname", "-a"], or ["sh", "-c", "…"]'
             raise MusterError("INVALID_ARGUMENT", "the command must be a list", repr(command), suggestion)
         body = _spec(memory_mb, cpus, gpu_count, gpu_memory_mb, env, node, spec)
-        headers = {"idempotency-key": str(uuid.uuid4())}
-        return Job(self._api, self._api.json("POST", "/tasks", {**body, "command": list(command)}, headers=headers))
+        return Job(self._api, self._api.submit({**body, "command": list(command)}))
 
     def map(
         self,

@@ -80,7 +80,7 @@ class Worker:
         defaults = {"name": "functions", "ports": {"calls": {}}, "replace_after_ms": 5000}
         command = ["sh", "-c", same_version + '; exec python3 -c "$MUSTER_WORKER"']
         body = {**defaults, **spec, "env": env, "command": command}
-        self._path = "/tasks/" + segment(api.json("POST", "/tasks", body)["id"])
+        self._path = "/tasks/" + segment(api.submit(body)["id"])
 
     def connect(self, stopped: threading.Event, attempt: int = 0) -> None:
         """Waits until the task is running, then connects.

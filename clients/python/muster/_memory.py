@@ -203,7 +203,8 @@ class Memory:
         copies = min(replicas, 255) if replicas > 1 else 0
         lease = _pack(">QIB?Bx", size, *_lease(seconds, keep), persist, copies)
         untrusted = (allow_untrusted and replicas <= 1) or None
-        connection = self._open(_without_none(size_bytes=size, node=node, gpu=gpu or None, allow_untrusted=untrusted))
+        query = _without_none(size_bytes=size, node=node, gpu=gpu or None, allow_untrusted=untrusted)
+        connection = self._open({**query, "replicas": 2} if replicas == 2 else query)
         handle, _ = self._exchange(connection, _ALLOC, 0, lease, label.encode())
         self._addresses[handle] = connection.server.address
         return handle

@@ -96,7 +96,11 @@ function columnsFor(
       ),
     },
     { title: 'Sessions', cell: ({ sessions }) => (sessions === 0 ? '–' : count(sessions)) },
-    { title: 'Password changed', cell: (user) => ago(user.password_changed_at, Date.now()) },
+    {
+      title: 'Password changed',
+      cell: ({ password_changed_at: time }) =>
+        time === null ? 'single sign-on' : ago(time, Date.now()),
+    },
     { title: 'Created', cell: (user) => new Date(user.created_at).toLocaleDateString() },
   ];
 }

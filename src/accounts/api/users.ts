@@ -12,7 +12,10 @@ export const User = namedObject('User', {
   name: Type.String(),
   role: Role,
   created_at: Time,
-  password_changed_at: Time,
+  issuer: nullable(
+    Type.String({ description: 'the OpenID Connect provider; null if the user has a password' }),
+  ),
+  password_changed_at: nullable(Time),
   disabled: Type.Boolean({ description: 'a disabled account cannot sign in or use its API keys' }),
   weight: Type.Number({
     description: 'fair-share weight; weight 2 gets twice the share of weight 1',

@@ -146,6 +146,7 @@ const userView = viewOf<UserView>('name', {
   max_running: { title: 'max running', as: String, none: 'all', align: 'right' },
   sessions: { align: 'right' },
   created_at: {},
+  issuer: { title: 'single sign-on' },
   password_changed_at: { title: 'password changed' },
 });
 

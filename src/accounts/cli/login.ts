@@ -16,13 +16,17 @@ type Arguments = readonly string[];
 export async function login(cli: Cli, [server = '']: Arguments): Promise<void> {
   const origin = serverOrigin(server);
   const apiKey = (await readSecret(cli, 'API key', `muster login ${server}`)).trim();
-  const client = await connect({ server: origin, apiKey });
+  let saved: Login = { server: origin, apiKey };
+  const onControllers = (controllers: readonly string[]) => {
+    saved = { ...saved, controllers };
+  };
+  const client = await connect({ ...saved, onControllers });
   try {
     const { actor, role } = await client.request('GET /session');
     const name = cli.cluster ?? (await client.request('GET /status')).cluster.name;
     const logins = readLogins(cli.env);
     assertSameCluster(name, logins.clusters[name], apiKey);
-    const clusters = { ...logins.clusters, [name]: { server: origin, apiKey } };
+    const clusters = { ...logins.clusters, [name]: saved };
     writeLogins(cli.env, { current: name, clusters });
     const use = (await cli.isLocal()) ? `; to use it, pass --cluster ${name}` : '';
     await cli.note(`signed in to ${name} as ${actor} (${role})${use}`);

@@ -36,6 +36,8 @@ export interface KeysDeps {
   readonly random: RandomSource;
   /** The cluster CA, whose fingerprint is part of every key. */
   readonly authority: Pick<Authority, 'fingerprint'>;
+  /** Called when a record has changed. */
+  readonly onChange?: () => void;
 }
 
 export interface NewKey {
@@ -56,7 +58,7 @@ export interface NewKey {
 /** The cluster's API keys. Only hashes of the secrets are stored. */
 export class Keys {
   readonly #deps: KeysDeps;
-  readonly #records = new Collection<ApiKeyRecord>('api_keys');
+  readonly #records = new Collection<ApiKeyRecord>('api_keys', () => this.#deps.onChange?.());
   readonly #byName = this.#records.index(({ name }) => name);
   /**
    * Maps the SHA-256 of a verified key string to the key id, which avoids parsing on every request.

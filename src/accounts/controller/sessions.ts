@@ -61,6 +61,8 @@ interface SessionsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly random: RandomSource;
+  /** Called when a record has changed. */
+  readonly onChange?: () => void;
 }
 
 export interface Secret {
@@ -206,17 +208,13 @@ interface Expiring {
 
 /** A bounded collection of expiring records, keyed by the hashes of their secrets. */
 class HashedSecrets<Item extends Expiring> {
-  readonly #deps: { readonly store: Store; readonly clock: Clock };
+  readonly #deps: SessionsDeps;
   readonly #countMax: number;
   readonly #records: Collection<Item>;
 
-  constructor(
-    deps: { readonly store: Store; readonly clock: Clock },
-    collection: string,
-    countMax: number,
-  ) {
+  constructor(deps: SessionsDeps, collection: string, countMax: number) {
     this.#deps = deps;
-    this.#records = new Collection(collection);
+    this.#records = new Collection(collection, deps.onChange);
     this.#countMax = countMax;
   }
 

@@ -32,14 +32,21 @@ export function userOperations({
     list: () => users.list().map(viewOf),
     create: async (fields, { commit }) => viewOf(await users.create(fields, commit)),
     /** The new role applies to the user's sessions and API keys from their next request. */
-    setRole: async ({ name, role }, { commit }) =>
-      viewOf(await users.change(name, { role }, commit)),
+    async setRole({ name, role }, { commit }) {
+      rejectExternal(
+        users.find(name),
+        'role',
+        'change the groups at the provider, or the oidc.* settings',
+      );
+      return viewOf(await users.change(name, { role }, commit));
+    },
     /**
      * Admins can set any user's password. Users who change their own must supply the current
      * password; if it is incorrect, this rejects with UNAUTHENTICATED. Revokes the account's other
      * sessions.
      */
     async setPassword({ name, password, current_password: current = '' }, { caller, commit }) {
+      rejectExternal(users.find(name), 'password', 'change it at the provider');
       const isSelf = userOf(caller) === name;
       if (isSelf && users.find(name) === undefined) throw hostAccountError();
       if (isSelf && (await users.verify(name, current)) === undefined) {
@@ -88,6 +95,14 @@ export function userOperations({
   };
 }
 
+function rejectExternal(user: UserRecord | undefined, what: string, suggestion: string): void {
+  if (user?.oidc === undefined) return;
+  throw new MusterError('CONFLICT', `the ${what} of ${user.name} is managed by single sign-on`, {
+    details: `the provider is ${user.oidc.issuer}`,
+    suggestion,
+  });
+}
+
 function hostAccountError(): MusterError {
   return new MusterError('CONFLICT', 'cannot change the password of a host account', {
     suggestion: 'run passwd on the host that you signed in to',
@@ -101,7 +116,8 @@ function userView(user: UserRecord, sessions: Sessions): UserView {
     name,
     role,
     created_at: isoTime(createdAt),
-    password_changed_at: isoTime(passwordChangedAt),
+    issuer: user.oidc?.issuer ?? null,
+    password_changed_at: user.oidc ? null : isoTime(passwordChangedAt),
     disabled,
     weight,
     max_running: maxRunning,

@@ -10,13 +10,15 @@ import {
 import type { Store } from '../../platform/store/ports.ts';
 import type { AccountLimits } from '../../tasks/model/scheduler/fair-share.ts';
 import { accountLimits } from '../limits.ts';
-import { type ApiRole, isUserName, type UserRecord } from '../model/roles.ts';
+import { type ApiRole, isUserName, type OidcSubject, type UserRecord } from '../model/roles.ts';
 import type { Passwords } from '../ports.ts';
 
 export interface UsersDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly passwords: Passwords;
+  /** Called when a record has changed. */
+  readonly onChange?: () => void;
 }
 
 export interface NewUser {
@@ -28,7 +30,7 @@ export interface NewUser {
 /** The cluster's user accounts. Every change is durable when its promise resolves. */
 export class Users {
   readonly #deps: UsersDeps;
-  readonly #records = new Collection<UserRecord>('users');
+  readonly #records = new Collection<UserRecord>('users', () => this.#deps.onChange?.());
 
   constructor(deps: UsersDeps) {
     this.#deps = deps;
@@ -51,6 +53,10 @@ export class Users {
     return this.#records.get(name);
   }
 
+  findBySubject({ issuer, subject }: OidcSubject): UserRecord | undefined {
+    return this.list().find(({ oidc }) => oidc?.issuer === issuer && oidc.subject === subject);
+  }
+
   /** Returns the account if the password is correct. Takes just as long for an unknown account. */
   async verify(name: string, password: string): Promise<UserRecord | undefined> {
     const record = this.#records.get(name);
@@ -62,13 +68,38 @@ export class Users {
 
   /** Rejects with INVALID_ARGUMENT, CONFLICT (the name is taken), RESOURCE_EXHAUSTED. */
   async create({ name, role, password }: NewUser, audit: AuditedCommit): Promise<UserRecord> {
+    this.#checkNewName(name);
+    checkPassword(name, password);
+    const stored = await this.#deps.passwords.hashPassword(password);
+    return await this.#add({ name, role, password: stored }, audit);
+  }
+
+  /** Like `create`, for an account that signs in through the single sign-on provider. */
+  async createExternal(
+    user: { readonly name: string; readonly role: ApiRole; readonly oidc: OidcSubject },
+    audit: AuditedCommit,
+  ): Promise<UserRecord> {
+    return await this.#add(user, audit);
+  }
+
+  async #add(
+    user: Omit<UserRecord, 'createdAt' | 'passwordChangedAt'>,
+    audit: AuditedCommit,
+  ): Promise<UserRecord> {
+    this.#checkNewName(user.name);
+    const now = this.#deps.clock.wallNow();
+    const record = { ...user, createdAt: now, passwordChangedAt: now };
+    await this.#put(record, audit);
+    return record;
+  }
+
+  #checkNewName(name: string): void {
     if (!isUserName(name)) {
       throw new MusterError('INVALID_ARGUMENT', 'invalid user name', {
         suggestion:
           'use up to 32 lower-case letters, digits, dots and dashes, starting with a letter',
       });
     }
-    checkPassword(name, password);
     this.#requireNameAvailable(name);
     if (this.#records.size >= accountLimits.usersMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many users', {
@@ -76,12 +107,6 @@ export class Users {
         suggestion: 'remove unused accounts; list them with: muster users list',
       });
     }
-    const stored = await this.#deps.passwords.hashPassword(password);
-    this.#requireNameAvailable(name);
-    const now = this.#deps.clock.wallNow();
-    const record = { name, role, password: stored, createdAt: now, passwordChangedAt: now };
-    await this.#put(record, audit);
-    return record;
   }
 
   async setPassword(name: string, password: string, audit: AuditedCommit): Promise<UserRecord> {

@@ -92,6 +92,7 @@ export const scopes = [
   'metrics',
   'text',
   'audit',
+  'gateway',
 ] as const;
 export type Scope = (typeof scopes)[number];
 
@@ -105,6 +106,8 @@ const tagsByScope: Readonly<Record<Scope, readonly string[]>> = {
   metrics: ['metrics'],
   text: ['text'],
   audit: ['audit'],
+  // Only services with `--auth` accept this scope.
+  gateway: [],
 };
 
 /**
@@ -127,11 +130,19 @@ export interface StoredPassword {
   readonly hash: string;
 }
 
+/** Identifies a user of an OpenID Connect provider. Unlike a name or an address, it is never reassigned. */
+export interface OidcSubject {
+  readonly issuer: string;
+  readonly subject: string;
+}
+
 /** A stored user account (collection `users`, keyed by name). Times are wall-clock milliseconds. */
 export interface UserRecord {
   readonly name: string;
   readonly role: ApiRole;
-  readonly password: StoredPassword;
+  /** An account has either a password or an identity at the single sign-on provider. */
+  readonly password?: StoredPassword;
+  readonly oidc?: OidcSubject;
   readonly createdAt: number;
   readonly passwordChangedAt: number;
   /** A disabled account is retained but cannot authenticate. Default: false. */

@@ -10,8 +10,7 @@ import type { App } from '../../platform/http/app-types.ts';
 import { pageHeaders, rejectCrossOrigin } from '../../platform/http/browser-security.ts';
 import { success } from '../../platform/http/envelope.ts';
 import { errorHandler } from '../../platform/http/error-handler.ts';
-import { sessionCookieName } from '../../platform/http/model/session-cookie.ts';
-import { localPath, signinPage } from '../../platform/http/page.ts';
+import { localPath, localPathLengthMax, signinPage } from '../../platform/http/page.ts';
 import { acceptForms } from '../../platform/http/read-body.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import { jsonResponses, routeMetadata } from '../../platform/http/route-schema.ts';
@@ -21,6 +20,8 @@ import { Session } from '../api/sessions.ts';
 import { sessionIdOf } from '../controller/sessions.ts';
 import type { Credentials, SigninOperations } from '../controller/signin.ts';
 import type { accountsModule } from '../controller-module.ts';
+import { oidcPages } from './oidc.ts';
+import { endedSessionCookie, sessionCookieOf } from './session-cookie.ts';
 
 const SigninBody = Type.Object(
   {
@@ -44,12 +45,14 @@ interface SessionOperations {
  */
 export function addAccountRoutes(
   context: RouteContext,
-  { signin }: ReturnType<typeof accountsModule>,
+  { signin, oidc }: ReturnType<typeof accountsModule>,
 ): void {
   const { api, pages, endpoints, failedSignins, signinGuard } = context;
   const operations = { signin, endpoints };
   api((scope) => sessionRoutes(scope, operations, signinGuard));
-  pages((scope) => signinPages(scope, { operations, failedSignins, signinGuard }));
+  const provider = oidc?.provider.name ?? null;
+  pages((scope) => signinPages(scope, { operations, failedSignins, signinGuard, provider }));
+  pages((scope) => oidcPages(scope, oidc, failedSignins));
 }
 
 /**
@@ -115,24 +118,26 @@ const formHeaders = { ...pageHeaders, 'referrer-policy': 'same-origin' } as cons
 
 const SigninQuery = Type.Object({
   token: Type.Optional(Type.String({ maxLength: 128 })),
-  next: Type.Optional(Type.String({ maxLength: 1024 })),
+  next: Type.Optional(Type.String({ maxLength: localPathLengthMax })),
 });
 const SigninForm = Type.Object({
   name: Type.String({ maxLength: 64 }),
   password: Type.String({ maxLength: 4 * platformLimits.passwordLengthMax }),
   remember: Type.Optional(Type.String()),
-  next: Type.Optional(Type.String({ maxLength: 1024 })),
+  next: Type.Optional(Type.String({ maxLength: localPathLengthMax })),
 });
 
 interface SigninPageDeps {
   readonly operations: SessionOperations;
   readonly failedSignins: FailedSignins;
   readonly signinGuard: SigninGuard;
+  /** The host of the single sign-on provider, or null. */
+  readonly provider: string | null;
 }
 
 /** Registers the browser routes: the sign-in form, sign-in links and sign-out. */
 function signinPages(app: App, deps: SigninPageDeps): void {
-  const { operations, failedSignins, signinGuard } = deps;
+  const { operations, failedSignins, signinGuard, provider } = deps;
   acceptForms(app);
   app.get(
     '/signin',
@@ -141,7 +146,7 @@ function signinPages(app: App, deps: SigninPageDeps): void {
     async (request, reply) => {
       const { token, next } = request.query;
       if (token === undefined) {
-        return reply.headers(formHeaders).send(signinPage({ next: localPath(next) }));
+        return reply.headers(formHeaders).send(signinPage({ next: localPath(next), provider }));
       }
       const { caller, headers } = request;
       const session = await failedSignins.guard(caller.source, () =>
@@ -158,7 +163,12 @@ function signinPages(app: App, deps: SigninPageDeps): void {
       errorHandler: errorHandler((reply, error, { body }) => {
         // The body is the submitted form, if there was one. It may have failed schema validation.
         const { name, next } = (body ?? {}) as Partial<Record<string, string>>;
-        const pageState = { next: localPath(next), error, ...(name !== undefined && { name }) };
+        const pageState = {
+          next: localPath(next),
+          provider,
+          error,
+          ...(name !== undefined && { name }),
+        };
         reply.headers(formHeaders).send(signinPage(pageState));
       }),
       schema: {
@@ -180,25 +190,6 @@ function signinPages(app: App, deps: SigninPageDeps): void {
     return reply.header('set-cookie', endedSessionCookie).redirect('/signin', 303);
   });
 }
-
-/** Returns a Set-Cookie value that expires together with the session. */
-function sessionCookieOf({
-  secret,
-  record,
-}: {
-  readonly secret: string;
-  readonly record: { readonly createdAt: number; readonly expiresAt: number };
-}): string {
-  return sessionCookie(secret, record.expiresAt - record.createdAt);
-}
-
-/** Returns the Set-Cookie value for a session. The secret is URL-safe and needs no quoting. */
-function sessionCookie(secret: string, lifetimeMs: number): string {
-  return `${sessionCookieName}=${secret}; Max-Age=${Math.floor(lifetimeMs / 1000)}; Path=/; HttpOnly; Secure; SameSite=Strict`;
-}
-
-/** The Set-Cookie value that clears the session cookie. */
-const endedSessionCookie = sessionCookie('', 0);
 
 /**
  * Signs in with name and password, subject to throttling. Rejects with the errors of

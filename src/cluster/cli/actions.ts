@@ -210,6 +210,17 @@ function tasksText({ tasks }: StatusView): string {
   return parts.map((state) => `${tasks[state]} ${state}`).join(', ') || 'none yet';
 }
 
+function controllersText({
+  node,
+  controllers: { total, online, survives_failure },
+}: StatusView): string {
+  if (total === 1) return '1, without failover';
+  const outlook = survives_failure
+    ? 'survives the loss of any one'
+    : `no automatic failover, see: ${commandName()} controllers`;
+  return `${online} of ${total} online, leader ${node.name}; ${outlook}`;
+}
+
 const statusView: View<StatusView> = {
   id: (status) => status.cluster.id,
   columns: [
@@ -222,6 +233,12 @@ const statusView: View<StatusView> = {
       key: 'node',
       value: ({ node }) => node.name,
       text: ({ node }) => `${node.name} (${node.roles.join(', ')}), Muster ${node.version}`,
+    },
+    {
+      key: 'controllers',
+      value: ({ controllers }) => controllers.total,
+      text: controllersText,
+      tone: ({ controllers: { total, online } }) => (online === total ? 'plain' : 'warning'),
     },
     {
       key: 'nodes',

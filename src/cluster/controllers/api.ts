@@ -33,6 +33,9 @@ export const Controllers = namedObject('Controllers', {
     description:
       'number of task files that are still waiting for a second copy; null while they are being counted',
   }),
+  stable_name: nullable(
+    Type.String({ description: 'the mDNS name that resolves to the leader, such as home.local' }),
+  ),
   warnings: Texts,
 });
 export type ControllersView = Wire<typeof Controllers>;

@@ -2,25 +2,53 @@
 import type { Events } from '../../observability/events/controller.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { controllers as controllerEndpoints } from './api.ts';
-import { Controllers, type ControllersDeps, controllerOperations } from './controller.ts';
-import type { Leadership } from './ports.ts';
+import {
+  Controllers,
+  type ControllersDeps,
+  controllerOperations,
+  NamePublisher,
+} from './controller.ts';
+import type { CreateNameResponder, Leadership } from './ports.ts';
 
 export interface ControllersAdapters {
   readonly leadership: Leadership;
+  readonly nameResponder: CreateNameResponder;
+  holdsLease(): boolean;
+}
+
+interface ControllersModuleDeps extends Pick<ControllersDeps, 'later'> {
+  readonly events: Events;
+  isService(name: string): boolean;
+  /** Called with a description of each change of leader that no admin requested. */
+  onFailover(description: string): void;
 }
 
 export function controllersModule(
   context: ControllerContext & ControllersAdapters,
-  { events, later }: Pick<ControllersDeps, 'later'> & { readonly events: Events },
+  { events, later, isService, onFailover }: ControllersModuleDeps,
 ) {
+  const members = () =>
+    later()
+      .enrolment.listNodes()
+      .filter(({ state }) => state === 'active');
+  const names = new NamePublisher({
+    ...context,
+    ownerOf(name) {
+      if (members().some((node) => node.name === name)) return 'node';
+      return isService(name) ? 'service' : null;
+    },
+    isMemberAddress: (address) => members().some(({ addresses }) => addresses.includes(address)),
+  });
   const controllers = new Controllers({
     ...context,
     later,
-    onLeaderChanged(previous) {
+    names,
+    onLeaderChanged(previous, isRequested) {
       const { id, name } = context.node();
       const subject = { node: name, nodeId: id, taskId: null, at: context.clock.wallNow() };
       const cause = `${name} took over from ${previous.name}`;
       events.record([{ kind: 'cluster', what: 'leader_changed', cause, ...subject }]);
+      if (!isRequested) onFailover(cause);
     },
   });
   const module: ControllerModule = {

@@ -19,10 +19,12 @@ import type { ControllersView, controllers as endpoints } from './api.ts';
 import { type ControllerSet, includesNode, withControllerRole } from './model/controller-set.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
 import { describeControllers, isSettled } from './model/overview.ts';
-import type { Leadership } from './ports.ts';
+import type { CreateNameResponder, Leadership, NameResponder } from './ports.ts';
 
 const setDocument = { collection: 'settings', id: 'controllers' } as const;
 const leaderDocument = { collection: 'settings', id: 'leader' } as const;
+/** The id of the controller to which an admin has requested a transfer. */
+const successorDocument = { collection: 'settings', id: 'successor' } as const;
 const addressCheckMs = 2000;
 /** How long a request waits for a change of the controllers to complete. */
 const settleMsMax = 60_000;
@@ -33,10 +35,15 @@ export interface ControllersDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly leadership: Leadership;
+  readonly names: NamePublisher;
   /** This controller's current addresses. */
   address(): ControllerAddress;
   later(): { readonly enrolment: Enrolment; readonly queue: Queue; broadcastClusterInfo(): void };
-  onLeaderChanged(previous: { readonly id: string; readonly name: string }): void;
+  /** @param isRequested Whether the change was a transfer that an admin requested. */
+  onLeaderChanged(
+    previous: { readonly id: string; readonly name: string },
+    isRequested: boolean,
+  ): void;
 }
 
 /** The controllers of the cluster. The store holds the set, and nodes keep a copy of it. */
@@ -76,12 +83,14 @@ export class Controllers {
     await leadership.adoptSet(this.set);
     await this.#updateRoles();
     await this.#recordLeader();
+    await this.#deps.names.update();
     this.#watchAddresses();
   }
 
   async stop(): Promise<void> {
     this.#isStopped = true;
     await this.#addressCheck?.stop();
+    this.#deps.names.stop();
   }
 
   view(): ControllersView {
@@ -90,12 +99,14 @@ export class Controllers {
       ...leadership.statusOf(each.node_id),
       address: each,
     }));
-    return describeControllers(
+    const view = describeControllers(
       leadership.engine(),
       address().node_id,
       statuses,
       leadership.fileStatus(),
     );
+    const { host, warnings } = this.#deps.names.status();
+    return { ...view, stable_name: host, warnings: [...view.warnings, ...warnings] };
   }
 
   /** Rejects with NOT_FOUND, CONFLICT, or the reason why a node cannot be a controller. */
@@ -133,8 +144,16 @@ export class Controllers {
   async transfer(name: string, audit: AuditedCommit) {
     const { leadership, store, address } = this.#deps;
     const id = this.#controllerId(name);
-    await audit.commit(store, []);
-    if (id !== address().node_id) await this.#exclusive.run(() => leadership.transferTo(id));
+    if (id === address().node_id) await audit.commit(store, []);
+    else {
+      await this.#exclusive.run(async () => {
+        await audit.commit(store, [{ kind: 'document.put', ...successorDocument, body: id }]);
+        await leadership.transferTo(id).catch(async (error: unknown) => {
+          await store.commit([{ kind: 'document.delete', ...successorDocument }]);
+          throw error;
+        });
+      });
+    }
     return { id, name: this.#nameOf(id) };
   }
 
@@ -187,6 +206,7 @@ export class Controllers {
     await this.#deps.leadership.adoptSet(this.set);
     this.#deps.later().broadcastClusterInfo();
     await this.#updateRoles();
+    if (!this.#isStopped) await this.#deps.names.update();
     this.#watchAddresses();
   }
 
@@ -217,9 +237,12 @@ export class Controllers {
     const recorded = await store.document(leaderDocument.collection, leaderDocument.id);
     // Until a leader is recorded, the cluster's original controller is the leader.
     const previous = typeof recorded === 'string' ? recorded : (first?.node_id ?? own);
+    const successor = await store.document(successorDocument.collection, successorDocument.id);
+    if (successor !== undefined)
+      await store.commit([{ kind: 'document.delete', ...successorDocument }]);
     if (previous === own) return;
     await store.commit([{ kind: 'document.put', ...leaderDocument, body: own }]);
-    onLeaderChanged({ id: previous, name: this.#nameOf(previous) });
+    onLeaderChanged({ id: previous, name: this.#nameOf(previous) }, successor === own);
   }
 
   /** Stores the controllers' new addresses, so that nodes find them without LAN discovery. */
@@ -254,6 +277,61 @@ export class Controllers {
     while (!isSettled(this.view()) && !this.#isStopped && clock.now() < endMs)
       await new Promise<void>((resolve) => clock.after(settleCheckMs, resolve));
     return this.view();
+  }
+}
+
+/** The TTL of the stable name. It is short, so that clients soon find a new leader. */
+const nameTtlSeconds = 5;
+
+interface NamePublisherDeps {
+  readonly nameResponder: CreateNameResponder;
+  stableName(): string | null;
+  holdsLease(): boolean;
+  /** Returns the kind of object in this cluster that had the name before it became reserved. */
+  ownerOf(name: string): 'node' | 'service' | null;
+  isMemberAddress(this: void, address: string): boolean;
+}
+
+/** Publishes the cluster's stable name over mDNS while this controller is the leader. */
+export class NamePublisher {
+  readonly #deps: NamePublisherDeps;
+  #responder: NameResponder | null = null;
+
+  constructor(deps: NamePublisherDeps) {
+    this.#deps = deps;
+  }
+
+  /** Starts or stops the responder. Call this when the controller set has changed. */
+  async update(): Promise<void> {
+    const deps = this.#deps;
+    const name = deps.stableName();
+    if (name === null) return this.stop();
+    if (this.#responder !== null) return;
+    const responder = deps.nameResponder({
+      isPublished: (other) => other === name && deps.holdsLease() && deps.ownerOf(name) === null,
+      isPeer: deps.isMemberAddress,
+      ttlSeconds: nameTtlSeconds,
+    });
+    this.#responder = responder;
+    await responder.start();
+    responder.probe([name]);
+  }
+
+  stop(): void {
+    this.#responder?.stop();
+    this.#responder = null;
+  }
+
+  /** Returns the published host name, or a warning about why the name is not published. */
+  status(): { readonly host: string | null; readonly warnings: readonly string[] } {
+    const name = this.#deps.stableName();
+    if (name === null) return { host: null, warnings: [] };
+    const isTaken = this.#responder?.isTaken(name);
+    const owner =
+      this.#deps.ownerOf(name) ?? (isTaken ? 'device or cluster on this network' : null);
+    if (owner === null) return { host: `${name}.local`, warnings: [] };
+    const warning = `${name}.local does not resolve to the leader, because a ${owner} has that name.`;
+    return { host: null, warnings: [warning] };
   }
 }
 

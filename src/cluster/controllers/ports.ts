@@ -1,4 +1,4 @@
-/** The interface between the leader's controller module and the replication on its machine. */
+/** The interfaces between the leader's controller module and its machine. */
 import type { ControllerSet } from './model/controller-set.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
 import type { ControllerStatus, FileStatus, StoreEngine } from './model/overview.ts';
@@ -20,3 +20,20 @@ export interface Leadership {
   /** Resolves when the controller is ready to lead. This node resigns shortly afterwards. */
   transferTo(nodeId: string): Promise<void>;
 }
+
+/** Responds to mDNS queries with this machine's address. */
+export interface NameResponder {
+  /** Never rejects. */
+  start(): Promise<void>;
+  stop(): void;
+  /** Checks whether another host owns the names, which are given without `.local`. */
+  probe(names: readonly string[]): void;
+  isTaken(name: string): boolean;
+}
+
+export type CreateNameResponder = (options: {
+  isPublished(name: string): boolean;
+  /** Whether the address belongs to a member of this cluster. */
+  isPeer(address: string): boolean;
+  readonly ttlSeconds: number;
+}) => NameResponder;

@@ -95,4 +95,6 @@ export interface RunningNodeView {
   readonly refusal: MusterError | null;
   /** Descriptions of the problem and of the local replicas. Null unless the controller is unreachable. */
   readonly outage: readonly string[] | null;
+  /** The warnings of `muster controllers list`. Empty if the leader is unreachable. */
+  readonly controllerWarnings: readonly string[];
 }

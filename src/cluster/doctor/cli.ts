@@ -45,18 +45,24 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
   const statusRequest = client.request('GET /status').then(() => 'ok' as const, toMusterError);
   // Only the owner of the node may list its replicas.
   const replicasRequest = client.request('GET /node/replicas').catch(() => null);
+  const controllersRequest = client.request('GET /controllers').catch(() => null);
   try {
     const requests = Promise.all([client.request('GET /members'), client.request('GET /network')]);
     const responses = await Promise.race([requests, timeout]);
     if (responses === null) return null;
     const [members, network] = responses;
     const status = await Promise.race([statusRequest, timeout]);
-    if (status === 'ok') return { members, network, refusal: null, outage: null };
+    if (status === 'ok') {
+      const controllerWarnings =
+        (await Promise.race([controllersRequest, timeout]))?.warnings ?? [];
+      return { members, network, refusal: null, outage: null, controllerWarnings };
+    }
     const refusal = status?.code === 'UNAUTHENTICATED' ? status : null;
     return {
       members,
       network,
       refusal,
+      controllerWarnings: [],
       outage: outageOf(status, await Promise.race([replicasRequest, timeout])),
     };
   } catch {

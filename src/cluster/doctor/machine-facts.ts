@@ -1,4 +1,5 @@
 /** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
+
 import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
 import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
@@ -9,12 +10,17 @@ import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { findEngine } from '../../drivers/container/engine.ts';
-import { defaultProgramDirectories } from '../../drivers/process/programs.ts';
+import { findOciRuntime } from '../../drivers/oci/support.ts';
+import {
+  defaultProgramDirectories,
+  findPrograms as findDriverPrograms,
+} from '../../drivers/process/programs.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { isDivided } from '../../lib/system/service-users.ts';
 import { createTlsDialer } from '../../platform/link/tls/connection.ts';
 import type { TlsCredentials } from '../identity/ports.ts';
 import { MachineGpus } from '../inventory/probes/machine-gpus.ts';
@@ -73,6 +79,7 @@ export async function readMachineFacts(
     ...disk,
     programs,
     ...engine,
+    ociProblem: await tryOciRuntime(home),
     sandboxProblem,
     canOpenTun: await succeeds(open('/dev/net/tun', 'r+').then((file) => file.close())),
     hasCgroups: cgroups,
@@ -93,6 +100,24 @@ async function tryEngine(
     return typeof found === 'string'
       ? { engine: null, engineProblem: found }
       : { engine: found?.program ?? null, engineProblem: null };
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+/** An unused uid just below those of attempts. */
+const probeUid = 1_999_999_999;
+
+/** Tests the OCI runtime as the daemon does, on the file system of the data directory if it exists. */
+async function tryOciRuntime(home: string): Promise<string | null> {
+  if (process.getuid?.() !== 0) return 'the node does not run as root';
+  const makeIn = (path: string) => mkdtemp(join(path, '.muster-doctor-'));
+  // In a data directory of another user, that user could replace the new directory with a link.
+  const parent = (await isDivided(home)) ? home : tmpdir();
+  const directory = await makeIn(parent).catch(() => makeIn(tmpdir()));
+  try {
+    const found = await findOciRuntime(await findDriverPrograms(), directory, probeUid);
+    return typeof found === 'string' ? found : null;
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

@@ -21,6 +21,7 @@ import { caPermitsName, lanNames } from '../pki/model/certificates.ts';
 import { type DoctorReport, diagnose } from './model/diagnose.ts';
 import type {
   ClockFacts,
+  ControllerFacts,
   IdentityProblem,
   MachineFacts,
   NetworkFacts,
@@ -70,6 +71,8 @@ export interface DoctorTools {
   }>;
   /** Returns the error that would prevent a start from this data directory, or null. */
   stateProblem(localMember: LocalMember | null): Promise<MusterError | null>;
+  /** Returns why etcd is unusable, or null if it is usable or the store does not need it. */
+  etcdProblem(): Promise<MusterError | null>;
   readMachine(
     isController: boolean,
   ): Promise<Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts'>>;
@@ -116,15 +119,33 @@ export async function runDoctorChecks(
   const { localMember, problem: readError } = await tools.readLocalMember();
   const found = readError ?? (live ? live.refusal : await tools.stateProblem(localMember));
   const problem = found && identityProblem(found);
-  const [machineFacts, clock, network] = await Promise.all([
+  const [machineFacts, clock, network, controllers] = await Promise.all([
     gatherMachine(machine, tools, localMember, {
       isDaemonRunning: live !== null,
       identityProblem: problem,
     }),
     gatherClock(machine, tools, localMember),
     probeUntilSettled(machine, tools, live, localMember),
+    gatherControllers(tools, live, localMember),
   ]);
-  return diagnose({ machine: machineFacts, clock, network, outage: live?.outage ?? null });
+  return diagnose({
+    machine: machineFacts,
+    clock,
+    network,
+    outage: live?.outage ?? null,
+    controllers,
+  });
+}
+
+async function gatherControllers(
+  tools: DoctorTools,
+  live: RunningNodeView | null,
+  localMember: LocalMember | null,
+): Promise<ControllerFacts | undefined> {
+  const { controllers = [], node } = localMember?.membership ?? {};
+  if (controllers.length <= 1) return undefined;
+  const etcdProblem = node?.roles.includes('controller') ? await tools.etcdProblem() : null;
+  return { etcdProblem, warnings: live?.controllerWarnings ?? [] };
 }
 
 function identityProblem(error: unknown): IdentityProblem {
@@ -271,6 +292,8 @@ function peersFromMembers(
   { members }: Pick<RunningNodeView, 'members'>,
   localNode: MemberView | undefined,
 ): readonly KnownPeer[] {
+  // Only the leader listens on its control link port. A single controller may have no leader tag.
+  const hasElection = members.filter(({ tags }) => 'link' in tags).length > 1;
   return members.flatMap((member): KnownPeer[] => {
     const at = splitHostPort(member.address);
     if (member === localNode || member.status === 'left' || at === undefined) return [];
@@ -281,7 +304,7 @@ function peersFromMembers(
         host: at.host,
         gossipPort: at.port,
         httpsPort: tags?.httpsPort ?? null,
-        linkPort: tags?.linkPort ?? null,
+        linkPort: hasElection && !('leader' in member.tags) ? null : (tags?.linkPort ?? null),
         status: member.status,
       },
     ];
@@ -302,11 +325,12 @@ function peersFromFiles(
     if (controller.node_id === identity.nodeId || link === undefined) continue;
     const gossip = splitHostPort(controller.gossip ?? '');
     peers.set(link.host, {
-      name: 'controller',
+      name: controller.name ?? 'controller',
       host: link.host,
       gossipPort: gossip?.port ?? defaultGossipPort,
       httpsPort: https?.port ?? null,
-      linkPort: link.port,
+      // Only the leader listens on this port, and the files do not show which controller leads.
+      linkPort: membership.controllers.length === 1 ? link.port : null,
       status: null,
     });
   }

@@ -47,6 +47,7 @@ export function enrolmentModule(
     lanProbe,
     facts: () => later().clusterInfo(),
     isService: (name) => later().services.find(name) !== undefined,
+    stableName: context.stableName,
     mayInvite: (creator) => later().identities.mayInvite(creator),
     onRequest: context.onJoinRequest,
     onChanged: onMemberChanged,

@@ -118,6 +118,8 @@ export interface SecretBox {
   seal(name: string, text: string): string;
   /** Returns null unless the text was encrypted under this name with this key. */
   open(name: string, sealed: string): string | null;
+  /** Returns a secret for one purpose, which reveals nothing about the key or about other purposes. */
+  deriveKey(purpose: string): string;
 }
 
 /** A running controller, as seen by the detection of clones. */

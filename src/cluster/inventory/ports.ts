@@ -1,8 +1,10 @@
 /**
  * Ports through which a node inspects its host: metrics, GPUs, user activity and lending settings.
  */
+
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { LendingRules } from '../lending/model/rules.ts';
+import type { Shares } from '../lending/model/shares.ts';
 import type { Gpu, MachineProfile, SystemMetrics } from './model/schemas.ts';
 
 /** Reads the host's hardware profile and metrics. Started and stopped once. */
@@ -45,19 +47,33 @@ export interface LendingFile {
   write(rules: Partial<LendingRules>): Promise<void>;
 }
 
-/** Validates the host directories that the machine's owner shares with tasks for reading. */
+/** A host path or a path in a shared file system, as in a spec's `mounts`. */
+export interface SharedPathRequest {
+  readonly source: string;
+  readonly writable: boolean;
+  readonly create: boolean;
+}
+
+export interface SharedPath {
+  /** The path without symbolic links. With `create`, its last components may not exist yet. */
+  readonly path: string;
+  /** The outermost directory around it that is shared for writing. */
+  readonly share?: string;
+}
+
+/** Validates the host directories that the machine's owner shares with tasks. */
 export interface SharedDirectories {
   /**
    * Returns the real path of a directory. Rejects with INVALID_ARGUMENT if it must not be shared.
    */
-  shareable(path: string): Promise<string>;
+  shareable(path: string, isWritable: boolean): Promise<string>;
   /**
-   * Returns the real path of a directory that is shared or inside a shared one. Otherwise rejects
-   * with INVALID_ARGUMENT.
-   * @param isWhole Set when a container engine will mount the directory. The directory must then have
-   *   no mounts below it, and other users must not be able to replace any part of its path.
+   * Resolves a directory or file that is shared or inside a shared directory. Otherwise rejects with
+   * INVALID_ARGUMENT.
+   * @param isWhole Set when a container engine will mount the path. In a read-only share, it must then
+   *   have no mounts below it, and other users must not be able to replace any part of it.
    */
-  find(path: string, shared: readonly string[], isWhole: boolean): Promise<string>;
+  find(mount: SharedPathRequest, shares: Shares, isWhole: boolean): Promise<SharedPath>;
 }
 
 /** Gives a process access to its reserved GPUs and no others. */

@@ -2,6 +2,7 @@
  * Applies the owner's lending rules on a node, and reports when the resulting lending state
  * changes.
  */
+
 import { isDeepStrictEqual } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -23,6 +24,7 @@ import {
   type LendingRules,
   type LendingState,
 } from './model/rules.ts';
+import type { Shares } from './model/shares.ts';
 
 /** Interval at which the rules are re-evaluated while any of them depends on time or sensors. */
 export const lendingIntervalMs = 5000;
@@ -115,8 +117,8 @@ export class Lending {
         clock.wallNow(),
         machine,
       );
-      const rules = change.directories
-        ? { ...changed, directories: await this.#shareable(change.directories) }
+      const rules = changesShares(change)
+        ? { ...changed, ...(await this.#shareable(changed)) }
         : changed;
       if (approved) assertApproved(rules, approved, clock.wallNow());
       await file.write(differences(rules, defaults));
@@ -137,12 +139,30 @@ export class Lending {
    * Resolves the list of directories to share. Validates only the newly added ones, because a
    * directory that is already shared may be temporarily unavailable.
    */
-  async #shareable(paths: readonly string[]): Promise<string[]> {
-    const { directories = [] } = this.#rules;
-    const found = paths.map(async (path) =>
-      directories.includes(path) ? path : await this.#deps.sharedDirectories.shareable(path),
+  async #shareable(wanted: Shares): Promise<Required<Shares>> {
+    const { directories: paths = [], writable_directories: writable = [] } = wanted;
+    const realPaths = new Map<string, string>();
+    for (const path of paths) {
+      const isWritable = writable.includes(path);
+      const isKnown =
+        this.#rules.directories?.includes(path) &&
+        isWritable === (this.#rules.writable_directories ?? []).includes(path);
+      realPaths.set(
+        path,
+        isKnown ? path : await this.#deps.sharedDirectories.shareable(path, isWritable),
+      );
+    }
+    // A directory that is no longer shared also loses its name and its write permission.
+    const real = (list: readonly string[]) =>
+      [...new Set(list.flatMap((path) => realPaths.get(path) ?? []))].toSorted();
+    const named = Object.entries(wanted.named_directories ?? {}).flatMap(([name, path]) =>
+      real([path]).map((found) => [name, found] as const),
     );
-    return [...new Set(await Promise.all(found))].toSorted();
+    return {
+      directories: real(paths),
+      writable_directories: real(writable),
+      named_directories: Object.fromEntries(named),
+    };
   }
 
   /**
@@ -208,8 +228,20 @@ function isMeasured({ mains_only, battery_min, temperature_max }: LendingRules):
   return mains_only || battery_min !== null || temperature_max !== null;
 }
 
+function changesShares(change: LendingChange): boolean {
+  return (
+    (change.directories ?? change.writable_directories ?? change.named_directories) !== undefined
+  );
+}
+
 function checkAdminMayChange({ admins }: LendingRules, change: LendingChange): void {
-  if (admins && change.admins === undefined && change.directories === undefined) return;
+  if (change.privileged !== undefined) {
+    throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
+      details: 'only the owner can allow or forbid privileged workloads',
+      suggestion: `on that machine: sudo muster lend set --privileged ${change.privileged ? 'on' : 'off'}`,
+    });
+  }
+  if (admins && change.admins === undefined && !changesShares(change)) return;
   throw new MusterError('PERMISSION_DENIED', 'only the owner of that machine may change this', {
     details: admins
       ? 'only the owner can change admin access and shared directories'

@@ -26,6 +26,33 @@ before(async () => {
 });
 after(async () => await rm(root, { recursive: true, force: true }));
 
+async function find(
+  source: string,
+  shared: readonly string[],
+  isWhole: boolean,
+  host = directories,
+) {
+  const mount = { source, writable: false, create: false };
+  return (await host.find(mount, { directories: shared }, isWhole)).path;
+}
+
+test('only a directory that is shared for writing can be written to or extended', async () => {
+  const shares = {
+    directories: [at('models'), at('private')],
+    writable_directories: [at('models')],
+    named_directories: { nfs: at('models') },
+  };
+  const write = (source: string, create = false) =>
+    directories.find({ source, writable: true, create }, shares, false);
+  const share = at('models');
+  assert.deepEqual(await write('nfs/file'), { path: at('models/file'), share });
+  assert.deepEqual(await write('nfs/current/a/b', true), { path: at('models/llama/a/b'), share });
+  await assert.rejects(write('nfs/a/b'), { details: /no such directory or file/ });
+  for (const source of [at('private'), 'nfs/out', 'nfs/out/new', 'nfs/new/../../private', 'other'])
+    await assert.rejects(write(source, true), { code: 'INVALID_ARGUMENT' }, source);
+  await assert.rejects(directories.shareable('/etc', true), { details: /system directories/ });
+});
+
 test('a directory is shared by its real path, and secret or system directories are rejected', async () => {
   assert.equal(await directories.shareable(at('link')), at('models'));
   const secret = [at('home'), at('home/keys'), root, '/', '/proc/self', '/run', '/dev/..'];
@@ -36,21 +63,24 @@ test('a directory is shared by its real path, and secret or system directories a
 
 test('paths cannot escape the shared directories', async () => {
   const shared = [at('models')];
-  assert.equal(await directories.find(at('models/current'), shared, true), at('models/llama'));
-  const others = ['models/out', 'models/../private', 'private', 'models2', 'link', 'models/file'];
+  assert.equal(await find(at('models/current'), shared, true), at('models/llama'));
+  const others = [
+    'models/out',
+    'models/../private',
+    'private',
+    'models2',
+    'link',
+    'models/missing',
+  ];
   for (const path of others) {
-    await assert.rejects(
-      directories.find(at(path), shared, false),
-      { code: 'INVALID_ARGUMENT' },
-      path,
-    );
+    await assert.rejects(find(at(path), shared, false), { code: 'INVALID_ARGUMENT' }, path);
   }
-  await assert.rejects(directories.find(at('models'), [], false), {
+  await assert.rejects(find(at('models'), [], false), {
     details: 'the machine owner has not shared this directory with tasks',
   });
   // The data directory has since moved into the shared directory.
   for (const path of [at('home/keys'), root]) {
-    await assert.rejects(directories.find(path, [root], false), { details: /secret/ }, path);
+    await assert.rejects(find(path, [root], false), { details: /secret/ }, path);
   }
 });
 
@@ -59,20 +89,20 @@ test('a container does not get a directory whose path any user could replace', a
   const inner = at('scratch/ours/data');
   await mkdir(inner, { recursive: true });
   await chmod(scratch, 0o777);
-  await assert.rejects(directories.find(inner, [scratch], true), {
+  await assert.rejects(find(inner, [scratch], true), {
     details: `any user on this machine could replace ${at('scratch/ours')}`,
   });
   // A sandbox with its own uid gets only what it could read anyway.
-  const forSandbox = directories.find(inner, [scratch], false);
+  const forSandbox = find(inner, [scratch], false);
   if (process.getuid?.() === 0) assert.equal(await forSandbox, inner);
   else await assert.rejects(forSandbox, { code: 'INVALID_ARGUMENT' });
-  assert.equal(await directories.find(scratch, [scratch], true), scratch);
+  assert.equal(await find(scratch, [scratch], true), scratch);
   // With the sticky bit, as in /tmp, only an entry's owner can rename it.
   await chmod(scratch, 0o1777);
-  assert.equal(await directories.find(inner, [scratch], true), inner);
+  assert.equal(await find(inner, [scratch], true), inner);
   if (process.getuid?.() !== 0) return;
   await chown(at('scratch/ours'), 12_345, 12_345);
-  await assert.rejects(directories.find(inner, [scratch], true), { code: 'INVALID_ARGUMENT' });
+  await assert.rejects(find(inner, [scratch], true), { code: 'INVALID_ARGUMENT' });
 });
 
 test('a directory that tasks cannot enter is rejected', async (context) => {
@@ -100,7 +130,7 @@ test('an unresponsive file system times out without blocking other file I/O', as
   try {
     const withShortTimeout = new HostDirectories([], 100);
     const lookups = Array.from({ length: 20 }, () => {
-      const found = withShortTimeout.find(at('models/nas'), [at('models')], false);
+      const found = find(at('models/nas'), [at('models')], false, withShortTimeout);
       return assert.rejects(found, { code: 'UNAVAILABLE', message: /is not responding/ });
     });
     await Promise.all(lookups);

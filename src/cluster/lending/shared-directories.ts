@@ -5,17 +5,37 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { lstat, readFile, realpath, stat } from 'node:fs/promises';
-import { dirname, isAbsolute } from 'node:path';
+import { dirname, isAbsolute, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
-import type { SharedDirectories } from '../inventory/ports.ts';
+import { syntaxProblem } from '../../tasks/model/mount-points.ts';
+import type { SharedDirectories, SharedPath, SharedPathRequest } from '../inventory/ports.ts';
+import {
+  hostPathOf,
+  isInside,
+  missingShare,
+  type Shares,
+  writableShareOf,
+} from './model/shares.ts';
 
 /** Directories that hold kernel interfaces or the sockets of system services. */
 const systemDirectories = ['/proc', '/sys', '/dev', '/run', '/var/run'];
 
+/** Writing to one of these directories would give a task control of the machine. */
+const programDirectories = [
+  '/bin',
+  '/boot',
+  '/etc',
+  '/lib',
+  '/lib64',
+  '/sbin',
+  '/usr',
+  '/var/spool',
+];
+
 /**
- * Host directories that the owner lets tasks read. Tasks never get a directory that was not shared.
+ * Host directories that the owner lets tasks use. Tasks never get a directory that was not shared.
  */
 export class HostDirectories implements SharedDirectories {
   readonly #hidden: readonly string[];
@@ -31,64 +51,88 @@ export class HostDirectories implements SharedDirectories {
     this.#timeoutMs = timeoutMs;
   }
 
-  async shareable(path: string): Promise<string> {
+  async shareable(path: string, isWritable = false): Promise<string> {
     if (!isAbsolute(path)) throw notShared(path, 'the path must be absolute, such as /mnt/models');
-    const real = await realDirectory(path, this.#timeoutMs);
+    const { real, type } = await resolvePath(path, this.#timeoutMs);
+    if (type !== 'directory') throw notShared(path, 'no such directory on this machine');
     if (
       real === '/' ||
-      systemDirectories.some((directory) => isIn(real, directory) || isIn(directory, real))
+      systemDirectories.some((directory) => isInside(real, directory) || isInside(directory, real))
     ) {
       throw notShared(real, 'system directories cannot be shared');
     }
     await this.#assertNotHidden(real);
-    // When the daemon runs as root, each task runs as its own user, so all users need read access.
-    if (process.getuid?.() === 0) await assertWorldReadable(real);
+    if (isWritable && programDirectories.some((one) => isInside(real, one) || isInside(one, real)))
+      throw notShared(real, 'system directories cannot be shared for writing');
+    // On a node that runs as root, tasks read a read-only share with the permissions of "others".
+    if (process.getuid?.() === 0 && !isWritable) await assertWorldReadable(real);
     return real;
   }
 
-  async find(path: string, shared: readonly string[], isWhole: boolean): Promise<string> {
-    const real = await realDirectory(path, this.#timeoutMs);
+  async find(mount: SharedPathRequest, shares: Shares, isWhole: boolean): Promise<SharedPath> {
+    const assertShared = (source: string) => {
+      const command = missingShare(shares, { ...mount, source });
+      if (command === undefined) return;
+      const purpose = mount.writable ? 'for writing' : 'with tasks';
+      throw notShared(mount.source, `the machine owner has not shared this directory ${purpose}`, {
+        suggestion: `on that machine: ${command}`,
+      });
+    };
+    assertShared(mount.source);
+    const requested = hostPathOf(shares, mount.source) ?? '';
+    const problem = syntaxProblem(requested);
+    if (problem !== undefined) throw notShared(requested, `the path ${problem}`);
+    const { real, missing, type } = await resolvePath(requested, this.#timeoutMs);
+    const path = join(real, missing);
     // Check again on each use: the data directory may since have moved into a shared directory.
-    await this.#assertNotHidden(real);
+    await this.#assertNotHidden(path);
+    if (type === 'missing' && !(mount.create && writableShareOf(shares, real) !== undefined))
+      throw notShared(requested, 'no such directory or file on this machine');
+    if (type === 'other') throw notShared(requested, 'it is not a directory or a regular file');
     // A symlink in a shared directory must also point into a shared directory.
-    if (
-      !shared.some((directory) => isIn(path, directory)) ||
-      !shared.some((directory) => isIn(real, directory))
-    ) {
-      throw notShared(path, 'the machine owner has not shared this directory with tasks');
-    }
-    if (isWhole && (await hasMountsBelow(real))) {
+    assertShared(real);
+    const share = writableShareOf(shares, real);
+    // The driver opens a path in a writable share without following links, and mounts that descriptor.
+    const isRoot = process.getuid?.() === 0;
+    if (share !== undefined && isRoot && real !== share) return { path, share };
+    if (isWhole && share === undefined && (await hasMountsBelow(real))) {
       throw notShared(
-        path,
+        requested,
         'a container could write to the file systems mounted below this directory',
       );
     }
     // A sandbox with its own uid gets only what any user could read. Without root, it has the daemon's uid.
-    if (isWhole || process.getuid?.() !== 0) await assertNotReplaceable(real);
-    return real;
+    if (isWhole || !isRoot) await assertNotReplaceable(real);
+    return { path, ...(share !== undefined && { share }) };
   }
 
   async #assertNotHidden(real: string): Promise<void> {
     for (const directory of this.#hidden) {
       const hidden = await realpath(directory).catch(() => directory);
-      if (isIn(real, hidden) || isIn(hidden, real)) {
+      if (isInside(real, hidden) || isInside(hidden, real)) {
         throw notShared(real, `Muster stores secrets in ${hidden}`);
       }
     }
   }
 }
 
-function isIn(path: string, directory: string): boolean {
-  return path === directory || path.startsWith(directory === '/' ? directory : `${directory}/`);
-}
+/** Prints the type of `$0`, the part of it that is missing, and the real path of the rest. */
+const resolveScript = `path=$0 missing= type=other
+[ -d "$path" ] && type=directory
+[ -f "$path" ] && type=file
+while [ ! -e "$path/" ] && [ ! -e "$path" ]; do
+  type=missing missing=/\${path##*/}$missing path=\${path%/*}
+done
+printf '%s\\0%s\\0' "$type" "$missing"
+readlink -f "\${path:-/}"`;
 
 /**
- * Resolves a directory's real path in a subprocess. An unresponsive network file system blocks
+ * Resolves a path in a subprocess. An unresponsive network file system blocks
  * callers indefinitely, which would exhaust the small thread pool that handles all of the daemon's
  * file I/O.
  */
-async function realDirectory(path: string, timeoutMs: number): Promise<string> {
-  const child = spawn('sh', ['-c', 'cd -P "$0" && pwd -P', path], {
+async function resolvePath(path: string, timeoutMs: number) {
+  const child = spawn('sh', ['-c', resolveScript, path], {
     cwd: '/',
     stdio: ['ignore', 'pipe', 'ignore'],
   });
@@ -97,7 +141,8 @@ async function realDirectory(path: string, timeoutMs: number): Promise<string> {
   output.catch(() => {});
   try {
     await once(child, 'close', { signal });
-    if (child.exitCode === 0) return (await output).replace(/\n$/, '');
+    const [type, missing = '', real = ''] = (await output).replace(/\n$/, '').split('\0');
+    if (child.exitCode === 0) return { type, missing, real };
   } catch {
     // Do not wait for the exit: a process in uninterruptible I/O may not react to SIGKILL.
     child.kill('SIGKILL');
@@ -141,7 +186,7 @@ async function assertNotReplaceable(directory: string): Promise<void> {
     const isStickyProtected =
       (above.mode & 0o1000) !== 0 && [0, process.getuid?.()].includes(found.uid);
     const isReplaceable = (above.mode & 0o002) !== 0 && !isStickyProtected;
-    if (isReplaceable || !found.isDirectory()) {
+    if (isReplaceable || found.isSymbolicLink()) {
       throw notShared(directory, `any user on this machine could replace ${path}`, {
         suggestion: `mount ${dirname(path)} instead`,
       });

@@ -5,6 +5,7 @@ import { canonicalAddress } from '../../lib/ip-address.ts';
 import { matches } from '../../lib/validate.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
+import { stableNameOf } from '../controllers/model/stable-name.ts';
 import { renewalStatement } from '../enrolment/model/approval.ts';
 import {
   type ClusterFacts,
@@ -111,7 +112,7 @@ export class NodeCertificate {
     }
     const addressKey = [
       ...this.#context.localAddresses.certifiable(),
-      ...namesOf(this.#context),
+      ...expectedNamesOf(this.#context),
     ].join();
     this.#checkCount = addressKey === this.#addressKey ? this.#checkCount + 1 : 1;
     this.#addressKey = addressKey;
@@ -138,7 +139,8 @@ export class NodeCertificate {
     const { localAddresses, membership } = this.#context;
     const addresses = localAddresses.certifiable();
     return (
-      addresses.length === 0 || coversAllNames(membership(), addresses, namesOf(this.#context))
+      addresses.length === 0 ||
+      coversAllNames(membership(), addresses, expectedNamesOf(this.#context))
     );
   }
 
@@ -288,6 +290,15 @@ function namesOf({ localAddresses, membership }: NodeContext): readonly string[]
   ]);
   const domain = localAddresses.domain();
   return [...names].flatMap((name) => lanNames(name, domain));
+}
+
+/** Like `namesOf`, plus the name that the leader adds to the certificates of all controllers. */
+function expectedNamesOf(context: NodeContext): readonly string[] {
+  const membership = context.membership();
+  const shared =
+    membership.node.roles.includes('controller') &&
+    stableNameOf(membership.cluster.name, membership);
+  return [...namesOf(context), ...(shared ? [`${shared}.local`] : [])];
 }
 
 /** Returns true if the certificate lists all these addresses and names, and no stale address. */

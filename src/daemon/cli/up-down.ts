@@ -72,6 +72,7 @@ async function succeedIfRunning(cli: Cli, error: unknown): Promise<number> {
 export interface Membership {
   readonly ca_pem: string;
   readonly node: { readonly id: string; readonly name: string };
+  readonly controllers?: readonly { readonly node_id: string }[];
 }
 
 /** Reads the local node's membership file. Returns null if there is none. */

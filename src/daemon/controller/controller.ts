@@ -1,6 +1,7 @@
 /** Opens and closes a controller: constructs its modules, starts them and stops them. */
 
 import { auditMiddleware } from '../../accounts/controller/audit.ts';
+import { stableNameOf } from '../../cluster/controllers/model/stable-name.ts';
 import { readCluster } from '../../cluster/enrolment/controller/create-cluster.ts';
 import type { ClusterRecord } from '../../cluster/identity/model/node-record.ts';
 import type { OpenAuthority } from '../../cluster/pki/controller-module.ts';
@@ -21,8 +22,13 @@ import {
 
 /** What a controller needs from its machine. The caller owns these resources and releases them. */
 export interface ControllerDeps
-  extends Omit<ControllerContext, 'store' | 'cluster' | 'consoleOrigin'>,
+  extends Omit<
+      ControllerContext,
+      'store' | 'cluster' | 'consoleOrigin' | 'stableName' | 'hasSeveralControllers'
+    >,
     ControllerAdapters {
+  /** The `console.url` setting. */
+  readonly consoleUrl: string | null;
   /**
    * Opens the cluster's certificate authority. Returns null if the CA key is not on this machine.
    */
@@ -56,8 +62,10 @@ export async function openController(store: Store, deps: ControllerDeps): Promis
       suggestion: 'restore a backup: muster restore DIRECTORY',
     });
   }
-  const consoleOrigin = () => `https://${deps.address().https}`;
-  const context = { ...deps, store, cluster, consoleOrigin };
+  const consoleOrigin = () => deps.consoleUrl ?? `https://${deps.address().https}`;
+  const stableName = () => stableNameOf(cluster.name, deps.leadership.knownSet());
+  const hasSeveralControllers = () => deps.leadership.knownSet().controllers.length > 1;
+  const context = { ...deps, store, cluster, consoleOrigin, stableName, hasSeveralControllers };
   const modules = createControllerModules(context, authority, () => deps.followCa(controller));
   const list: readonly ControllerModule[] = Object.values(modules);
   const endpoints = new EndpointHandlers(auditMiddleware(modules.accounts.audit));

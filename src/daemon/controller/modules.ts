@@ -37,7 +37,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
-import { volumesModule } from '../../services/volumes/controller-module.ts';
+import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
 import { arraysModule } from '../../tasks/arrays/controller-module.ts';
 import {
   notificationsModule,
@@ -109,20 +109,38 @@ export function createControllerModules(
   const controllerSet = controllersModule(context, {
     events,
     later: () => ({ enrolment, queue, broadcastClusterInfo }),
+    isService: (name): boolean => services.services.find(name) !== undefined,
+    onFailover: (description): void => alerts.alerts.onFailover(description),
   });
-  const accounts = accountsModule(context, { ca, enrolment, later: () => ({ queue }) });
+  const controllerStates = () => controllerSet.controllers.view();
+  const accounts = accountsModule(context, {
+    ca,
+    enrolment,
+    onCredentialsChanged: () => gateway.access.refresh(),
+    later: () => ({ queue }),
+  });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
 
+  const ownerOf = (owner: string) => ({ account: accountOf(owner), role: workloadRoleOf(owner) });
   const notifier = notificationsModule(context, { events });
   const { notifications } = notifier;
   const scheduling = () => ({ queue, tasks: tasks.operations.tasks });
   const volumes = volumesModule(context, {
     accountOf,
-    later: () => ({ ...scheduling(), ...taskCreators }),
+    later: () => taskCreators,
   });
   const services = servicesModule(context, {
     volumes: volumes.volumes,
-    later: () => ({ ...scheduling(), gateways: gateway.gateways }),
+    onRoutesChanged: () => gateway.onServicesChanged(),
+    later: () => ({
+      ...scheduling(),
+      gateways: gateway.gateways,
+      hosts: gateway.hosts,
+      acme: gateway.acme,
+      secrets: secrets.secrets,
+      files: tasks.operations.files,
+      ownerOf,
+    }),
   });
   const arrays = arraysModule(context, { notifications, later: scheduling });
   const schedules = schedulesModule(context, { later: scheduling });
@@ -135,7 +153,7 @@ export function createControllerModules(
     reconcilers: [services.services, arrays.groups, schedules.schedules, notifications],
     volumes: volumes.volumes,
     users: accounts.users,
-    ownerOf: (owner) => ({ account: accountOf(owner), role: workloadRoleOf(owner) }),
+    ownerOf,
     events,
     notifications,
     later: () => ({ alerts: alerts.alerts }),
@@ -152,9 +170,27 @@ export function createControllerModules(
     secrets: secrets.secrets,
     volumes: volumes.volumes,
   });
+  const volumeTransfers = volumeTransfersModule(context, {
+    ...{ ...taskCreators, ...scheduling(), audit },
+    volumes: volumes.volumes,
+    logs: tasks.logs,
+    secrets: secrets.secrets,
+  });
   const terminals = terminalsModule(context, { audit, queue, tasks: tasks.operations.tasks });
-  const gateway = gatewayModule(context, { ca, enrolment, queue, services: services.services });
-  const memory = memoryModule(context, { ca, enrolment, identities, queue });
+  const gateway = gatewayModule(context, {
+    ca,
+    enrolment,
+    queue,
+    accounts,
+    services: services.services,
+  });
+  const memory = memoryModule(context, {
+    ca,
+    controllers: controllerSet.controllers,
+    enrolment,
+    identities,
+    queue,
+  });
 
   const nodes = nodesModule(context, {
     ca,
@@ -187,10 +223,12 @@ export function createControllerModules(
   const backup = () => backups.backups.view();
   const alerts = alertsModule(context, {
     backup,
+    volumeBackups: () => volumeTransfers.backups.statuses,
     events,
     queue,
     services: services.services,
-    certificates: gateway.certificates,
+    certificates: gateway.certificateExpiries,
+    controllerStates,
   });
   const cluster = clusterModule(context, {
     ca,
@@ -198,6 +236,7 @@ export function createControllerModules(
     queue,
     controllers,
     backup,
+    controllerStates,
     alerts: alerts.alerts,
     retention: tasks.retention,
     uploads: tasks.uploads,
@@ -207,6 +246,7 @@ export function createControllerModules(
     queue,
     events,
     status: cluster.status,
+    controllerStates,
     services: services.services,
     alerts: alerts.alerts,
     gateways: gateway.gateways,
@@ -239,6 +279,7 @@ export function createControllerModules(
     // reads.
     scheduler,
     tasks,
+    volumeTransfers,
     terminals,
     // `backups` starts before `alerts`, which reads its state.
     backups,

@@ -62,8 +62,8 @@ export function promotionOperations(host: Host): Operations<typeof promotion, un
   return { promote: (request) => host.promote(request) };
 }
 
-/** Handlers for the local-socket endpoints that exist only on a controller. */
-function stateOperations(host: Host): Operations<typeof state, unknown> {
+/** Handlers for the local-socket endpoints that succeed only on the leader. */
+export function stateOperations(host: Host): Operations<typeof state, unknown> {
   return { backup: ({ directory }) => host.backup(directory) };
 }
 

@@ -13,6 +13,7 @@ import { nodeLogModule } from '../../observability/logs/node-module.ts';
 import { controllerClientModule, linkModule } from '../../platform/link/node-module.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
+import { volumeJobsModule } from '../../services/volumes/node-module.ts';
 import { tasksModule } from '../../tasks/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
 
@@ -82,6 +83,10 @@ export function createWorkerModules(
     lending,
     tasks,
     drivers: driversModule(context, adapters, { client }),
+    volumeJobs: volumeJobsModule(context, adapters, {
+      client,
+      shares: () => lending.lending.state.rules,
+    }),
     terminals: terminalsModule(context, adapters, { client, worker }),
     inventory,
     gateway,

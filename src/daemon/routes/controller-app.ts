@@ -9,6 +9,7 @@ import { addInventoryRoutes } from '../../cluster/inventory/routes.ts';
 import { addClusterRoutes } from '../../cluster/routes.ts';
 import { addHypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
 import { addTextRoutes } from '../../compat/retire-cluster/routes.ts';
+import { addGatewayRoutes } from '../../gateway/routes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
@@ -33,6 +34,7 @@ import type { RouteContext } from '../../platform/http/route-context.ts';
 import type { ApiServerOptions, ServedApp } from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins, SigninGuard } from '../../platform/http/signin-throttle.ts';
+import { addVolumeRoutes } from '../../services/volumes/routes.ts';
 import { addArrayRoutes } from '../../tasks/arrays/routes.ts';
 import { addTaskRoutes } from '../../tasks/routes/add-routes.ts';
 import { addTerminalRoutes } from '../../tasks/terminals/routes.ts';
@@ -93,6 +95,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addInventoryRoutes(context, modules.inventory);
   addWebRoutes(context, modules.web, deps.console, apiDocument);
   addAccountRoutes(context, modules.accounts);
+  addGatewayRoutes(context, modules.gateway);
   addEnrolmentRoutes(
     context,
     modules.joining,
@@ -101,6 +104,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   );
   addClusterRoutes(context, modules.cluster, modules.nodes);
   addBackupRoutes(context, modules.backups);
+  addVolumeRoutes(context, modules.volumeTransfers);
   addTerminalRoutes(context, modules.terminals);
   metricsRoutes(app, metrics);
   addMcpRoutes(context, modules.tasks.operations);

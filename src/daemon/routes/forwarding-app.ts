@@ -147,10 +147,17 @@ async function forwardUpgrade(
 ): Promise<void> {
   rejectOtherNodes(request);
   const { source } = request.caller;
-  const response = await forwarder.sendUpgrade(request.raw, source, localRoleHeaders(source));
-  if (response.kind === 'accepted') {
-    return joinSockets(upgradeOf(request, reply), response, stopping);
-  }
+  const closed = new AbortController();
+  request.raw.socket.once('close', () => closed.abort());
+  if (request.raw.socket.destroyed) closed.abort();
+  const signal = AbortSignal.any([closed.signal, stopping]);
+  const response = await forwarder.sendUpgrade(
+    request.raw,
+    source,
+    localRoleHeaders(source),
+    signal,
+  );
+  if (response.kind === 'accepted') return joinSockets(upgradeOf(request, reply), response);
   const { statusCode = 502, headers } = response.response;
   reply.hijack();
   reply.raw.writeHead(statusCode, { 'content-type': headers['content-type'] ?? 'text/plain' });

@@ -20,13 +20,14 @@ import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins } from '../../platform/http/signin-throttle.ts';
 import { localReplicas } from '../../tasks/api/local-replicas.ts';
 import { localReplicaOperations } from '../../tasks/node/local-replicas.ts';
-import { host } from '../api.ts';
+import { host, state } from '../api.ts';
 import {
   type Host,
   hostOperations,
   memberOperations,
   networkOperations,
   promotionOperations,
+  stateOperations,
 } from '../node/host.ts';
 
 export interface ForwardingServerOptions extends ApiServerOptions {
@@ -59,6 +60,7 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
     const app = createForwardingApp({
       clock,
       log,
+      controllerAddresses: options.controllerAddresses,
       authenticator: new Authenticator({
         clock,
         failedSignins: new FailedSignins(clock),
@@ -75,6 +77,7 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
           localReplicas,
           localReplicaOperations(() => options.daemon.localWork()),
         )
+        .add(state, stateOperations(options.daemon))
         .add(promotion, promotionOperations(options.daemon)),
       localFallback: new EndpointHandlers(roleCheckMiddleware)
         .add(members, memberOperations(options))

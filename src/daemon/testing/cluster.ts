@@ -24,7 +24,7 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import type { Alerts } from '../../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../../observability/alerts/ports.ts';
 import type { ControllerEndpoints } from '../../platform/controller/module.ts';
-import type { ForwardTarget } from '../../platform/http/forwarder.ts';
+import type { Failover, ForwardTarget } from '../../platform/http/forwarder.ts';
 import { ApiServer } from '../../platform/http/server.ts';
 import { type ServerTiming, serverTiming } from '../../platform/http/server-timing.ts';
 import { WebSocketAcceptor } from '../../platform/link/websocket-channel.ts';
@@ -190,7 +190,7 @@ export async function testForwardingServer(
   cluster: TestCluster,
   member: TestMember,
   controllers: () => readonly ForwardTarget[] = () => [cluster.controller],
-  at: { readonly host?: string; readonly port?: number } = {},
+  at: { readonly host?: string; readonly port?: number; readonly failover?: Failover } = {},
 ): Promise<{
   readonly apiServer: ApiServer;
   readonly socketPath: string;
@@ -216,6 +216,10 @@ export async function testForwardingServer(
     self: () => ({ id: member.nodeId, name: 'self' }),
     measured: () => null,
     controllers,
+    ...(at.failover && {
+      failover: at.failover,
+      controllerAddresses: () => ['one:7443', 'two:7443'],
+    }),
   });
   await apiServer.start();
   return { apiServer, socketPath, hostCalls };

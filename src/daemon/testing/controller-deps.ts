@@ -1,5 +1,6 @@
 /** Minimal controller adapters for tests. */
 
+import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -76,6 +77,10 @@ export async function testControllerDeps(
     secretBox: await openSecretBox(join(home, 'secrets')),
     fileRetention: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * 24 * 3600 * 1000 },
     hostAccounts: null,
+    oidcProvider: null,
+    consoleUrl: null,
+    baseDomain: null,
+    acmeIssuer: null,
     lanProbe: { domain: () => null, isNodeAt: async () => false, resolveName: async () => [] },
     programs: testPrograms,
     stdinDirectory: join(home, 'stdin'),
@@ -92,6 +97,7 @@ export async function testControllerDeps(
     address: () => address,
     leadership: singleController(address),
     holdsLease: () => true,
+    nameResponder: () => assert.fail('a single controller publishes no name'),
     gossipCounts: () => testGossipCounts,
     gossipKeys: () => [membership.gossip_key],
     isGossipKeyPinned: true,

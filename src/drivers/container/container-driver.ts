@@ -1,4 +1,5 @@
 /** The driver for isolation level 3, which runs attempts in Docker or Podman containers. */
+
 import { createHash } from 'node:crypto';
 import { basename, dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
@@ -15,7 +16,10 @@ import {
 } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
-import type { AttemptNetworks } from '../network/network-namespaces.ts';
+import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
+import { stagesDirectory } from '../mounts/mount-stage.ts';
+import { setuidProfile } from '../mounts/setuid-profile.ts';
+import { type AttemptNetworks, containerClientAddress } from '../network/network-namespaces.ts';
 import type {
   AttemptKey,
   Driver,
@@ -26,7 +30,7 @@ import type {
   HeldImage,
   Launch,
 } from '../ports.ts';
-import { checkMountPaths, checkNestedMounts } from '../process/check-mounts.ts';
+import { checkMountPaths } from '../process/check-mounts.ts';
 import { type LaunchRecord, readTerminalCommand } from '../process/launch-script.ts';
 import { discardOldestOutput, largestLogBytes, logBytes } from '../process/oldest-output.ts';
 import { giveWorkTo, statDevice } from '../process/prepare-directory.ts';
@@ -41,13 +45,16 @@ import {
   createArguments,
   directoryLabel,
   environmentFile,
+  profileFile,
   readerId,
   withSecretVariables,
 } from './create-arguments.ts';
 import type { ContainerState, Engine } from './engine.ts';
 import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-host.ts';
 import { throwImageNotFound } from './engine-images.ts';
+import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
+import { startNetworkContainer } from './network-container.ts';
 
 /** Limit on the size of `container.json`. */
 const recordBytesMax = 1 << 20;
@@ -79,9 +86,11 @@ function persistentOptionsOf({
   links,
   ports,
   terminal,
-}: Launch): Pick<ContainerRecord, 'losesOldest' | 'links' | 'ports' | 'terminal'> {
+  joinedNetwork,
+}: Launch): Pick<ContainerRecord, 'address' | 'losesOldest' | 'links' | 'ports' | 'terminal'> {
   return {
     ...(ports && { ports }),
+    ...(joinedNetwork && { address: joinedNetwork.address }),
     ...(losesOldest && { losesOldest }),
     ...(links && { links }),
     ...(terminal && { terminal }),
@@ -109,12 +118,16 @@ interface ContainerRecord
   readonly startedAt: number;
   readonly links?: Readonly<Record<string, number>>;
   readonly ports?: Launch['ports'];
+  /** The container's address in its project network. */
+  readonly address?: string;
   /**
    * The image's architecture, if it differs from the host's. Some hosts can run it under emulation.
    */
   readonly madeFor?: string;
   /** Names of volumes. */
   readonly volumes?: readonly string[];
+  /** See `PreparedMounts`. */
+  readonly writable?: readonly string[];
 }
 
 interface Attempt {
@@ -149,6 +162,8 @@ export class ContainerDriver implements Driver {
   readonly #host: EngineHost;
   #events: DriverEvents | null = null;
   #bootId = '';
+  /** False once the engine has failed to find a staged mount, because it has its own mount namespace. */
+  #seesStage = true;
   #isStopped = false;
 
   constructor(options: ContainerDriverOptions) {
@@ -191,11 +206,11 @@ export class ContainerDriver implements Driver {
     if (image === undefined) {
       throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
     }
+    assertContainerOptions(launch);
     checkMountPaths(launch);
     this.#options.volumes.assertExist(launch.existingVolumes);
-    const home = launch.mounts && { HOME: '/work' };
     using attemptDirectory = Directory.open(directory);
-    await attemptDirectory.writeFile('environment', environmentFile({ ...home, ...env }), 0o600);
+    await attemptDirectory.writeFile('environment', environmentFile(env), 0o600);
     // Any user in the container may write to work/. The private parent directory keeps host users
     // out.
     await attemptDirectory.chmod('', 0o700);
@@ -238,7 +253,10 @@ export class ContainerDriver implements Driver {
     engine: Engine,
     launch: Launch & { readonly image: string },
   ): Promise<
-    Pick<ContainerRecord, 'name' | 'secretsFolder' | 'volumes' | 'stopSignal' | 'madeFor'>
+    Pick<
+      ContainerRecord,
+      'name' | 'secretsFolder' | 'volumes' | 'writable' | 'stopSignal' | 'madeFor'
+    >
   > {
     const { directory, image, secrets, volumes = {} } = launch;
     const { Architecture: architecture, Config: config } =
@@ -248,50 +266,60 @@ export class ContainerDriver implements Driver {
     const user = basename(directory);
     const caches = directories.claimCaches(launch.caches, user);
     const volumeNames = [...Object.values(volumes), ...Object.values(caches)];
+    using _ = await directories.lock(volumeNames);
     try {
       await directories.open(volumeNames, user, undefined);
     } catch (error) {
-      await directories.close(volumeNames, user);
+      await directories.close(volumeNames, directory);
       throw error;
     }
     const secretsFolder = secrets && (await writeSecrets(launch, undefined));
+    let writable: readonly string[];
     try {
-      for (const [path, volume] of Object.entries(volumes)) {
-        await fillVolume(engine, image, path, directories.filesOf(volume));
-      }
-      for (const volume of launch.mounts ? volumeNames : [])
-        await directories.giveToContainerUser(volume, readerId);
+      const mounter = { kind: 'engine', seesStage: this.#seesStage } as const;
+      const toFill = await seedVolumes(directories, launch, mounter);
+      for (const [path, staging] of Object.entries(toFill))
+        await copyFromImage(engine, image, path, staging);
       // Create the cache mount points now. If the engine created them, they would have an owner
       // whose files this process's user cannot delete.
       using attempt = Directory.open(directory);
       for (const path of Object.keys(caches)) await attempt.makeDirectory(path.slice(1), 0o777);
       // Images run as different users, so cache files must be accessible to all of them.
       for (const cache of Object.values(caches)) await directories.makeWorldWritable(cache);
-      const mounts = Object.entries({ ...volumes, ...caches }).map(([path, volume]) => {
-        return [directories.filesOf(volume), path] as const;
-      });
-      await checkNestedMounts(
-        launch,
-        Object.fromEntries(mounts.map(([files, path]) => [path, files])),
-      );
-      const place = {
-        name,
-        engine: engine.program,
-        networkName: this.#host.networkName,
-        mounts,
-        deviceGroups: groupsOf(launch.devices),
-        ...(secretsFolder !== undefined && { secretsFolder }),
+      const withCaches = { ...launch, volumes: { ...volumes, ...caches } };
+      const create = async (seesStage: boolean) => {
+        const mounts = await prepareBindMounts(directories, withCaches, { ...mounter, seesStage });
+        for (const volume of mounts.exposesPrivateFiles ? volumeNames : [])
+          await directories.giveToContainerUser(volume, readerId);
+        if (writesToHost(launch))
+          await attempt.writeFile(profileFile, JSON.stringify(setuidProfile()), 0o600);
+        const place = {
+          name,
+          engine: engine.program,
+          networkName: this.#host.networkName,
+          mounts,
+          deviceGroups: groupsOf(launch.devices),
+          ...(secretsFolder !== undefined && { secretsFolder }),
+        };
+        await engine.request(createArguments(launch, place, config));
+        return mounts.writable;
       };
-      await engine.request(createArguments(launch, place, config));
+      writable = await create(mounter.seesStage).catch((error: unknown) => {
+        if (!toMusterError(error).details?.includes(`does not exist: ${stagesDirectory}/`))
+          throw error;
+        this.#seesStage = false;
+        return create(false);
+      });
     } catch (error) {
-      await directories.close(volumeNames, user);
+      await directories.close(volumeNames, directory);
       await removeSecrets(secretsFolder);
       throw error;
     }
     return {
       name,
       volumes: volumeNames,
-      stopSignal: stopSignalOf(config.StopSignal),
+      writable,
+      stopSignal: stopSignalOf(launch.container?.stop_signal ?? config.StopSignal),
       ...(!isForMachine({ architecture }, process.arch) && { madeFor: architecture }),
       ...(secretsFolder !== undefined && { secretsFolder }),
     };
@@ -309,6 +337,7 @@ export class ContainerDriver implements Driver {
     const text = String((await files?.read('container.json', recordBytesMax))?.bytes ?? '');
     if (text === '') {
       await this.#host.engine?.remove(nameOf(directory)).catch(() => undefined);
+      await this.#options.volumes.close([], directory);
       return 'unknown';
     }
     // `launch` wrote this file, in a directory that the daemon owns.
@@ -316,7 +345,7 @@ export class ContainerDriver implements Driver {
     const launched = Promise.withResolvers<void>();
     const fresh = { pid: 0, usage: {}, leaseRenewal: Promise.resolve() };
     const attempt: Attempt = { key, directory, record, stdin: null, launched, ...fresh };
-    this.#options.volumes.adopt(record.volumes ?? [], basename(directory));
+    this.#options.volumes.adopt(record.volumes ?? [], basename(directory), record.writable);
     if (record.stdin) attempt.interruptReason = stdinDisconnected;
     this.#attempts.set(basename(directory), attempt);
     const ageMs = Math.max(0, this.#options.clock.wallNow() - record.startedAt);
@@ -416,10 +445,13 @@ export class ContainerDriver implements Driver {
    * Connects the container to its linked services and forwards its ports. Muster does not use the
    * engine's port publishing, because published ports are open to every local process.
    */
-  #connect({ links, ports = [] }: ContainerRecord, pid: number): void {
+  #connect(
+    { links, ports = [], address = containerClientAddress }: ContainerRecord,
+    pid: number,
+  ): void {
     const { networks } = this.#options;
     if (links) networks.link(pid, links);
-    for (const { host, container } of ports) networks.mapPort(host, pid, container);
+    for (const { host, container } of ports) networks.mapPort(host, pid, container, address);
   }
 
   /** Whether the driver has stopped and left the attempt for the next daemon to adopt. */
@@ -445,7 +477,7 @@ export class ContainerDriver implements Driver {
     const removed = this.#removeWithRetry(record.name);
     if (state !== null) await removed;
     await removeSecrets(record.secretsFolder);
-    await this.#options.volumes.close(record.volumes ?? [], basename(directory));
+    await this.#options.volumes.close(record.volumes ?? [], directory);
     // Give all work files to root, whichever user the container ran as. This is safe because no
     // other user had files in this directory.
     await files.chownTree('work', 0);
@@ -613,6 +645,19 @@ export class ContainerDriver implements Driver {
     return Promise.resolve(undefined);
   }
 
+  /** See `NetworkContainers`. */
+  async startNetworkContainer(launch: Launch, address: string) {
+    const { engine } = this.#host;
+    if (launch.isolationLevel < containerLevel || engine?.program !== 'docker') return undefined;
+    const name = `${nameOf(launch.directory)}-network`;
+    return { name, pid: await startNetworkContainer(engine, name, launch, address) };
+  }
+
+  /** If the engine is unavailable, its next start removes the container as an orphan. */
+  async removeNetworkContainer(name: string): Promise<void> {
+    await this.#host.engine?.remove(name).catch(() => undefined);
+  }
+
   /** Whether this driver manages the attempt. */
   has(key: AttemptKey): boolean {
     return this.#find(key) !== undefined;
@@ -681,36 +726,23 @@ function measure(attempt: Attempt): void {
   }
 }
 
-/**
- * Initialises an empty volume with the image's files at the mount path, preserving owners, as
- * Docker does. Non-root programs could not otherwise write to it.
- */
-async function fillVolume(
+/** Replaces the staging directory with a copy of the image's entry at `path`, if it has one. */
+async function copyFromImage(
   engine: Engine,
   image: string,
   path: string,
-  files: string,
+  staging: string,
 ): Promise<void> {
-  using volume = Directory.open(dirname(files));
-  const name = basename(files);
-  if ((await volume.list(name)).length > 0) return;
-  const container = await engine.request([
-    'create',
-    '--label',
-    `${directoryLabel}=${files}/-`,
-    image,
-    '-',
-  ]);
-  const staging = `${name}.new`;
+  const label = `${directoryLabel}=${staging}/-`;
+  const container = await engine.request(['create', '--label', label, image, '-']);
+  using volume = Directory.open(dirname(staging));
   try {
-    await volume.removeTreeSafely(staging);
-    await engine.request(['cp', '--archive', `${container}:${path}`, `${files}.new`]);
-    // Reject a symbolic link, which could expose any host path to the container.
-    if (volume.stat(staging)?.isDirectory()) await volume.rename(staging, name);
+    await volume.removeTreeSafely(basename(staging));
+    await engine.request(['cp', '--archive', `${container}:${path}`, staging]);
   } catch {
     // The image has nothing at this path.
+    await volume.removeTreeSafely(basename(staging));
   } finally {
-    await volume.removeTreeSafely(staging);
     await engine.remove(container);
   }
 }

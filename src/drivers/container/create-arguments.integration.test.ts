@@ -20,7 +20,18 @@ function textOf(overrides: Partial<Parameters<typeof createArguments>[0]>): stri
   const place = {
     name: 'name',
     engine: 'docker',
-    mounts: [['/volumes/a,b', '/data']],
+    mounts: {
+      binds: [
+        {
+          source: '/volumes/a,b',
+          target: '/data',
+          isReadOnly: false,
+          isFile: false,
+          kind: 'volume',
+        },
+      ],
+      exposesPrivateFiles: false,
+    },
     deviceGroups: [44],
     secretsFolder: '/s',
   } as const;

@@ -1,12 +1,18 @@
 /** Builds the `docker create` or `podman create` command line for an attempt. */
+
 import { MusterError } from '../../lib/errors.ts';
-import { commandOf } from '../images/model/documents.ts';
+import { commandOf, imageVariableName } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
+import { type PreparedMounts, writesToHost } from '../mounts/bind-mounts.ts';
+import { setuidCapabilities } from '../mounts/setuid-profile.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
-import type { Launch } from '../ports.ts';
+import { splitNetworkOptions } from '../network/projects/model/container-network.ts';
+import type { JoinedNetwork, Launch } from '../ports.ts';
 import { terminalPlaceholder } from '../process/launch-script.ts';
 import { secretFiles, secretsMountPath } from '../process/secret-files.ts';
 import type { ImageConfig } from './engine.ts';
+import { isPrivileged } from './launch-options.ts';
+import { optionArguments } from './option-arguments.ts';
 
 /** Label that identifies Muster's containers. Its value is the attempt directory. */
 export const directoryLabel = 'muster.attempt';
@@ -16,8 +22,7 @@ interface ContainerSetup {
   readonly engine: 'docker' | 'podman';
   /** Network for containers with outbound access. Absent: the engine's default. */
   readonly networkName?: string | undefined;
-  /** Bind mounts, as host directory and path in the container. */
-  readonly mounts: readonly (readonly [source: string, target: string])[];
+  readonly mounts: Pick<PreparedMounts, 'binds' | 'exposesPrivateFiles'>;
   /** Group ids that own the devices passed to the container. */
   readonly deviceGroups: readonly number[];
   /** See `writeSecrets`. */
@@ -25,11 +30,14 @@ interface ContainerSetup {
 }
 
 /**
- * The uid and gid (`nobody`) under which a container runs if it mounts host directories. As root or
- * as one of the image's users, it could have the id of a host user and read that user's private
- * files.
+ * The uid and gid (`nobody`) under which a container runs if the owners in a read-only share cannot be
+ * hidden from it. As root or as one of the image's users, it could have the id of a host user and read
+ * that user's private files.
  */
 export const readerId = 65_534;
+
+/** The file in the attempt directory that holds `setuidProfile`. */
+export const profileFile = 'seccomp.json';
 
 const variablesFile = '/run/muster-variables';
 
@@ -59,35 +67,40 @@ export function createArguments(
     secretsFolder === undefined
       ? []
       : [secret(secretFiles.files, secretsMountPath), secret(secretFiles.variables, variablesFile)];
-  const shared = Object.entries(launch.mounts ?? {}).map(
-    ([mountPath, path]) => [path, mountPath] as const,
-  );
   const { directory, memoryBytes, cpus, pids, fileSizeBytes, network } = launch;
-  const { gpus = [], devices = [] } = launch;
+  const { gpus = [], devices = [], container = {} } = launch;
   const nvidia = gpus.filter((uuid) => uuid.startsWith('GPU-') || uuid.startsWith('MIG-'));
   return [
     ...['create', '--name', name, '--label', `${directoryLabel}=${directory}`],
     ...['--log-driver', 'none', '--env-file', `${directory}/environment`],
     ...['--mount', bindOf(`${directory}/work`, '/work')],
-    ...mounts.flatMap(([source, target]) => ['--mount', bindOf(source, target)]),
-    ...[...readOnly, ...shared].flatMap(([source, target]) => [
+    ...mounts.binds.flatMap(({ source, target, isReadOnly }) => [
       '--mount',
-      `${bindOf(source, target)},readonly`,
+      bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
     ]),
-    ...(shared.length === 0 ? [] : readerOf(deviceGroups)),
+    ...readOnly.flatMap(([source, target]) => ['--mount', `${bindOf(source, target)},readonly`]),
+    ...(mounts.exposesPrivateFiles && !isPrivileged(launch)
+      ? readerOf(launch, deviceGroups)
+      : userOf(launch)),
+    ...(writesToHost(launch) && !isPrivileged(launch) ? withoutSetuid(directory) : []),
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
-    ...['--security-opt', 'no-new-privileges', '--oom-score-adj', '500'],
-    // Forbid creating device files. The daemon opens files in the work directory, and merely
-    // opening a device such as a watchdog has side effects.
-    ...['--cap-drop', 'MKNOD'],
-    // Forbid raw sockets. Other users' containers share the bridge, and forged frames could
-    // intercept their traffic.
-    ...['--cap-drop', 'NET_RAW'],
+    ...['--oom-score-adj', '500'],
+    ...optionArguments(
+      launch.joinedNetwork?.container === undefined
+        ? launch
+        : { ...launch, container: splitNetworkOptions(container).others },
+    ),
+    ...(container.host_paths ?? []).flatMap(({ source, target, read_only: isReadOnly }) => [
+      '--mount',
+      bindOf(source, target) + (isReadOnly ? ',readonly' : ''),
+    ]),
     // Disable core dumps only on Docker. If any `--ulimit` is given, Podman discards the limits in
     // its own configuration.
-    ...(engine === 'podman' ? [] : ['--ulimit', 'core=0']),
-    ...networkOf(network === 'outbound' ? networkName : network),
+    ...(engine === 'podman' || container.ulimits?.core ? [] : ['--ulimit', 'core=0']),
+    ...(launch.joinedNetwork
+      ? joinedNetworkOf(engine, launch.joinedNetwork)
+      : networkOf(network === 'outbound' ? networkName : network)),
     ...hostsOf(launch.links ?? {}).flatMap(([host, address]) =>
       [host, `${host}.local`].flatMap((each) => ['--add-host', `${each}:${address}`]),
     ),
@@ -106,13 +119,45 @@ export function createArguments(
   ];
 }
 
+function joinedNetworkOf(engine: string, { pid, container }: JoinedNetwork): string[] {
+  if (container !== undefined) return networkOf(`container:${container}`);
+  if (engine === 'podman') return networkOf(`ns:/proc/${pid}/ns/net`);
+  throw new MusterError(
+    'UNSATISFIABLE',
+    'a Docker container cannot share the network of a sandbox',
+    {
+      suggestion: 'run both services with the same isolation level',
+    },
+  );
+}
+
 function networkOf(name: string | undefined): string[] {
   return name === undefined ? [] : ['--network', name];
 }
 
-function readerOf(groups: readonly number[]): string[] {
+function withoutSetuid(directory: string): string[] {
+  const dropped = setuidCapabilities.flatMap((name) => ['--cap-drop', name]);
+  return ['--security-opt', `seccomp=${directory}/${profileFile}`, ...dropped];
+}
+
+function userOf({ container }: Launch): string[] {
+  return container?.user === undefined ? [] : ['--user', container.user];
+}
+
+function readerOf({ env, container = {} }: Launch, groups: readonly number[]): string[] {
+  if (container.user !== undefined || container.group_add?.length) {
+    throw new MusterError(
+      'UNSATISFIABLE',
+      'a container that mounts this shared directory cannot choose its user',
+      {
+        details:
+          'the node cannot hide the owners of its files, so that user could read private ones; use --isolation sandbox',
+      },
+    );
+  }
+  const home = env['HOME'] === undefined ? ['--env', 'HOME=/work'] : [];
   const groupArgs = groups.flatMap((gid) => ['--group-add', String(gid)]);
-  return ['--user', `${readerId}:${readerId}`, ...groupArgs];
+  return ['--user', `${readerId}:${readerId}`, ...home, ...groupArgs];
 }
 
 function workdirOf({ workdir }: Launch, { WorkingDir: imageWorkdir }: ImageConfig): string[] {
@@ -137,6 +182,10 @@ function bindOf(source: string, target: string): string {
 /** Formats an `--env-file`, with one variable per line. */
 export function environmentFile(env: Launch['env']): string {
   const lines = Object.entries(env).map(([name, value]) => {
+    if (!imageVariableName.test(name))
+      throw new MusterError('INVALID_ARGUMENT', 'invalid environment variable name', {
+        details: name,
+      });
     if (!/[\r\n]/.test(value)) return `${name}=${value}\n`;
     throw new MusterError(
       'INVALID_ARGUMENT',

@@ -1,6 +1,7 @@
 /** Pulls, loads and exports images through the host's container engine. */
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { stripVTControlCharacters } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -23,9 +24,14 @@ import { archiveOf, digestOf, entriesOf } from '../images/write-archive.ts';
 import { driverLimits } from '../limits.ts';
 import type { HeldImage, ImageSource } from '../ports.ts';
 import type { Engine } from './engine.ts';
+import { type BuildOptions, buildArguments } from './model/build-options.ts';
 
 /** No file with image metadata is larger than this. */
 const fileBytesMax = 256 << 20;
+/** How much of the end of a failed build's output its error quotes. */
+const buildOutputLength = 700;
+const builderChatter =
+  /^($|--->|Sending build context|Remov\w+ intermediate|DEPRECATED|Install the buildx|https:\/\/docs\.docker)/;
 const documentsPrefix = 'documents-';
 /**
  * Timeout for fetching manifests from a registry. The fetch runs in the background, so no caller
@@ -49,6 +55,8 @@ export class EngineImages {
 
   async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
     const engine = this.#engine;
+    if (image.archive && image.build)
+      return await this.#build(image, image.archive, image.build, onProgress);
     if (image.archive) return await this.#loadArchive(image, image.archive);
     const reference = parseImageName(image.name);
     // An image pinned by digest is immutable, so a local copy is always current.
@@ -233,6 +241,34 @@ export class EngineImages {
     const ages = all.map((name) => ({ name, mtimeMs: directory.stat(name)?.mtimeMs ?? 0 }));
     const [oldest] = ages.toSorted((a, b) => a.mtimeMs - b.mtimeMs);
     if (oldest) await directory.remove(oldest.name);
+  }
+
+  /** Builds an image once. Its tag is derived from the context and the options. */
+  async #build(
+    { abort }: ImageSource,
+    context: NonNullable<ImageSource['archive']>,
+    options: BuildOptions,
+    onProgress: (progress: string) => void,
+  ): Promise<string> {
+    const tag = musterTag(digestOf(JSON.stringify([context.sha256, options])));
+    const known = await idOf(this.#engine, tag);
+    if (known !== null) return known;
+    onProgress('building the image');
+    let output = '';
+    const onLine = (line: string) => {
+      const text = stripVTControlCharacters(line).trim();
+      if (!builderChatter.test(text)) output = `${output}${text}; `.slice(-buildOutputLength);
+      const step = /^step (\d+\/\d+)/i.exec(line)?.[1];
+      if (step !== undefined) onProgress(`building the image: step ${step}`);
+    };
+    try {
+      await this.#engine.follow(buildArguments(options, tag), onLine, abort, await context.fetch());
+    } catch (error) {
+      for (const line of (toMusterError(error).details ?? '').split('\n')) onLine(line);
+      const details = output.replace(/; $/, '');
+      throw new MusterError('INVALID_ARGUMENT', 'the image build failed', { details });
+    }
+    return (await idOf(this.#engine, tag)) ?? throwImageNotFound(tag);
   }
 
   /**

@@ -91,9 +91,11 @@ export class Engine {
     args: readonly string[],
     onLine: (line: string) => void,
     signal?: AbortSignal,
+    input: Readable = Readable.from([]),
   ): Promise<void> {
-    const stdio = ['ignore', 'pipe', 'pipe'] as const;
-    const child = spawn(this.program, args, { env: this.#env, stdio: [...stdio], signal });
+    const child = spawn(this.program, args, { env: this.#env, signal });
+    // Ignore pipe errors. A command that stops reading early reports its own error.
+    pipeline(input, child.stdin, () => undefined);
     const ended = new Promise<number | null>((resolve, reject) => {
       child.on('error', reject).on('close', resolve);
     });

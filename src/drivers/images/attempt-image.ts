@@ -41,8 +41,10 @@ export interface AttemptRequest {
   readonly uid: number | undefined;
   /** The mount points of all volumes and host directories. */
   readonly mountPaths: readonly string[];
+  /** Those of `mountPaths` at which a file is mounted. */
+  readonly filePaths?: readonly string[];
   /**
-   * Mount point → the host directory with the volume's files. No task may control that directory's
+   * Mount point → the host directory for the volume's initial content. No task may control that directory's
    * parent.
    */
   readonly volumes: Readonly<Record<string, string>>;
@@ -75,14 +77,14 @@ const systemDirectory = /^\/(?:bin|etc|lib\w*|opt|sbin|usr)\//;
 export async function prepareAttemptImage(
   image: Directory,
   documents: { readonly config: string; readonly passwd: string },
-  { directory, uid, mountPaths, volumes }: AttemptRequest,
+  { directory, uid, mountPaths, filePaths = [], volumes }: AttemptRequest,
   clock: Clock,
 ): Promise<AttemptImage> {
   using root = image.openDirectory(rootDirectory);
   for (const mountPath of mountPaths.filter(isInImage)) {
     // A nested mount point is in the outer mount, not in the image.
     if (enclosingMount(mountPath, mountPaths) === undefined)
-      await ensureMountPoint(root, mountPath);
+      await ensureMountPoint(root, mountPath, filePaths.includes(mountPath));
   }
   const toFill = await volumesToFill(root, volumes);
   const path = join('staging', basename(directory));
@@ -128,11 +130,23 @@ function isInImage(mountPath: string): boolean {
  * Ensures that a mount point exists, because the image is read-only inside the sandbox. No confined process
  * can write to an unpacked image, so this process creates it.
  */
-async function ensureMountPoint(root: Directory, mountPath: string): Promise<void> {
+async function ensureMountPoint(
+  root: Directory,
+  mountPath: string,
+  isFile: boolean,
+): Promise<void> {
   let path = '';
   for (const part of mountPath.split('/').filter(Boolean)) {
     path = join(path, part);
     const found = root.stat(path);
+    if (isFile && `/${path}` === mountPath) {
+      if (found?.isFile()) return;
+      if (!found && !systemDirectory.test(mountPath)) return await root.writeFile(path, '', 0o644);
+      throw new MusterError('INVALID_ARGUMENT', `the image has no regular file at ${mountPath}`, {
+        details:
+          'this node cannot add a mount point there; use a node that runs as root with runc, Docker or Podman',
+      });
+    }
     if (found === undefined && !systemDirectory.test(mountPath)) {
       await root.makeDirectory(path, 0o755);
       await root.chmod(path, 0o755);
@@ -226,7 +240,12 @@ export function checkCopies(
 }
 
 /** Moves a staged directory to a path that is missing or an empty directory. */
-async function moveTree(staging: Directory, name: string, target: string, uid: number | undefined) {
+export async function moveTree(
+  staging: Directory,
+  name: string,
+  target: string,
+  uid: number | undefined,
+) {
   using parent = Directory.open(dirname(target));
   try {
     return await staging.rename(name, basename(target), parent);

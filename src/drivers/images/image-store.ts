@@ -16,7 +16,7 @@ import {
 import { freeBytes, keepFreeBytes } from './image-bounds.ts';
 import { unusableImageError, withPeerFailure } from './model/image-errors.ts';
 import { canonicalImageName, type ImageReference, parseImageName } from './model/reference.ts';
-import { type ImageParts, packedFile } from './protocol.ts';
+import { type ContainerDocuments, type ImageParts, packedFile, rootDirectory } from './protocol.ts';
 import { RegistryClient } from './registry-client.ts';
 import { unpackImage } from './unpack-image.ts';
 import { archiveOf } from './write-archive.ts';
@@ -30,8 +30,21 @@ const unusedRetentionMs = 7 * 24 * 3600 * 1000;
 /** Indexes the image's original blobs, which are kept to serve other nodes. */
 const partsFile = 'parts.json';
 const configFile = 'config.json';
+const documentsFile = 'container.json';
+/** Ends the id of an image that is unpacked for an OCI container. */
+const containerSuffix = '.oci';
 /** No file that the store reads is larger than this. */
 const fileBytesMax = 256 << 20;
+
+/** Whether an id from `pullImage` is that of an image for an OCI container, and not for a sandbox. */
+export function isContainerImage(id: string | undefined): id is string {
+  return id?.endsWith(containerSuffix) ?? false;
+}
+
+export interface ContainerImage extends ContainerDocuments {
+  /** The directory with the image's files, which only root can reach. */
+  readonly root: string;
+}
 
 interface Pull {
   readonly done: Promise<void>;
@@ -89,6 +102,9 @@ function ofRegistry(repository: RegistryClient, digest: string): Origin {
  * - `ID/staging`: copies that are being made for attempts.
  * - `ID/users`: the paths of the attempts that use the image, so that a restarted daemon does not
  *   delete an image in use.
+ *
+ * For OCI containers, the files keep their owners and modes, so `ID` is private. `ID/container.json`
+ * then replaces `ID/passwd`.
  */
 export class ImageStore {
   readonly #directory: string;
@@ -99,7 +115,10 @@ export class ImageStore {
    */
   readonly #downloads = new Map<string, Pull>();
 
-  constructor(directory: string, clock: Clock) {
+  readonly #suffix: string;
+
+  constructor(directory: string, clock: Clock, { isForContainers = false } = {}) {
+    this.#suffix = isForContainers ? containerSuffix : '';
     this.#directory = directory;
     this.#clock = clock;
   }
@@ -112,7 +131,7 @@ export class ImageStore {
       const { id } = origin;
       if (this.#has(id)) {
         origin.drop?.();
-        return id;
+        return this.#nameOf(id);
       }
       const key = keyOf(origin);
       let pending = this.#downloads.get(key);
@@ -140,15 +159,20 @@ export class ImageStore {
         if (listeners.size === 0) stop.abort();
       });
       await done;
-      return id;
+      return this.#nameOf(id);
     } catch (error) {
       throw unusableImageError(name, error);
     }
   }
 
+  /** Returns the name of an image's directory, which is also its id outside this class. */
+  #nameOf(id: string): string {
+    return id + this.#suffix;
+  }
+
   #has(id: string): boolean {
     using store = Directory.find(this.#directory);
-    return id !== '' && store?.stat(join(id, configFile)) !== undefined;
+    return id !== '' && store?.stat(join(this.#nameOf(id), configFile)) !== undefined;
   }
 
   /**
@@ -229,7 +253,7 @@ export class ImageStore {
   async pack(name: string): Promise<Readable> {
     const found = await this.#partsOf(name);
     if (found === null) throw new MusterError('NOT_FOUND', 'the image is no longer on this node');
-    const path = join(this.#directory, idOf(found.digest));
+    const path = join(this.#directory, this.#nameOf(idOf(found.digest)));
     async function* chunks(parts: ImageParts) {
       using directory = Directory.open(path);
       yield* archiveOf(parts, directory);
@@ -245,7 +269,7 @@ export class ImageStore {
     const digest = reference.digest ?? (await this.#recordedDigest(reference));
     if (!this.#has(idOf(digest))) return null;
     using store = Directory.find(this.#directory);
-    const text = await readText(store, join(idOf(digest), partsFile));
+    const text = await readText(store, join(this.#nameOf(idOf(digest)), partsFile));
     // Written by `#unpack`.
     return text === '' ? null : { digest, parts: JSON.parse(text) as ImageParts };
   }
@@ -255,18 +279,36 @@ export class ImageStore {
     try {
       using store = Directory.open(this.#directory);
       using image = store.openDirectory(id);
-      await using file = await image.openFile(configFile);
-      const now = new Date(this.#clock.wallNow());
-      await file.utimes(now, now);
-      await image.writeFile(join('users', basename(request.directory)), request.directory, 0o600);
+      await this.#markUsed(image, request.directory);
       const documents = {
-        config: await file.readFile('utf8'),
+        config: await readText(image, configFile),
         passwd: await readText(image, 'passwd'),
       };
       return await prepareAttemptImage(image, documents, request, this.#clock);
     } catch (error) {
       throw unusableImageError(id.slice(0, 12), error);
     }
+  }
+
+  /** Like `use`, for an id that `isContainerImage` accepts. */
+  async useInContainer(id: string, attemptDirectory: string): Promise<ContainerImage> {
+    try {
+      using store = Directory.open(this.#directory);
+      using image = store.openDirectory(id);
+      await this.#markUsed(image, attemptDirectory);
+      // `#unpack` validated and wrote this file.
+      const documents = JSON.parse(await readText(image, documentsFile)) as ContainerDocuments;
+      return { ...documents, root: join(this.#directory, id, rootDirectory) };
+    } catch (error) {
+      throw unusableImageError(id.slice(0, 12), error);
+    }
+  }
+
+  async #markUsed(image: Directory, attemptDirectory: string): Promise<void> {
+    await using file = await image.openFile(configFile);
+    const now = new Date(this.#clock.wallNow());
+    await file.utimes(now, now);
+    await image.writeFile(join('users', basename(attemptDirectory)), attemptDirectory, 0o600);
   }
 
   async #unpack(
@@ -282,17 +324,18 @@ export class ImageStore {
       await store.makeDirectory(pending, 0o700);
       using directory = store.openDirectory(pending);
       const context = { directory, onProgress, stop, clock: this.#clock };
-      const { parts, passwd } = await unpackImage(origin.download, context);
+      const isForContainer = this.#suffix !== '';
+      const { parts, documents } = await unpackImage(origin.download, context, isForContainer);
       if (origin.isShared && !isFull(store))
         await directory.writeFile(partsFile, JSON.stringify(parts), 0o600);
       else await removePacked(store, pending);
       await directory.makeDirectory('users', 0o700);
-      await directory.writeFile('passwd', passwd, 0o600);
+      await directory.writeFile(isForContainer ? documentsFile : 'passwd', documents, 0o600);
       await directory.writeFile(configFile, parts.config, 0o600);
-      await directory.chmod('', 0o711);
+      await directory.chmod('', isForContainer ? 0o700 : 0o711);
       // After a power cut, the image must be either complete or absent.
       await store.syncFileSystem();
-      await store.rename(pending, origin.id);
+      await store.rename(pending, this.#nameOf(origin.id));
       await store.syncEntries();
     } catch (error) {
       await store.removeTreeSafely(pending);

@@ -2,11 +2,13 @@
  * The operations of the two subprocesses that handle images, and the schemas of their results. The caller
  * validates every result, because a hostile image or registry may have compromised the subprocess.
  */
+
 import { MusterError } from '../../lib/errors.ts';
 import { operation, type WithBody } from '../../lib/rpc/operations.ts';
 import { type TSchema, Type, type Wire } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { driverLimits } from '../limits.ts';
+import { ImageAccounts } from './model/accounts.ts';
 import { Descriptor, Digest, ImageConfig, ImageUser } from './model/documents.ts';
 
 /** The downloaded archive, and the name prefix of downloaded layers. */
@@ -15,6 +17,8 @@ export const packedFile = 'packed';
 export const outputDirectory = 'unpacked';
 /** The image's file system, in `outputDirectory` and later in the image's directory. */
 export const rootDirectory = 'root';
+/** The owners and modes of the image's files, in `outputDirectory`. See model/file-attributes.ts. */
+export const attributesFile = 'attributes';
 
 const Document = Type.String({ maxLength: driverLimits.imageDocumentBytesMax });
 /** The indexes and the manifest that link an image's digest to its config. */
@@ -60,6 +64,10 @@ export type RegistryImage = Wire<typeof RegistryImage>;
 
 export const UnpackResult = Type.Object({ passwd: Document });
 
+/** What a container needs from an image's config, /etc/passwd and /etc/group. */
+export const ContainerDocuments = Type.Object({ config: ImageConfig, accounts: ImageAccounts });
+export type ContainerDocuments = Wire<typeof ContainerDocuments>;
+
 export const AttemptFiles = Type.Object({
   config: ImageConfig,
   user: ImageUser,
@@ -77,6 +85,8 @@ export const imageOperations = {
   /** Rejects unless the image's manifests, config and list of layers match the digest. */
   verifyManifests: operation(Type.Object({ digest: Digest, image: RegistryImage })).returns<void>(),
   unpack: operation(ImageParts).returns<Wire<typeof UnpackResult>>(),
+  /** Like `unpack`, but also writes `attributesFile` and leaves /etc/passwd unchanged. */
+  unpackForContainer: operation(ImageParts).returns<ContainerDocuments>(),
   /** Copies from `rootDirectory` to the existing subdirectories of `staging`. */
   prepareAttempt: operation(
     Type.Object({

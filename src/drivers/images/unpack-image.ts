@@ -1,4 +1,5 @@
 /** Reads and unpacks a downloaded image in a confined process, and checks the files that it leaves. */
+
 import type { Stats } from 'node:fs';
 import type { Directory } from '../../lib/linux/directory.ts';
 import { Slots } from '../../lib/slots.ts';
@@ -6,8 +7,11 @@ import { startConfinedHelper } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { driverLimits } from '../limits.ts';
 import type { Download, DownloadContext, ImageProcess } from './download.ts';
+import { type AttributeTable, decodeAttributes } from './model/file-attributes.ts';
 import { imageMountPoints, imageNetworkFiles } from './model/image-paths.ts';
 import {
+  attributesFile,
+  ContainerDocuments,
   type ImageParts,
   type imageOperations,
   invalidResult,
@@ -18,6 +22,7 @@ import {
   validResult,
 } from './protocol.ts';
 
+const attributesBytesMax = 256 << 20;
 const slots = new Slots(driverLimits.concurrentUnpacksMax);
 
 /** Downloads and verifies an image, and returns the location of its parts in the context's directory. */
@@ -25,19 +30,36 @@ export function readImage(download: Download, context: DownloadContext): Promise
   return withImageProcess(download, context, async (_, parts) => parts);
 }
 
-/** Like `readImage`, but also creates `rootDirectory`, which only this process's user can change. */
+/**
+ * Like `readImage`, but also creates `rootDirectory`, which no other user can reach or change.
+ *
+ * @param isForContainer Whether the files keep their owners and modes, including setuid bits.
+ * @returns `documents` is the image's /etc/passwd for a sandbox, or `ContainerDocuments` as JSON.
+ */
 export async function unpackImage(
   download: Download,
   context: DownloadContext,
-): Promise<{ readonly parts: ImageParts; readonly passwd: string }> {
+  isForContainer = false,
+): Promise<{ readonly parts: ImageParts; readonly documents: string }> {
   const { directory } = context;
   const result = await withImageProcess(download, context, async (helper, parts) => {
-    const { passwd } = validResult(UnpackResult, await helper.call('unpack', parts));
-    return { parts, passwd };
+    const documents = isForContainer
+      ? JSON.stringify(
+          validResult(ContainerDocuments, await helper.call('unpackForContainer', parts)),
+        )
+      : validResult(UnpackResult, await helper.call('unpack', parts)).passwd;
+    return { parts, documents };
   });
+  let attributes: AttributeTable | undefined;
+  if (isForContainer) {
+    await directory.chmod('', 0o700);
+    const file = await directory.read(`${outputDirectory}/${attributesFile}`, attributesBytesMax);
+    if (!file || file.stats.size > attributesBytesMax) throw invalidResult();
+    attributes = decodeAttributes(file.bytes);
+  }
   await directory.rename(`${outputDirectory}/${rootDirectory}`, rootDirectory);
   await directory.removeTreeSafely(outputDirectory);
-  await sealImageRoot(directory);
+  await sealImageRoot(directory, attributes);
   for (const name of await directory.list(''))
     if (name.startsWith(packedFile)) await directory.chmod(name, 0o600);
   return result;
@@ -77,12 +99,18 @@ async function withImageProcess<Result>(
 /**
  * Resets the owners and modes of the files in `rootDirectory`, because the confined process that
  * created them is not trusted. Throws for special files and missing mount points.
+ *
+ * @param attributes The owners and modes to use instead of the defaults.
  */
-export async function sealImageRoot(directory: Directory): Promise<void> {
+export async function sealImageRoot(
+  directory: Directory,
+  attributes?: AttributeTable,
+): Promise<void> {
   const owner = process.getuid?.() === 0 ? { uid: 0 } : {};
   const isComplete = await directory.changeTree(rootDirectory, (stats: Stats) => {
     if (!stats.isFile() && !stats.isDirectory() && !stats.isSymbolicLink()) throw invalidResult();
-    return { ...owner, mode: stats.isFile() && (stats.mode & 0o111) === 0 ? 0o644 : 0o755 };
+    const mode = stats.isFile() && (stats.mode & 0o111) === 0 ? 0o644 : 0o755;
+    return attributes?.get(stats.ino) ?? { ...owner, mode };
   });
   const statOf = (path: string) => directory.stat(`${rootDirectory}${path}`);
   const hasMountPoints =

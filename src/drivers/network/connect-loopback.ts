@@ -1,7 +1,15 @@
 /** TCP connections to local ports. */
 import { connect, Socket } from 'node:net';
-import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
-import type { NetworkAccess } from './network-namespaces.ts';
+import type {
+  Flow,
+  FlowHandlers,
+  Loopback,
+  PlainStream,
+  StreamHandlers,
+} from '../../lib/ports/network.ts';
+import { flowOf } from './datagram-sockets.ts';
+import { ipv4, socketTo } from './namespace-sockets.ts';
+import { type NetworkAccess, notListeningError } from './network-namespaces.ts';
 
 const hostname = '127.0.0.1';
 
@@ -27,6 +35,12 @@ export class MachineLoopback implements Loopback {
     return fd === undefined
       ? connect({ host: hostname, port, allowHalfOpen: true, noDelay: true })
       : new Socket({ fd, allowHalfOpen: true }).setNoDelay(true);
+  }
+
+  async datagrams(port: number, handlers: FlowHandlers): Promise<Flow> {
+    const fd = (await this.#networks.connect(port, 'udp')) ?? socketTo(ipv4(port, hostname), 'udp');
+    if (fd === undefined) throw notListeningError(port);
+    return await flowOf(fd, handlers);
   }
 }
 

@@ -1,8 +1,10 @@
 /** Finds free TCP ports, and checks whether ports can be bound. */
+import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
 import { toMusterError } from '../../lib/errors.ts';
 import { socketsAt } from './listening-sockets.ts';
+import type { Protocol } from './model/network-mode.ts';
 
 /**
  * Returns an unused TCP port on `host`, for protocols that must know their port before they bind.
@@ -32,8 +34,13 @@ export async function checkPorts(host: string, ports: readonly number[]): Promis
   }
 }
 
-/** Whether the TCP port is already in use. */
-export async function isPortTaken(host: string, port: number): Promise<boolean> {
+/** Whether the port is already in use. */
+export async function isPortTaken(
+  host: string,
+  port: number,
+  protocol: Protocol = 'tcp',
+): Promise<boolean> {
+  if (protocol === 'udp') return await isUdpPortTaken(host, port);
   const server = createServer();
   try {
     server.listen({ host, port, exclusive: true });
@@ -46,4 +53,14 @@ export async function isPortTaken(host: string, port: number): Promise<boolean> 
   server.close();
   await once(server, 'close');
   return false;
+}
+
+async function isUdpPortTaken(address: string, port: number): Promise<boolean> {
+  const socket = createSocket(address.includes(':') ? 'udp6' : 'udp4');
+  const code = await once(socket.bind({ address, port, exclusive: true }), 'listening').then(
+    () => undefined,
+    (error: unknown) => (error instanceof Error && 'code' in error ? error.code : undefined),
+  );
+  await once(socket.close(), 'close');
+  return code === 'EADDRINUSE';
 }

@@ -72,7 +72,7 @@ export async function makeEmptyNetwork(
     });
   if (!bwrap || !nsenter || !sh || !unshare)
     throw unavailable('bwrap, nsenter, unshare or sh is not installed');
-  const [uid, gid] = [process.getuid?.(), process.getgid?.()];
+  const uid = process.getuid?.();
   const inUserNamespace = [bwrap, '--unshare-user', '--uid', '0', '--gid', '0'] as const;
   let creator: readonly [string, ...string[]] = uid === 0 ? [bwrap] : inUserNamespace;
   if (uid === 0 && hasEgress) {
@@ -102,6 +102,15 @@ export async function makeEmptyNetwork(
   const pid = await Promise.race([reportedPid, ended]);
   if (typeof pid === 'string') throw unavailable(pid);
   child.stderr.destroy();
+  return { ...existingNetwork(programs, pid), release: () => child.stdin.end() };
+}
+
+/** The network namespace of a process that something else keeps alive. */
+export function existingNetwork(
+  { nsenter = 'nsenter', unshare = 'unshare' }: Programs,
+  pid: number,
+): EmptyNetwork {
+  const [uid, gid] = [process.getuid?.(), process.getgid?.()];
   const asUser = [
     ...['--preserve-credentials', `--user=/proc/${pid}/ns/user`, '--'],
     ...[unshare, `--map-user=${uid}`, `--map-group=${gid}`],
@@ -109,7 +118,7 @@ export async function makeEmptyNetwork(
   return {
     pid,
     enter: [nsenter, `--net=/proc/${pid}/ns/net`, ...(uid === 0 ? [] : asUser), '--'],
-    release: () => child.stdin.end(),
+    release() {},
   };
 }
 
@@ -127,7 +136,10 @@ export interface ExitPipe extends Disposable {
  *
  * @throws UNAVAILABLE if mkfifo is missing
  */
-export async function openExitPipe({ programs, attemptsDirectory }: ExecHost): Promise<ExitPipe> {
+export async function openExitPipe({
+  programs,
+  attemptsDirectory,
+}: Pick<ExecHost, 'programs' | 'attemptsDirectory'>): Promise<ExitPipe> {
   if (!programs.mkfifo) throw noEgress('mkfifo is not installed');
   const name = `.egress-${randomUUID()}`;
   using directory = Directory.open(attemptsDirectory);

@@ -12,12 +12,16 @@ export interface Socket {
   readonly inode: number;
 }
 
-/** Lists the sockets that listen on these ports at any address. See proc_net_tcp(5). */
+/**
+ * Lists the sockets that listen on these ports at any address. See proc_net_tcp(5).
+ * @param pid A process in the network namespace to search.
+ */
 export async function socketsAt(
   ports: readonly number[],
   names: readonly string[] = tcpTables,
+  pid: number | 'self' = 'self',
 ): Promise<readonly Socket[]> {
-  const read = (name: string) => readFile(`/proc/net/${name}`, 'latin1').catch(() => '');
+  const read = (name: string) => readFile(`/proc/${pid}/net/${name}`, 'latin1').catch(() => '');
   const tables = await Promise.all(names.map(read));
   const lines = tables.flatMap((table) => table.split('\n').slice(1));
   return lines.flatMap((line) => {

@@ -5,9 +5,7 @@ import {
   chmodSync,
   chownSync,
   closeSync,
-  fchownSync,
   mkdirSync,
-  openSync,
   readdirSync,
   readlinkSync,
   rmSync,
@@ -17,55 +15,65 @@ import {
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
-import { openCLibrary } from '../../lib/system/libc.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
+import type { Protocol } from './model/network-mode.ts';
+import { ipv4, ipv6, listenAt, socketTo, within } from './namespace-sockets.ts';
+import { ProjectRecords, projectFilePrefix } from './projects/records.ts';
+import { openProjectSocket, type ProjectAccess } from './projects/sockets.ts';
 
 const linksFilePattern = /^links-(\d+)$/;
+
+/**
+ * The address from which clients reach a container that is in no project network. Images expect that
+ * published ports are not reached from loopback: PostgreSQL's trusts such clients without a password.
+ */
+export const containerClientAddress = '169.254.77.1';
 
 /** The target of a node port: a port in the network namespace of a process. */
 interface PortTarget {
   readonly pid: number;
   readonly startTicks: number;
   readonly port: number;
+  /** Undefined: the loopback addresses. */
+  readonly address: string | undefined;
 }
 
 /** Access to attempts' networks, either directly or through the privileged process. */
-export interface NetworkAccess extends LinkedNetworks {
+export interface NetworkAccess extends LinkedNetworks, ProjectAccess {
   /** Whether the node port is mapped into an attempt's network. */
   has(number: number): boolean;
   /** See `AttemptNetworks.connect`. */
-  connect(number: number): Promise<number | undefined> | number | undefined;
+  connect(number: number, protocol?: Protocol): Promise<number | undefined> | number | undefined;
 }
 
 /**
  * Port mappings for attempts that have their own network namespace. Nothing listens on these node
- * ports in the host network. Each mapping is a symbolic link `NUMBER → PID:START:PORT`, which the
- * daemon and the gateway read for every connection, so that either can run without the other.
+ * ports in the host network. Each mapping is a symbolic link `NUMBER → PID:START:PORT[:ADDRESS]`, which
+ * the daemon and the gateway read for every connection, so that either can run without the other.
  * Opening a socket requires root; see socket-server.ts.
  */
 export class AttemptNetworks implements NetworkAccess {
+  readonly projects: ProjectRecords;
   readonly #directory: string;
 
   /** @param home The data directory. */
   constructor(home: string) {
     this.#directory = join(home, 'ports');
+    this.projects = new ProjectRecords(home);
   }
 
   /**
    * Maps node port `number` to `port` in the process's namespace, for the lifetime of the process.
+   * @param address The address that connections come from: that of a project's member, or
+   *   `containerClientAddress`. Default: loopback.
    */
-  mapPort(number: number, pid: number, port: number): void {
+  mapPort(number: number, pid: number, port: number, address?: string): void {
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
-    this.#write(String(number), `${pid}:${startTicks}:${port}`);
+    this.#write(String(number), [pid, startTicks, port, ...(address ? [address] : [])].join(':'));
   }
 
   has(number: number): boolean {
-    return this.#find(number) !== undefined;
-  }
-
-  /** Returns the port in the attempt's network to which a node port is mapped. */
-  targetPort(number: number): number | undefined {
-    return this.#find(number)?.port;
+    return this.targetOf(number) !== undefined;
   }
 
   /**
@@ -81,6 +89,7 @@ export class AttemptNetworks implements NetworkAccess {
   /** Removes the mappings of processes that have exited. */
   clean(): void {
     for (const name of this.#names()) {
+      if (name.startsWith(projectFilePrefix)) continue;
       const isLive = linksFilePattern.test(name) ? this.#linked(name) : this.has(Number(name));
       if (!isLive) rmSync(join(this.#directory, name), { force: true });
     }
@@ -137,9 +146,16 @@ export class AttemptNetworks implements NetworkAccess {
     throw new MusterError('UNAVAILABLE', `cannot listen for the linked service ${service}`);
   }
 
+  /** @param uid The owner of a listening socket. Defaults to this process's user. */
+  openProjectSocket(kind: string, id: string, uid?: number): number {
+    return openProjectSocket(this.projects, kind, id, uid);
+  }
+
   watch(changed: () => void): void {
     mkdirSync(this.#directory, { recursive: true, mode: 0o700 });
-    watch(this.#directory, changed).on('error', () => undefined);
+    watch(this.#directory, changed)
+      .on('error', () => undefined)
+      .unref();
   }
 
   #linked(name: string) {
@@ -175,20 +191,25 @@ export class AttemptNetworks implements NetworkAccess {
    *
    * @throws UNAVAILABLE if nothing is listening on the port
    */
-  connect(number: number): number | undefined {
-    const target = this.#find(number);
+  connect(number: number, protocol: Protocol = 'tcp'): number | undefined {
+    const target = this.targetOf(number);
     if (target === undefined) return undefined;
-    const { pid, startTicks, port } = target;
+    const { pid, startTicks, port, address } = target;
     // The program may listen on IPv4 or IPv6 loopback, or on all addresses.
-    const reach = () => socketTo(ipv4(port, '127.0.0.1')) ?? socketTo(ipv6(port));
+    const reach = () =>
+      address === undefined || address === containerClientAddress
+        ? (socketTo(ipv4(port, '127.0.0.1'), protocol, address) ?? socketTo(ipv6(port), protocol))
+        : socketTo(ipv4(port, address), protocol);
     const socket = within(pid, startTicks, reach);
     if (socket === undefined) throw notListeningError(port);
     return socket;
   }
 
-  #find(number: number): PortTarget | undefined {
-    const [pid = 0, startTicks = 0, port = 0] = this.#read(String(number)).split(':').map(Number);
-    return isRunning(pid, startTicks) ? { pid, startTicks, port } : undefined;
+  /** Returns the port in an attempt's network to which a node port is mapped. */
+  targetOf(number: number): PortTarget | undefined {
+    const fields = this.#read(String(number)).split(':');
+    const [pid = 0, startTicks = 0, port = 0] = fields.map(Number);
+    return isRunning(pid, startTicks) ? { pid, startTicks, port, address: fields[3] } : undefined;
   }
 }
 
@@ -212,117 +233,4 @@ export function hostsOf(links: Readonly<Record<string, number>>): readonly [stri
 
 export function notListeningError(port: number): MusterError {
   return new MusterError('UNAVAILABLE', `nothing is listening on port ${port}`);
-}
-
-const newNetwork = 0x4000_0000;
-/** SOCK_STREAM, SOCK_NONBLOCK, SOCK_CLOEXEC. */
-const streamType = 1 | 0o4000 | 0o2000000;
-const pollWritable = 4;
-const pollFailed = 8 | 16;
-const linux = { SOL_SOCKET: 1, SO_REUSEADDR: 2, SO_REUSEPORT: 15, SOMAXCONN: 4096 } as const;
-
-/**
- * Loads the libc functions. They are plain system calls with fixed-size arguments, so calling them
- * through FFI cannot crash the process.
- */
-const openLibc = () =>
-  openCLibrary({
-    setns: { args: ['int', 'int'], returns: 'int' },
-    socket: { args: ['int', 'int', 'int'], returns: 'int' },
-    connect: { args: ['int', 'ptr', 'int'], returns: 'int' },
-    setsockopt: { args: ['int', 'int', 'int', 'ptr', 'int'], returns: 'int' },
-    bind: { args: ['int', 'ptr', 'int'], returns: 'int' },
-    listen: { args: ['int', 'int'], returns: 'int' },
-    poll: { args: ['ptr', 'u64', 'int'], returns: 'int' },
-  });
-let libc: ReturnType<typeof openLibc> | undefined;
-let hostNetwork: number | undefined;
-
-/**
- * Runs `work` in a process's network namespace. A socket stays in the namespace where it was
- * created, so the thread switches only for this synchronous call. Undefined if the process has
- * exited.
- */
-function within<Result>(pid: number, startTicks: number, work: () => Result): Result | undefined {
-  let network: number;
-  try {
-    network = openSync(`/proc/${pid}/ns/net`, 'r');
-  } catch {
-    // The process has just exited.
-    return undefined;
-  }
-  libc ??= openLibc();
-  hostNetwork ??= openSync('/proc/self/ns/net', 'r');
-  try {
-    // Check the start time, because the pid may now belong to another process.
-    if (readProcessStat(pid)?.startTicks !== startTicks) return undefined;
-    if (libc.setns(network, newNetwork) !== 0) {
-      throw new MusterError('UNAVAILABLE', 'cannot enter the network namespace of the service');
-    }
-    try {
-      return work();
-    } finally {
-      // Abort if the switch back fails, or the whole process would keep using the attempt's
-      // network.
-      if (libc.setns(hostNetwork, newNetwork) !== 0) process.abort();
-    }
-  } finally {
-    closeSync(network);
-  }
-}
-
-/** Connects without blocking. Undefined if nothing is listening. */
-function socketTo(address: Uint8Array): number | undefined {
-  libc ??= openLibc();
-  const { socket, connect, poll } = libc;
-  const fd = socket(address[0] ?? 0, streamType, 0);
-  if (fd < 0) return undefined;
-  connect(fd, address, address.length);
-  // A loopback connection succeeds or fails immediately, unless the listen backlog is full.
-  const pollFd = new Int16Array(4);
-  new Int32Array(pollFd.buffer)[0] = fd;
-  pollFd[2] = pollWritable;
-  poll(pollFd, 1, 0);
-  if (((pollFd[3] ?? 0) & pollFailed) === 0) return fd;
-  closeSync(fd);
-  return undefined;
-}
-
-/** Listens with SO_REUSEPORT, so that a new gateway can take over. Undefined on failure. */
-function listenAt(address: Uint8Array, uid?: number): number | undefined {
-  libc ??= openLibc();
-  const { socket, setsockopt, bind, listen } = libc;
-  const fd = socket(address[0] ?? 0, streamType, 0);
-  if (fd < 0) return undefined;
-  const enable = (option: number) =>
-    setsockopt(fd, linux.SOL_SOCKET, option, Int32Array.of(1), 4) === 0;
-  let isListening = false;
-  try {
-    // Set the owner before `bind`, because SO_REUSEPORT lets only sockets with the same owner share
-    // a port.
-    if (uid !== undefined) fchownSync(fd, uid, uid);
-    isListening =
-      enable(linux.SO_REUSEADDR) &&
-      enable(linux.SO_REUSEPORT) &&
-      bind(fd, address, address.length) === 0 &&
-      listen(fd, linux.SOMAXCONN) === 0;
-  } finally {
-    if (!isListening) closeSync(fd);
-  }
-  return isListening ? fd : undefined;
-}
-
-/** Encodes a `struct sockaddr_in`. */
-function ipv4(port: number, host: string): Uint8Array {
-  const address = new Uint8Array(16);
-  address.set([2, 0, port >> 8, port & 255, ...host.split('.').map(Number)]);
-  return address;
-}
-
-/** Encodes a `struct sockaddr_in6` for ::1. */
-function ipv6(port: number): Uint8Array {
-  const address = new Uint8Array(28);
-  address.set([10, 0, port >> 8, port & 255]);
-  address[23] = 1;
-  return address;
 }

@@ -5,6 +5,7 @@
  * for them. If the connection is lost, unanswered requests return to the queue, so callers do not notice
  * that the privileged process was replaced.
  */
+
 import { closeSync, writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
@@ -15,8 +16,9 @@ import {
   type DescriptorMessage,
   receiveMessage,
 } from '../../lib/system/descriptor-passing.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
+import type { Protocol } from './model/network-mode.ts';
 import { AttemptNetworks, type NetworkAccess, notListeningError } from './network-namespaces.ts';
+import { noProjectSocket } from './projects/sockets.ts';
 import {
   networkSocketPath,
   replyStatus,
@@ -31,15 +33,6 @@ const reconnectMs = 100;
 const greetingPollMs = 5;
 const greetingPollsMax = 1000;
 const queuedMax = 16_384;
-
-/**
- * Returns a client of the privileged process if this process runs as the unprivileged `daemon` or
- * `gateway` user. Otherwise accesses the network namespaces directly.
- */
-export function openNetworkAccess(home: string, role: SocketClientRole): NetworkAccess {
-  const isServiceUser = process.getuid?.() === serviceUids[role];
-  return isServiceUser ? new NetworkSocketClient(home, role) : new AttemptNetworks(home);
-}
 
 interface Request {
   readonly line: string;
@@ -57,8 +50,8 @@ export class NetworkSocketClient implements NetworkAccess {
   #connection: { readonly fd: number; readonly notifications: Socket } | null = null;
   #isClosed = false;
 
-  constructor(home: string, role: SocketClientRole) {
-    this.#path = networkSocketPath(home, role);
+  constructor(home: string, role: SocketClientRole, path = networkSocketPath(home, role)) {
+    this.#path = path;
     this.#records = new AttemptNetworks(home);
     this.#connect();
   }
@@ -75,10 +68,22 @@ export class NetworkSocketClient implements NetworkAccess {
     this.#records.watch(changed);
   }
 
-  async connect(number: number): Promise<number | undefined> {
-    const port = this.#records.targetPort(number);
+  get projects() {
+    return this.#records.projects;
+  }
+
+  async openProjectSocket(kind: string, id: string): Promise<number> {
+    const { fd } = await this.#request(`project ${kind} ${id}`);
+    if (fd !== undefined) return fd;
+    throw noProjectSocket(kind);
+  }
+
+  async connect(number: number, protocol: Protocol = 'tcp'): Promise<number | undefined> {
+    const port = this.#records.targetOf(number)?.port;
     if (port === undefined) return undefined;
-    const { byte, fd } = await this.#request(`connect ${number}`);
+    const { byte, fd } = await this.#request(
+      `connect ${number}${protocol === 'udp' ? ' udp' : ''}`,
+    );
     if (fd === undefined && byte !== replyStatus.notMapped) throw notListeningError(port);
     return fd;
   }

@@ -12,7 +12,7 @@ import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { until } from '../../../tests/support/until.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import { AttemptNetworks } from './network-namespaces.ts';
+import { AttemptNetworks, containerClientAddress } from './network-namespaces.ts';
 import { NetworkSocketClient } from './socket-client.ts';
 import { networkSocketPath, type SocketClientRole } from './socket-protocol.ts';
 import { serveNetworkSockets } from './socket-server.ts';
@@ -58,6 +58,23 @@ async function rig(t: TestContext) {
     id: networks.linkedNetworks()[0]?.id ?? '',
   };
 }
+
+test('a container does not see its clients as loopback clients', options, async (t) => {
+  const { pid, networks, client, inside } = await rig(t);
+  const echoPeer = inside(
+    '$s = IO::Socket::INET->new(LocalAddr => "127.0.0.1:82", Listen => 9); $| = 1; print 1; while ($c = $s->accept) { print $c $c->peerhost; close $c }',
+  );
+  t.after(() => echoPeer.kill('SIGKILL'));
+  await once(echoPeer.stdout, 'data');
+  networks.mapPort(20_003, pid, 82, containerClientAddress);
+  networks.mapPort(20_004, pid, 82);
+  const peerAt = async (port: number) =>
+    await text(new Socket({ fd: (await client.connect(port)) ?? -1 }));
+  assert.deepEqual(
+    [await peerAt(20_003), await peerAt(20_003), await peerAt(20_004)],
+    [containerClientAddress, containerClientAddress, '127.0.0.1'],
+  );
+});
 
 test('a client connects to mapped ports, also while the server is replaced', options, async (t) => {
   const { home, networks, state, client, get } = await rig(t);

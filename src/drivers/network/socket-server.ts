@@ -1,7 +1,7 @@
 /**
  * Runs as root and creates sockets in attempts' network namespaces for the daemon and the gateway.
- * Either client may be compromised, so a request can name only a port mapping or a linked service
- * that a driver has recorded.
+ * Either client may be compromised, so a request can name only a port mapping, a linked service or
+ * a project's namespace that a driver has recorded.
  */
 import { chmodSync, chownSync, closeSync, mkdirSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
@@ -43,7 +43,9 @@ interface Client {
 /** Listens on one Unix socket per role, to which only that role's user can connect. */
 export function serveNetworkSockets(home: string, networks: AttemptNetworks): NetworkSocketServer {
   networks.shareWith(serviceUids.gateway);
-  const servers = (['daemon', 'gateway'] as const).map((role) => serveRole(home, role, networks));
+  const servers = (['daemon', 'gateway'] as const).map((role) =>
+    serveRole(networkSocketPath(home, role), serviceUids[role], role, networks),
+  );
   return {
     get clientCount() {
       return servers.reduce((sum, { clients }) => sum + clients.size, 0);
@@ -54,10 +56,21 @@ export function serveNetworkSockets(home: string, networks: AttemptNetworks): Ne
   };
 }
 
-function serveRole(home: string, role: SocketClientRole, networks: AttemptNetworks) {
+/** Listens on a socket for the processes of this process's own user, with the gateway's rights. */
+export function serveOwnSockets(path: string, networks: AttemptNetworks): Bun.Listener {
+  return serveRole(path, undefined, 'gateway', networks).listener;
+}
+
+/** @param uid The clients' user. Undefined: this process's user. */
+function serveRole(
+  path: string,
+  uid: number | undefined,
+  role: SocketClientRole,
+  networks: AttemptNetworks,
+) {
   const clients = new Map<Bun.Socket<undefined>, Client>();
   const disconnect = (socket: Bun.Socket<undefined>) => socket.terminate();
-  const listener = listenFor(serviceUids[role], networkSocketPath(home, role), {
+  const listener = listenFor(uid, path, {
     open(socket) {
       const pair = clients.size < clientsMax ? createSocketPair() : undefined;
       if (pair === undefined) return disconnect(socket);
@@ -76,7 +89,7 @@ function serveRole(home: string, role: SocketClientRole, networks: AttemptNetwor
         return disconnect(socket);
       }
       for (const request of requests) {
-        const message = handleRequest(request, role, networks);
+        const message = handleRequest(request, role, uid, networks);
         if (message === undefined || !reply(socket, message)) return disconnect(socket);
       }
       // Wake the client. A failed send is harmless: a full buffer means that the client has unread
@@ -96,7 +109,11 @@ function serveRole(home: string, role: SocketClientRole, networks: AttemptNetwor
   return { listener, clients };
 }
 
-function listenFor(uid: number, path: string, socket: Bun.SocketHandlers<undefined>): Bun.Listener {
+function listenFor(
+  uid: number | undefined,
+  path: string,
+  socket: Bun.SocketHandlers<undefined>,
+): Bun.Listener {
   mkdirSync(dirname(path), { recursive: true, mode: 0o700 });
   chmodSync(dirname(path), 0o711);
   rmSync(path, { force: true });
@@ -104,7 +121,7 @@ function listenFor(uid: number, path: string, socket: Bun.SocketHandlers<undefin
   const umask = process.umask(0o077);
   try {
     const listener = Bun.listen({ unix: path, socket });
-    chownSync(path, uid, uid);
+    if (uid !== undefined) chownSync(path, uid, uid);
     return listener;
   } finally {
     process.umask(umask);
@@ -122,17 +139,25 @@ function reply(socket: Bun.Socket<undefined>, message: DescriptorMessage): boole
 function handleRequest(
   request: string,
   role: SocketClientRole,
+  uid: number | undefined,
   networks: AttemptNetworks,
 ): DescriptorMessage | undefined {
-  const [, port] = /^connect (\d{1,5})$/.exec(request) ?? [];
+  const [, port, udp] = /^connect (\d{1,5})( udp)?$/.exec(request) ?? [];
+  const [, kind, id] = /^project ([a-z0-9-]{1,32}) ([\w.-]{1,100})$/.exec(request) ?? [];
+  if (role !== 'gateway' && (port === undefined || udp !== undefined)) return undefined;
   const [, network, service] = /^listen (\d{1,10}:\d{1,20}) (\S{1,200})$/.exec(request) ?? [];
   try {
     if (port !== undefined) {
-      const fd = networks.connect(Number(port));
+      const fd = networks.connect(Number(port), udp === undefined ? 'tcp' : 'udp');
       return fd === undefined ? { byte: replyStatus.notMapped } : { byte: replyStatus.ok, fd };
     }
-    if (role !== 'gateway' || network === undefined || service === undefined) return undefined;
-    return { byte: replyStatus.ok, fd: networks.listen(network, service, serviceUids.gateway) };
+    if (kind !== undefined && id !== undefined)
+      return {
+        byte: replyStatus.ok,
+        fd: networks.openProjectSocket(kind, id, uid),
+      };
+    if (network === undefined || service === undefined) return undefined;
+    return { byte: replyStatus.ok, fd: networks.listen(network, service, uid) };
   } catch {
     return { byte: replyStatus.failed };
   }

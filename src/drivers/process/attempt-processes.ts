@@ -1,4 +1,5 @@
 /** Finds the processes of an attempt, and the attempt that a process belongs to. */
+
 import { readlinkSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { sharedRead } from '../../lib/shared-read.ts';
@@ -10,6 +11,8 @@ import {
   processUid,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
+import { isInContainerOf } from '../oci/namespaces.ts';
+import { containerProcesses, firstProcess } from '../oci/running-container.ts';
 import type { AttemptKey } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
@@ -108,6 +111,10 @@ export async function ownerOf(
   const uid = processUid(pid);
   const byUid = all.find(({ facts }) => facts.uid !== undefined && facts.uid === uid);
   if (byUid) return byUid.facts.key;
+  const byRange = all.find(
+    ({ facts }) => facts.record.container && isInContainerOf(facts.uid, uid),
+  );
+  if (byRange) return byRange.facts.key;
   const shared = all.filter(({ facts }) => facts.uid === undefined);
   if (shared.length === 0) return undefined;
   const marker = (await environmentValues([pid], attemptVariable)).get(pid);
@@ -121,6 +128,10 @@ export async function commandProcesses(host: ExecHost, attempt: Attempt) {
   const scan = await scanProcesses();
   const table = scan.table.filter(({ isZombie }) => !isZombie);
   const { record, uid } = attempt.facts;
+  if (record.container) {
+    const first = await firstProcess(host, attempt);
+    return first ? containerProcesses(table, first.pid) : [];
+  }
   if (record.isolationLevel >= 2) {
     const inside = new Set(insideSandbox(table, supervisor, attempt));
     return table.filter(({ pid }) => inside.has(pid));

@@ -4,11 +4,13 @@
  *
  * Both follow symbolic links. The path to a mount point inside another mount must therefore contain
  * no link, and must not change between the check and the mount:
- * - Paths in volumes, caches, /work and /tmp cannot change, because only this attempt uses them and
- *   it has no process yet.
+ * - Paths in volumes, caches, /work and /tmp cannot change, because this attempt has no process yet,
+ *   and `PathClaims` keeps other writers out.
  * - A shared host directory can change at any time, so the path is accepted only if no user other
  *   than the machine's owner can change it.
+ * An OCI runtime resolves each path within the container's root, so a race is harmless there.
  */
+
 import type { Stats } from 'node:fs';
 import { lstat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -27,7 +29,14 @@ export function checkMountPaths(launch: Launch): void {
   const volumes = Object.keys(launch.volumes ?? {});
   const mounts = Object.keys(launch.mounts ?? {});
   const caches = Object.keys(launch.caches ?? {});
-  const fault = checkMountPoints({ volumes, mounts, caches, hasImage: launch.image !== undefined });
+  const { files = [] } = launch;
+  const fault = checkMountPoints({
+    volumes,
+    mounts,
+    files,
+    caches,
+    hasImage: launch.image !== undefined,
+  });
   if (fault) throw invalidMountPoint(fault.details);
 }
 
@@ -36,55 +45,74 @@ export function checkMountPaths(launch: Launch): void {
  * after the attempt's volumes have been opened and filled from the image. Mount points in the image
  * itself are checked in images/attempt-image.ts.
  *
- * @param volumes Mount point → host directory, for volumes and caches.
+ * @param directory The attempt directory.
+ * @param followsLinks Whether bwrap makes the mounts.
  * @throws INVALID_ARGUMENT if a mount point inside another mount could be redirected
  */
 export async function checkNestedMounts(
-  { directory, mounts: shares = {} }: Pick<Launch, 'directory' | 'mounts'>,
-  volumes: Readonly<Record<string, string>>,
+  directory: string,
+  mounts: readonly CheckedMount[],
+  followsLinks: boolean,
 ): Promise<void> {
-  const paths = Object.keys({ ...volumes, ...shares });
-  for (const mountPoint of paths) {
-    const outer = enclosingMount(mountPoint, paths) ?? '';
-    const names = mountPoint.slice(outer.length + 1).split('/');
-    const [volume, share] = [volumes[outer], shares[outer]];
+  const paths = mounts.map(({ target }) => target);
+  for (const { target: mountPoint, isFile } of mounts) {
+    const outer = mounts.find(({ target }) => target === enclosingMount(mountPoint, paths));
     const inAttempt = resolveVarTmp(mountPoint);
     let problem: string | undefined;
-    if (share !== undefined) problem = await sharePathProblem(join(share, ...names));
-    else if (volume !== undefined) problem = privatePathProblem(volume, outer, names);
-    else if (/^\/(?:work|tmp)\//.test(inAttempt))
-      problem = privatePathProblem(directory, '', inAttempt.slice(1).split('/'));
+    if (outer !== undefined) {
+      const path = mountPoint.slice(outer.target.length + 1);
+      if (outer.isFile) problem = `${outer.target} is a file`;
+      else if (outer.kind === 'share' && followsLinks)
+        problem = await sharePathProblem(outer, join(outer.source, path), isFile);
+      else problem = privatePathProblem(outer, path, isFile);
+    } else if (/^\/(?:work|tmp)\//.test(inAttempt)) {
+      const attempt = { source: directory, target: '', isReadOnly: false };
+      problem = privatePathProblem(attempt, inAttempt.slice(1), isFile);
+    }
     if (problem !== undefined)
       throw invalidMountPoint(`cannot mount at ${JSON.stringify(mountPoint)} because ${problem}`);
   }
 }
 
-/**
- * Returns why the path `names` below `directory` is unsafe as a mount point, or undefined if it is
- * safe.
- * @param outer The path at which the attempt sees `directory`.
- */
+/** A mount with its original host path. */
+interface CheckedMount {
+  readonly source: string;
+  readonly target: string;
+  readonly isReadOnly: boolean;
+  readonly isFile: boolean;
+  readonly kind: string;
+  /** See `MountOptions.share`. */
+  readonly share?: string | undefined;
+}
+
+/** Returns why a path in the outer mount is unsafe as a mount point, or undefined if it is safe. */
 function privatePathProblem(
-  directory: string,
-  outer: string,
-  names: readonly string[],
+  outer: Pick<CheckedMount, 'source' | 'target' | 'isReadOnly'>,
+  innerPath: string,
+  isFile: boolean,
 ): string | undefined {
-  using root = Directory.open(directory);
+  using root = Directory.open(outer.source);
+  const names = innerPath.split('/');
   for (let depth = 1; depth <= names.length; depth++) {
     const path = names.slice(0, depth).join('/');
+    const shown = JSON.stringify(`${outer.target}/${path}`);
+    if (isFile && depth === names.length && root.stat(path)?.isFile()) return undefined;
     try {
       root.openDirectory(path)[Symbol.dispose]();
     } catch (error) {
       const code = error instanceof Error && 'code' in error ? error.code : undefined;
-      // bwrap and the engines create missing directories.
-      if (code === 'ENOENT') return undefined;
+      // bwrap and the engines create missing mount points, unless the outer mount is read-only.
+      if (code === 'ENOENT')
+        return outer.isReadOnly
+          ? `${shown} is missing in a read-only mount. Create it first`
+          : undefined;
       // Reject inaccessible directories too. bwrap can enter a directory that its owner cannot, so
       // such a directory could hide a link from this check.
       const what = code === 'EACCES' ? 'not accessible' : 'a file or a symbolic link';
-      return `${JSON.stringify(`${outer}/${path}`)} is ${what}. Remove it or choose another mount point`;
+      return `${shown} is ${what}. Remove it or choose another mount point`;
     }
   }
-  return undefined;
+  return isFile ? 'a directory exists at that path' : undefined;
 }
 
 /** `f_type` of NFS, CIFS, SMB2, FUSE, 9p and Ceph, from statfs(2). Their servers ignore local permissions. */
@@ -97,28 +125,36 @@ const remoteFileSystems = new Set([
  * safe. Checks from the root down, so each component is examined only after its parents are known
  * to be safe.
  */
-async function sharePathProblem(hostPath: string): Promise<string | undefined> {
+async function sharePathProblem(
+  outer: CheckedMount,
+  hostPath: string,
+  isFile: boolean,
+): Promise<string | undefined> {
   const advice = 'Choose a mount point outside the shared directory';
+  // The owner of a directory that is shared for writing already trusts the tasks.
+  const owner = outer.share === undefined ? 0 : (await lstat(outer.share)).uid;
   let path = '/';
   let parent = await lstat(path);
   for (const name of hostPath.split('/').slice(1)) {
     const next = join(path, name);
     const found = await lstat(next).catch(() => undefined);
-    if (!found?.isDirectory()) {
-      return `${next} is missing, or is a file or a symbolic link. A shared directory is read-only, so create the directory on the node first`;
+    const isExpected = isFile && next === hostPath ? found?.isFile() : found?.isDirectory();
+    if (found ? !isExpected : outer.isReadOnly) {
+      return `${next} is missing, or is a file or a symbolic link. Create the mount point on the node first`;
     }
-    if (!isStable(parent, found))
+    if (!isStable(parent, found ?? parent, owner))
       return `another user of the node could replace ${next}. ${advice}`;
     if (remoteFileSystems.has((await statfs(path)).type))
       return `${path} is on a network or FUSE file system, where it could be replaced. ${advice}`;
+    if (!found) return undefined;
     [path, parent] = [next, found];
   }
   return undefined;
 }
 
-/** Whether only root and this process's user can rename or remove the entry. */
-function isStable(parent: Stats, entry: Stats): boolean {
-  const isTrusted = ({ uid }: Stats) => uid === 0 || uid === process.getuid?.();
+/** Whether only root, this process's user and `owner` can rename or remove the entry. */
+function isStable(parent: Stats, entry: Stats, owner: number): boolean {
+  const isTrusted = ({ uid }: Stats) => [0, owner, process.getuid?.()].includes(uid);
   const isWritableByOthers = (parent.mode & 0o022) !== 0;
   const isSticky = (parent.mode & 0o1000) !== 0;
   return isTrusted(parent) && (!isWritableByOthers || (isSticky && isTrusted(entry)));

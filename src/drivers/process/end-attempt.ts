@@ -61,7 +61,7 @@ export async function endAttempt(
     const { slot, runner } = attempt.facts;
     deps.host.cpuPins.release(attempt.name);
     await deps.volumes
-      .close(Object.values(attempt.facts.record.volumes ?? {}), attempt.name)
+      .close(Object.values(attempt.facts.record.volumes ?? {}), attempt.facts.directory)
       .catch(logFailure('failed to release volumes'));
     if (Object.values(attempt.facts.record.volumes ?? {}).some(isCache)) {
       const notTidied = logFailure('cache eviction failed');

@@ -1,4 +1,5 @@
 /** Builds the command line that runs a command inside a running attempt, like `docker exec`. */
+
 import { readFile, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
@@ -10,6 +11,7 @@ import {
   readProcessTable,
 } from '../../lib/system/process-table.ts';
 import type { CommandDescriptor, TerminalCommand } from '../pty/ports.ts';
+import { withoutSetuid } from '../sandbox/seccomp.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import { enterFilterFile } from './host.ts';
 import type { ExecHost } from './host-types.ts';
@@ -182,9 +184,10 @@ async function sandboxEntry(
   const nsenter = programOf(host, 'nsenter');
   const sh = programOf(host, 'sh');
   const others = await otherNamespaces(pid);
+  const filter = enterFilterFile + (attempt.facts.record.writesToHost ? withoutSetuid : '');
   const descriptors: CommandDescriptor[] = [
     { kind: 'parent-user-namespace', pid },
-    { kind: 'file', path: join(host.attemptsDirectory, enterFilterFile) },
+    { kind: 'file', path: join(host.attemptsDirectory, filter) },
   ];
   // The sandbox has no capabilities over its runner's network namespace, so join that one first.
   const runner = supervisorPid(attempt, host.bootId) ?? pid;

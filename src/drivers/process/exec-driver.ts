@@ -10,7 +10,12 @@ import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
-import type { AttemptNetworks } from '../network/network-namespaces.ts';
+import { isContainerImage } from '../images/image-store.ts';
+import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
+import { type AttemptNetworks, containerClientAddress } from '../network/network-namespaces.ts';
+import { enterContainer, signalContainer } from '../oci/running-container.ts';
+import { availableOciFeatures } from '../oci/support.ts';
 import type {
   AttemptKey,
   Driver,
@@ -33,7 +38,7 @@ import {
   readLaunchRecord,
   supervisorPid,
 } from './attempt.ts';
-import { ownerOf } from './attempt-processes.ts';
+import { commandProcesses, ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMountPaths } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
@@ -99,6 +104,8 @@ export interface ExecDriverOptions {
   readonly networks?: AttemptNetworks;
   /** Directories to search for programs. Defaults to the standard Linux locations. */
   readonly programDirectories?: readonly string[];
+  /** False to run images in the sandbox even if the machine has an OCI runtime. */
+  readonly usesOciRuntime?: boolean;
 }
 
 /** The components that exist once the driver has started. */
@@ -152,6 +159,7 @@ export class ExecDriver implements Driver {
   }
 
   async start(events: DriverEvents): Promise<DriverCapabilities> {
+    MountStage.removeStale();
     const { uidBase, programDirectories, clock, hiddenDirectories = [] } = this.#options;
     const attemptsDirectory = resolve(this.#options.attemptsDirectory);
     let host: ExecHost;
@@ -161,6 +169,7 @@ export class ExecDriver implements Driver {
         uidBase,
         hiddenDirectories,
         programDirectories,
+        usesOciRuntime: this.#options.usesOciRuntime ?? true,
         clock,
       });
     } catch (error) {
@@ -202,7 +211,14 @@ export class ExecDriver implements Driver {
       ...(hasOutbound ? (['outbound'] as const) : []),
       ...(hasPorts ? (['ports'] as const) : []),
     ];
-    return { driver: this.name, ownUid, networkFeatures, ...tested };
+    const ociFeatures = host.oci && availableOciFeatures(host.programs);
+    return {
+      driver: this.name,
+      ownUid,
+      networkFeatures,
+      ...(ociFeatures && { ociFeatures }),
+      ...tested,
+    };
   }
 
   /**
@@ -372,7 +388,12 @@ export class ExecDriver implements Driver {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
         for (const { host, container } of launch.ports ?? [])
-          this.#options.networks?.mapPort(host, runner.pid, container);
+          this.#options.networks?.mapPort(
+            host,
+            runner.pid,
+            container,
+            launch.joinedNetwork?.address ?? (launch.image && containerClientAddress),
+          );
         if (launch.links) await this.#link(runner, launch.links);
         this.#runtime.watch.wake();
         this.#execute(attempt, runner);
@@ -427,15 +448,26 @@ export class ExecDriver implements Driver {
     const volumes = Object.values(launch.volumes ?? {});
     let prepared: PreparedAttempt;
     try {
-      await this.#volumes.open(volumes, name, this.#uidOf(runner.slot));
+      using _ = await this.#volumes.lock(volumes);
+      // A container keeps the owners of its files, and images run as different users.
+      const isContainer = isContainerImage(launch.image);
+      await this.#volumes.open(
+        volumes,
+        name,
+        isContainer ? undefined : this.#uidOf(runner.slot),
+        readOnlyVolumes(launch),
+      );
+      for (const cache of isContainer ? Object.values(caches) : [])
+        await this.#volumes.makeWorldWritable(cache);
       const deps = {
+        volumes: this.#volumes,
         host: this.#runtime.host,
         cgroups: this.#cgroups,
         outputs: this.#runtime.outputs,
       };
       prepared = await prepareAttempt(deps, launch, runner, launched.promise);
     } catch (error) {
-      await this.#volumes.close(volumes, name);
+      await this.#volumes.close(volumes, launch.directory);
       throw error;
     }
     if (this.#isStopped) {
@@ -503,6 +535,7 @@ export class ExecDriver implements Driver {
    */
   async #clearUnknown(directory: string): Promise<void> {
     await removeSecrets((await readLaunchRecord(directory))?.secretsFolder);
+    await this.#volumes.close([], directory);
     const slot = await this.#slotOfDirectory(directory);
     if (slot === undefined) return;
     await this.#runtime.pool.clean(slot);
@@ -515,7 +548,7 @@ export class ExecDriver implements Driver {
     if (slot !== undefined) this.#runtime.pool.reserve(slot);
     const uid = slot === undefined ? undefined : this.#uidOf(slot);
     if (record.cpuIds) this.#runtime.host.cpuPins.keep(attemptName(key), record.cpuIds);
-    this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key));
+    this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
     const launched = Promise.withResolvers<void>();
     launched.resolve();
     return new Attempt({
@@ -674,6 +707,12 @@ export class ExecDriver implements Driver {
     const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
     const { stopSignal = 'SIGTERM' } = attempt.facts.record;
     const effective = signal === 'SIGTERM' ? stopSignal : signal;
+    if (attempt.facts.record.container) {
+      const { host } = this.#runtime;
+      const processes = () => commandProcesses(host, attempt);
+      const isSent = await signalContainer(host, this.#clock, attempt, effective, processes);
+      if (isSent || effective !== 'SIGKILL') return;
+    }
     const isImageSignal = effective !== signal;
     const stopped =
       isEnd && !isImageSignal
@@ -717,8 +756,14 @@ export class ExecDriver implements Driver {
   }
 
   /** See `Driver.enter`. Rejects with NOT_FOUND or UNSATISFIABLE. */
-  async enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand> {
+  async enter(
+    key: AttemptKey,
+    command: readonly string[],
+    hasTerminal = true,
+  ): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
+    if (attempt?.facts.record.container)
+      return await enterContainer(this.#runtime.host, this.#clock, attempt, command, hasTerminal);
     if (attempt) return await enterAttempt(this.#runtime.host, attempt, command, this.#clock);
     throw new MusterError('NOT_FOUND', 'this attempt is not running on this node', {
       details: attemptName(key),
@@ -728,7 +773,7 @@ export class ExecDriver implements Driver {
   async check(...args: Parameters<Driver['check']>): Promise<string | null> {
     const [key, command, timeoutMs] = args;
     try {
-      return await runCommand(await this.enter(key, command), timeoutMs);
+      return await runCommand(await this.enter(key, command, false), timeoutMs);
     } catch (error) {
       return toMusterError(error).message;
     }

@@ -1,4 +1,5 @@
 /** Inspects the host for the exec driver, and installs the files that runners and sandboxes need. */
+
 import { execFile } from 'node:child_process';
 import { chmod, mkdir, realpath, rm, writeFile } from 'node:fs/promises';
 import { release } from 'node:os';
@@ -10,7 +11,9 @@ import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
-import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
+import { projectResolver } from '../network/projects/model/topology.ts';
+import { findOciRuntime } from '../oci/support.ts';
+import { isSeccompArchitecture, seccompFilter, withoutSetuid } from '../sandbox/seccomp.ts';
 import { prepareSystemView } from '../sandbox/system-view.ts';
 import { CpuPins, usableCpus } from './cpu-pins.ts';
 import { findDaemonCgroups } from './daemon-cgroups.ts';
@@ -44,6 +47,8 @@ interface HostSettings {
   readonly hiddenDirectories: readonly string[];
   /** Directories to search for programs. Undefined: the standard locations. */
   readonly programDirectories: readonly string[] | undefined;
+  /** False to run images in the sandbox even if the machine has an OCI runtime. */
+  readonly usesOciRuntime: boolean;
   readonly clock: Clock;
 }
 
@@ -66,9 +71,20 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     firstSlot: await nextFirstSlot(join(driverDirectory, 'generation')),
     bootId: await readBootId(),
     programs,
-    images: new ImageStore(join(attemptsDirectory, imagesDirectory), settings.clock),
     cpuPins: new CpuPins(programs.taskset === undefined ? [] : usableCpus()),
     cgroups: await findDaemonCgroups(attemptsDirectory, settings.clock),
+  };
+  const imageRuntime = async (uid: number | undefined, notes: readonly string[]) => {
+    const found = settings.usesOciRuntime
+      ? await findOciRuntime(programs, driverDirectory, uid)
+      : 'the OCI runtime is disabled';
+    const oci = typeof found === 'string' ? undefined : found;
+    const directory = join(attemptsDirectory, imagesDirectory);
+    return {
+      oci,
+      images: new ImageStore(directory, settings.clock, { isForContainers: oci !== undefined }),
+      notes: typeof found === 'string' ? [...notes, `images: ${found}`] : notes,
+    };
   };
   if (!isRoot) {
     const { sandbox, notes } = await prepareSandbox(settings, programs, attemptsDirectory);
@@ -80,7 +96,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
       uidBase: undefined,
       runnerCommand,
       sandbox,
-      notes,
+      ...(await imageRuntime(undefined, notes)),
     };
   }
   const isClosed = findPrivateDirectory(dirname(await realpath(attemptsDirectory))) !== undefined;
@@ -99,7 +115,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     uidBase,
     runnerCommand,
     sandbox,
-    notes,
+    ...(await imageRuntime(uidBase + common.firstSlot, notes)),
   };
 }
 
@@ -177,10 +193,18 @@ async function prepareSandbox(
     return none(`sandbox: there is no system call filter for ${process.arch}`);
   }
   const driverDirectory = join(attemptsDirectory, driverDirectoryName);
-  await replaceFile(join(driverDirectory, 'seccomp'), seccompFilter(process.arch, release()));
-  const enterFilter = seccompFilter(process.arch, release(), { allowSetns: true });
-  await replaceFile(join(attemptsDirectory, enterFilterFile), enterFilter);
+  for (const suffix of ['', withoutSetuid]) {
+    const forbidSetuid = suffix !== '';
+    const filter = seccompFilter(process.arch, release(), { forbidSetuid });
+    await replaceFile(join(driverDirectory, `seccomp${suffix}`), filter);
+    const enterFilter = seccompFilter(process.arch, release(), { forbidSetuid, allowSetns: true });
+    await replaceFile(join(attemptsDirectory, enterFilterFile + suffix), enterFilter);
+  }
   await replaceFile(join(driverDirectory, 'resolv.conf'), `nameserver ${egressResolver}\n`);
+  await replaceFile(
+    join(driverDirectory, 'project-resolv.conf'),
+    `nameserver ${projectResolver}\n`,
+  );
   const system = await prepareSystemView(join(driverDirectory, 'etc'));
   const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
   const processCountWrapper = await findProcessCountWrapper(programs);
@@ -195,6 +219,7 @@ async function prepareSandbox(
       system: { ...system, etcDirectory: join(visibleDriverDirectory, 'etc') },
       seccompFile: join(visibleDriverDirectory, 'seccomp'),
       resolverFile: join(visibleDriverDirectory, 'resolv.conf'),
+      projectResolverFile: join(visibleDriverDirectory, 'project-resolv.conf'),
       hiddenDirectories: [...hiddenDirectories, attemptsDirectory],
       hasEmptyNetworks: await canMakeNetworks(programs),
       processCountWrapper,

@@ -1,24 +1,40 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
-import { basename, isAbsolute, relative } from 'node:path';
+
+import { basename, isAbsolute, join, relative } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import { threadsByUid } from '../../lib/system/process-table.ts';
+import { isPrivileged } from '../container/launch-options.ts';
+import { isContainerImage } from '../images/image-store.ts';
+import { imageVariableName } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
+import {
+  fileMountPoints,
+  prepareBindMounts,
+  seedVolumes,
+  writesToHost,
+} from '../mounts/bind-mounts.ts';
+import {
+  missingFeature,
+  type PreparedContainer,
+  prepareContainer,
+  withRuntimeOverhead,
+} from '../oci/prepare-container.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
-import { checkNestedMounts } from './check-mounts.ts';
 import { diskBytesDefault } from './disk-usage.ts';
 import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord, Rlimits } from './launch-script.ts';
 import { logBytes } from './oldest-output.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory, openDirectory, wrappersOf, writeStartFiles } from './prepare-directory.ts';
-import { prepareImage, volumeDirectoriesOf } from './prepare-image.ts';
+import { prepareImage } from './prepare-image.ts';
 import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 import { StdinStream } from './stdin-stream.ts';
+import type { VolumeDirectories } from './volumes.ts';
 
 /** The initial lease of a leased attempt, if the launch does not specify one. */
 const firstLeaseMs = 30_000;
@@ -34,6 +50,7 @@ export interface PrepareDeps {
   readonly host: ExecHost;
   readonly cgroups: Cgroups | undefined;
   readonly outputs: OutputPipes | undefined;
+  readonly volumes: VolumeDirectories;
 }
 
 /**
@@ -44,7 +61,7 @@ export interface PrepareDeps {
  * @throws A system error, or CONFLICT if the directory has already been launched.
  */
 export async function prepareAttempt(
-  { host, cgroups, outputs }: PrepareDeps,
+  { host, cgroups, outputs, volumes }: PrepareDeps,
   launch: Launch,
   runner: Runner,
   launched: Promise<void>,
@@ -61,28 +78,61 @@ export async function prepareAttempt(
   let stdin: StdinStream | undefined;
   let secretsFolder: string | undefined;
   let output: ReturnType<OutputPipes['open']> | undefined;
+  let container: PreparedContainer | undefined;
+  const containerImage = isContainerImage(launch.image) ? launch.image : undefined;
+  const limited = containerImage ? withRuntimeOverhead(launch) : launch;
   try {
-    const cgroupLimits = cgroups && groupLimits(launch);
+    const cgroupLimits = cgroups && groupLimits(limited);
     if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
     await openDirectory(directory, uid, outputs !== undefined);
     output = outputs?.open(directory, runner, uid);
-    if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
+    // A container reads its secret files as any user, like a container of an engine.
+    if (launch.secrets && containerImage)
+      secretsFolder = await writeSecrets({ ...launch, isolationLevel: 3 }, undefined);
+    else if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
     const name = directoryName(host, directory);
-    const image = await prepareImage(host, launch, name, uid);
-    await checkNestedMounts(launch, volumeDirectoriesOf(host, launch));
+    const visibleDirectory = join(host.visibleDirectory, name);
+    const place = { host, volumes, runner, uid, group, visibleDirectory, secretsFolder };
+    if (containerImage)
+      container = await prepareContainer({
+        ...place,
+        launch: { ...launch, image: containerImage },
+      });
+    const { image, binds, writable } = container
+      ? { image: undefined, binds: [], writable: container.writable }
+      : await prepareSandbox(place, launch, name);
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
+      ...(writable.length > 0 && { writable }),
+      ...(writesToHost(launch) && { writesToHost: true }),
       ...(image && { stopSignal: image.stopSignal }),
+      ...(container && {
+        stopSignal: container.stopSignal,
+        container: { ...(container.launcher && { launcher: container.launcher }) },
+      }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
-    const rlimits = await processLimits(host, launch, group !== undefined, uid);
+    const rlimits = await processLimits(host, limited, group !== undefined, uid);
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
     if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
     const { network } = runner;
-    await writeStartFiles({ host, launch, network, record, image, name, group, rlimits });
+    const containerCommand = container?.command;
+    await writeStartFiles({
+      host,
+      launch,
+      network,
+      record,
+      image,
+      binds,
+      name,
+      group,
+      rlimits,
+      containerCommand,
+    });
     await output?.ready;
     return { record, group, stdin };
   } catch (error) {
+    container?.holder[Symbol.dispose]();
     stdin?.abandon();
     if (output) await outputs?.finish(output.name);
     host.cpuPins.release(attemptName(launch.key));
@@ -93,16 +143,34 @@ export async function prepareAttempt(
   }
 }
 
+/** Prepares the image and the mounts of an attempt that is not an OCI container. */
+async function prepareSandbox(
+  place: Pick<PrepareDeps, 'host' | 'volumes'> & { runner: Runner; uid: number | undefined },
+  launch: Launch,
+  name: string,
+) {
+  const { host, volumes, runner, uid } = place;
+  const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
+  const image = await prepareImage(host, launch, name, uid, {
+    volumes: await seedVolumes(volumes, launch, mounter),
+    filePaths: fileMountPoints(volumes, launch),
+  });
+  return { image, ...(await prepareBindMounts(volumes, launch, mounter)) };
+}
+
 /**
  * Selects the runner's network. A sandbox without network access uses an empty namespace if the
  * host supports it.
  */
 export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork {
   if (launch.isolationLevel < 2 || launch.network === 'host') return 'host';
+  if (launch.joinedNetwork) return launch.joinedNetwork;
   if (launch.network === 'outbound') return 'online';
   // If runners cannot have empty namespaces, use a runner on the host network. bwrap then creates
   // an empty namespace for the attempt.
   if (!sandbox?.hasEmptyNetworks) return 'host';
+  // A network whose kernel parameters were changed must not be reused.
+  if (launch.container?.sysctls) return 'own';
   return launch.ports !== undefined || launch.links !== undefined ? 'own' : 'empty';
 }
 
@@ -176,6 +244,8 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
   if (launch.image !== undefined && launch.isolationLevel < 2) {
     reject('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
   }
+  if ((launch.container || isPrivileged(launch)) && !isContainerImage(launch.image))
+    throw missingFeature('container');
   if (launch.network === 'host' && (launch.ports ?? launch.links) !== undefined) {
     reject('port mappings and links need their own network namespace', 'the network is host');
   }
@@ -190,13 +260,16 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
     }
     if (value.includes('\0')) reject('a secret cannot contain a NUL byte', target);
   }
+  if ((launch.mounts ?? launch.files) && launch.isolationLevel < 2)
+    reject('mounts require a sandbox', `isolation level ${launch.isolationLevel}`);
   for (const [target, volume] of Object.entries(launch.volumes ?? {})) {
     if (launch.isolationLevel < 2) reject('volumes require a sandbox', volume);
     if (!/^\w[\w.-]*$/.test(volume)) reject('invalid volume name', volume);
     if (!target.startsWith('/') || target.includes('\0')) reject('invalid volume path', target);
   }
   for (const [variable, value] of Object.entries(launch.env)) {
-    if (!/^[A-Za-z_]\w*$/.test(variable)) reject('invalid environment variable name', variable);
+    const pattern = launch.image === undefined ? /^[A-Za-z_]\w*$/ : imageVariableName;
+    if (!pattern.test(variable)) reject('invalid environment variable name', variable);
     if (value.includes('\0')) reject('a variable cannot contain a NUL byte', variable);
   }
 }

@@ -4,7 +4,7 @@
 import { readFile } from 'node:fs/promises';
 import { MusterError } from '../../lib/errors.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
-import { attemptVariable } from '../../lib/system/process-table.ts';
+import { attemptVariable, type ProcessIdentity } from '../../lib/system/process-table.ts';
 import type { StopSignal } from '../images/model/documents.ts';
 import type { SandboxHost } from './host-types.ts';
 import { runnerDirectory, shellQuote } from './runner.ts';
@@ -132,7 +132,7 @@ export function renderLaunchScript(settings: LaunchSettings): string {
       .filter(([name]) => !shellVariable.test(name))
       .map(([name, value]) => `export ${name}=${shellQuote(value)}`),
     `export ${attemptVariable}=${shellQuote(settings.marker)}`,
-    ...(sandbox ? [] : secretVariables(record).map((path) => `. ${path}`)),
+    ...(sandbox || record.container ? [] : secretVariables(record).map((path) => `. ${path}`)),
     `exec ${executed(settings).map(shellQuote).join(' ')}${sandbox ? sandboxRedirects(settings, sandbox.seccompFile) : ''}`,
     '',
   ].join('\n');
@@ -219,7 +219,9 @@ export interface LaunchRecord {
   readonly wrapper?: string;
   /** See `Launch.terminal`. */
   readonly terminal?: boolean;
-  /** The stop signal that the image specifies. */
+  /** Set if the attempt is an OCI container. `launcher` runs it if it is privileged. */
+  readonly container?: { readonly launcher?: ProcessIdentity };
+  /** The stop signal that the image or the task specifies. */
   readonly stopSignal?: StopSignal;
   /**
    * Name of the attempt's `OutputPipes`, relative to the attempts directory. Absent: it writes
@@ -230,6 +232,10 @@ export interface LaunchRecord {
   readonly secretsFolder?: string;
   /** Mount path → volume name. */
   readonly volumes?: Readonly<Record<string, string>>;
+  /** See `PreparedMounts`. */
+  readonly writable?: readonly string[];
+  /** Whether the attempt can write to a shared host directory. */
+  readonly writesToHost?: boolean;
   /** The processors that the attempt is pinned to. Absent: not pinned. */
   readonly cpuIds?: readonly number[];
   /** Whether a cgroup was created for the attempt. */

@@ -1,6 +1,7 @@
 /**
  * Sets up an attempt directory: its permissions, start script, sandbox options and image mounts.
  */
+
 import { execFile } from 'node:child_process';
 import type { Stats } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
@@ -9,12 +10,16 @@ import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
+import type { BindMount } from '../mounts/bind-mounts.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
+import { programEnvironment } from '../oci/namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { bubblewrapArguments } from '../sandbox/bubblewrap.ts';
+import { withoutSetuid } from '../sandbox/seccomp.ts';
 import { sandboxUser } from '../sandbox/system-view.ts';
 import { currentUnixAccount } from '../unix-accounts.ts';
 import { attemptName } from './attempt.ts';
+import { deviceNumbers } from './device-numbers.ts';
 import type { ExecHost } from './host-types.ts';
 import {
   type LaunchRecord,
@@ -29,7 +34,6 @@ import { pipePathsOf } from './output-protocol.ts';
 import type { PreparedImage } from './prepare-image.ts';
 import { type RunnerNetwork, runnerDirectory } from './runner.ts';
 import { secretFiles, secretsMountPath } from './secret-files.ts';
-import { volumeFiles } from './volumes.ts';
 
 /** The PATH for tasks that do not set one. */
 const defaultPath = '/usr/local/bin:/usr/bin:/bin';
@@ -41,6 +45,9 @@ export interface DirectorySettings {
   readonly network: RunnerNetwork;
   readonly record: LaunchRecord;
   readonly image: PreparedImage | undefined;
+  readonly binds: readonly BindMount[];
+  /** The command that starts the attempt's OCI container, which then replaces the sandbox. */
+  readonly containerCommand?: readonly string[] | undefined;
   /** The directory's path relative to the attempts directory. */
   readonly name: string;
   readonly group: AttemptGroup | undefined;
@@ -93,8 +100,8 @@ export async function giveWorkTo(attempt: Directory, uid: number): Promise<void>
 
 /** Writes the files that the runner and bwrap read. Call `openDirectory` first. */
 export async function writeStartFiles(settings: DirectorySettings): Promise<void> {
-  const { host, launch, record, image, name, group, rlimits } = settings;
-  const sandbox = record.isolationLevel >= 2 ? host.sandbox : undefined;
+  const { host, launch, record, image, name, group, rlimits, containerCommand } = settings;
+  const sandbox = record.isolationLevel >= 2 && !containerCommand ? host.sandbox : undefined;
   const visibleDirectory = join(host.visibleDirectory, name);
   const marker = attemptName(launch.key);
   const work = sandbox
@@ -115,7 +122,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
     PWD: work,
     [attemptVariable]: marker,
   };
-  const command = executed(launch, image?.command);
+  const command = containerCommand ?? executed(launch, image?.command);
   const script = renderLaunchScript({
     record,
     directory: visibleDirectory,
@@ -124,13 +131,18 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
         ? [join(visibleDirectory, 'stdout'), join(visibleDirectory, 'stderr')]
         : pipePathsOf(join(host.visibleDirectory, record.pipes)),
     command,
-    env,
+    env: containerCommand ? programEnvironment : env,
     marker,
     joinFiles: group?.joinFiles ?? [],
     rlimits,
     taskset: host.programs.taskset,
     wrapper: wrappersOf(host, launch).flat(),
-    ...(sandbox ? { sandbox } : {}),
+    ...(sandbox && {
+      sandbox: {
+        ...sandbox,
+        seccompFile: sandbox.seccompFile + (record.writesToHost ? withoutSetuid : ''),
+      },
+    }),
   });
   const texts = new Map([['start', script]]);
   if (sandbox) {
@@ -141,13 +153,17 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
       temporaryDirectory: join(visibleDirectory, 'tmp'),
       groupDirectory: group?.exposedDirectory,
       env,
-      network: launch.network !== 'none',
-      resolverFile: settings.network === 'online' ? sandbox.resolverFile : undefined,
+      network: launch.network !== 'none' || launch.joinedNetwork !== undefined,
+      resolverFile: launch.joinedNetwork
+        ? sandbox.projectResolverFile
+        : settings.network === 'online'
+          ? sandbox.resolverFile
+          : undefined,
       hostsFile: launch.links && join(visibleDirectory, 'hosts'),
       newNetwork: launch.network === 'none' && settings.network === 'host',
       devices: await openDevices(settings, visibleDirectory),
       readOnlyMounts: shownDirectories(record),
-      ...sandboxMounts(settings),
+      binds: visibleBinds(settings),
       supportsTmpfsSize: sandbox.supportsTmpfsSize,
       memoryBytes: launch.memoryBytes,
       workdir: work,
@@ -205,7 +221,7 @@ async function openDevices(
     const name = `device-${basename(path)}`;
     const own = join(launch.directory, name);
     try {
-      const { major, minor } = numbersOf(found.rdev);
+      const { major, minor } = deviceNumbers(found.rdev);
       await run(mknod, ['-m', '600', own, 'c', String(major), String(minor)]);
       await attempt.chown(name, uid, uid);
       return [join(visibleDirectory, name), path];
@@ -223,30 +239,14 @@ export function statDevice(path: string): Stats | undefined {
   return parent?.stat(basename(path));
 }
 
-/** Splits a device number into major and minor, as the inverse of makedev(3). */
-function numbersOf(device: number): { readonly major: number; readonly minor: number } {
-  const high = Math.floor(device / 2 ** 32);
-  const low = device % 2 ** 32;
-  const middle = Math.floor(low / 2 ** 8) % 2 ** 12;
-  const end = low % 2 ** 8;
-  return {
-    major: middle + (high >>> 12) * 2 ** 12,
-    minor: end + Math.floor(low / 2 ** 20) * 2 ** 8,
-  };
-}
-
-/** Returns the sandbox's writable volumes and read-only mounts. */
-function sandboxMounts({ host, launch, record }: DirectorySettings) {
-  const { volumes = {} } = record;
-  const filesOf = (volume: string) => join(host.visibleDirectory, volumeFiles(volume));
-  return {
-    volumes: Object.entries(volumes).map(
-      ([mountPath, name]) => [filesOf(name), mountPath] as const,
-    ),
-    mounts: Object.entries(launch.mounts ?? {}).map(
-      ([mountPath, directory]) => [directory, mountPath] as const,
-    ),
-  };
+/** Returns the mounts with the paths at which the runner sees their sources. */
+function visibleBinds({ host, binds }: DirectorySettings): readonly BindMount[] {
+  const { attemptsDirectory, visibleDirectory } = host;
+  return binds.map((bind) =>
+    bind.source.startsWith(`${attemptsDirectory}/`)
+      ? { ...bind, source: visibleDirectory + bind.source.slice(attemptsDirectory.length) }
+      : bind,
+  );
 }
 
 /** Returns additional directories to expose in the sandbox, keyed by sandbox path. */
@@ -256,7 +256,7 @@ function shownDirectories({ secretsFolder }: LaunchRecord): Readonly<Record<stri
 }
 
 /** The content of the sandbox's /etc/hosts. */
-function renderHosts(links: NonNullable<Launch['links']>): string {
+export function renderHosts(links: NonNullable<Launch['links']>): string {
   const hosts = hostsOf(links).map(([name, address]) => `${address} ${name} ${name}.local\n`);
   return `127.0.0.1 localhost\n::1 localhost\n${hosts.join('')}`;
 }

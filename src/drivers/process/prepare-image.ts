@@ -1,13 +1,13 @@
 /** Combines an image's settings with those of a launch. */
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
+import type { AttemptRequest } from '../images/attempt-image.ts';
 import { commandOf, environmentOf, stopSignalOf } from '../images/model/documents.ts';
 import { isWithin } from '../images/model/image-paths.ts';
 import { rootDirectory } from '../images/protocol.ts';
 import type { Launch } from '../ports.ts';
 import { imagesDirectory } from './host.ts';
 import type { ExecHost } from './host-types.ts';
-import { volumeFiles } from './volumes.ts';
 
 export type PreparedImage = NonNullable<Awaited<ReturnType<typeof prepareImage>>>;
 
@@ -22,15 +22,16 @@ export async function prepareImage(
   launch: Launch,
   name: string,
   uid: number | undefined,
+  { volumes, filePaths }: Pick<AttemptRequest, 'volumes'> & { filePaths: readonly string[] },
 ) {
   const { image, directory, command, entrypoint, mounts } = launch;
   if (image === undefined) return undefined;
-  const mountPaths = Object.keys({ ...launch.volumes, ...mounts });
-  const volumes = volumeDirectoriesOf(host, launch);
+  const mountPaths = [...Object.keys({ ...launch.volumes, ...mounts }), ...(launch.files ?? [])];
   const { config, user, writableCopies } = await host.images.use(image, {
     directory,
     uid,
     mountPaths,
+    filePaths,
     volumes,
   });
   const args = commandOf(config, command, entrypoint);
@@ -55,14 +56,4 @@ export async function prepareImage(
     env: environmentOf(config),
     stopSignal: stopSignalOf(stopSignal),
   };
-}
-
-/** Returns the host directory of each of the launch's volumes, by mount point. */
-export function volumeDirectoriesOf({ attemptsDirectory }: ExecHost, { volumes = {} }: Launch) {
-  return Object.fromEntries(
-    Object.entries(volumes).map(([mountPath, volume]) => [
-      mountPath,
-      join(attemptsDirectory, volumeFiles(volume)),
-    ]),
-  );
 }

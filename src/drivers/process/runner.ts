@@ -10,10 +10,12 @@ import { readUptimeMs } from '../../lib/system/clock.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
 import {
   type ExitPipe,
+  existingNetwork,
   makeEmptyNetwork,
   openEgress,
   openExitPipe,
 } from '../network/isolated-network.ts';
+import type { JoinedNetwork } from '../ports.ts';
 import type { ExecHost } from './host-types.ts';
 
 /** Receives a runner's events for the attempt that it is executing. */
@@ -36,8 +38,9 @@ interface RunnerListener {
  * - `empty`: a private namespace with only loopback, reused between attempts.
  * - `own`: a namespace for a single attempt, with port mappings or links.
  * - `online`: like `own`, with outbound access.
+ * - An object: the namespace of a project's member, for a single attempt.
  */
-export type RunnerNetwork = 'host' | 'empty' | 'own' | 'online';
+export type RunnerNetwork = 'host' | 'empty' | 'own' | 'online' | JoinedNetwork;
 
 /**
  * Upper bound on a runner's output for one attempt. Anything more comes from an unsandboxed
@@ -301,7 +304,11 @@ export async function startRunner(
   const hasEgress = network === 'online';
   using exitPipe = hasEgress ? await openExitPipe(host) : undefined;
   const namespace =
-    network === 'host' ? undefined : await makeEmptyNetwork(host.programs, { hasEgress });
+    typeof network === 'object'
+      ? existingNetwork(host.programs, network.pid)
+      : network === 'host'
+        ? undefined
+        : await makeEmptyNetwork(host.programs, { hasEgress });
   const release = () => namespace?.release();
   const command = host.runnerCommand(slot);
   let runner: Runner;

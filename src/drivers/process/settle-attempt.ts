@@ -6,6 +6,7 @@ import { Directory } from '../../lib/linux/directory.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { notStarted } from '../../tasks/model/states.ts';
+import { wasCreated } from '../oci/running-container.ts';
 import type { DriverExit } from '../ports.ts';
 import { commandRan } from '../sandbox/bubblewrap.ts';
 import type { Attempt } from './attempt.ts';
@@ -40,6 +41,8 @@ export async function settleAttempt(
   const { directory, record, group: limited } = attempt.facts;
   using files = Directory.open(directory);
   const group = limited?.usage();
+  // Give all work files to root, whichever users of the container created them.
+  if (record.container) await files.chownTree('work', 0);
   // For a sandbox, take the CPU time from the uid's cgroup counters. The shell's `times`, which the
   // lower isolation levels use, misses a sandbox's processes because bwrap does not wait for its
   // init.
@@ -126,6 +129,13 @@ async function startProblem(
 ): Promise<string | undefined> {
   const errorText = async () => (await readHead(files, 'stderr', record.stderrOffsetBytes)).trim();
   if (report.failed) return (await errorText()).replace(scriptPosition, '');
+  if (record.container) {
+    if (report.status !== 1 || wasCreated(files)) return undefined;
+    return (await errorText()).replace(
+      /^runc run failed: (unable to start container process: )?/,
+      '',
+    );
+  }
   // bwrap and the other wrappers fail with statuses that the command could also return, so look for
   // other evidence that the command never ran.
   if (record.isolationLevel >= 2 && (report.status === 1 || isOutputLost)) {
@@ -241,6 +251,7 @@ function leaseReason({ report, killReason }: AttemptFindings): string | undefine
  */
 function notExecutedStatus({ report, startError: errorText = '' }: AttemptFindings): number | null {
   if (report?.status === 126 || report?.status === 127) return report.status;
+  if (/exec: "[^"]*": /.test(errorText)) return /not found|no such/.test(errorText) ? 127 : 126;
   const [, problem] = /^bwrap: execvp .*: (.*)$/.exec(errorText) ?? [];
   if (problem === undefined) return null;
   return problem === 'No such file or directory' ? 127 : 126;

@@ -11,7 +11,7 @@ import {
   readProcessStat,
   sendSignal,
 } from '../../lib/system/process-table.ts';
-import type { StopSignal } from '../images/model/documents.ts';
+import { type StopSignal, signalNumber } from '../images/model/documents.ts';
 import type { Driver } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import {
@@ -26,7 +26,7 @@ const run = promisify(execFile);
 
 export type AttemptSignal = Parameters<Driver['signal']>[1];
 /** Includes the stop signals that an image can specify. */
-type AnySignal = AttemptSignal | StopSignal;
+type AnySignal = StopSignal;
 
 /**
  * How often to retry signalling a sandbox that is still being set up, and so has no process to
@@ -48,7 +48,7 @@ export async function signalAttempt(
     return signalSandbox(clock, attempt, supervisor, signal);
   if (attempt.facts.uid !== undefined) return signalUid(host, attempt.facts.uid, signal);
   const pids = await sharedUidProcesses(attempt, supervisor, await scanProcesses());
-  for (const pid of pids) sendSignal(pid, signal);
+  for (const pid of pids) sendSignal(pid, signalNumber(signal));
 }
 
 /**
@@ -76,7 +76,7 @@ async function signalSandbox(
 ): Promise<void> {
   for (let tries = 0; tries < sandboxTries && !attempt.hasEnded; tries++) {
     const inside = insideSandbox((await scanProcesses()).table, supervisor, attempt);
-    for (const pid of inside) sendSignal(pid, signal);
+    for (const pid of inside) sendSignal(pid, signalNumber(signal));
     if (inside.length > 0) return;
     await pause(clock, sandboxRetryMs);
   }

@@ -1,8 +1,12 @@
 /** Stores volumes and caches, and transfers their ownership between attempts. */
-import { join } from 'node:path';
+
+import { basename, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
 import { driverLimits } from '../limits.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
+import { PathClaims } from '../mounts/path-claims.ts';
 
 /**
  * The directory of all volumes. It is inside the attempts directory, so that runners can access it.
@@ -14,6 +18,10 @@ const filesDirectory = 'files';
  * and repeated.
  */
 const chownTempDirectory = 'changing';
+/** Holds the initial content of a volume until it is complete. */
+const fillDirectory = 'files.new';
+/** Holds the previous files after an import, until they have been deleted. */
+const replacedDirectory = 'files.old';
 /**
  * Marks a volume that a container has used since its last chown. Its files can then have any owner and
  * mode, including setuid root, regardless of the owner of its top directory.
@@ -37,15 +45,18 @@ export function volumeFiles(name: string): string {
 }
 
 /**
- * Manages volumes, which are directories that outlive attempts. Attempts have different uids, so a
- * volume's files are chowned before each attempt starts. No other attempt uses the volume at that
- * time. As a further safeguard, chown and deletion follow no links, so they are safe even if a
- * process is writing to the volume.
+ * Manages volumes, which are directories that outlive attempts. Sandboxes have different uids, so the
+ * files of an idle volume are chowned before a sandbox starts. A sandbox that joins other attempts gets
+ * an ID-mapped mount instead. Chown and deletion follow no links, so they are safe even if a process is
+ * writing to the volume.
  */
 export class VolumeDirectories {
+  readonly claims = new PathClaims();
   readonly #attemptsDirectory: string;
-  /** Volume name → the attempt that is using it. */
-  readonly #users = new Map<string, string>();
+  /** Volume name → the attempts that are using it → whether its files were given to that attempt. */
+  readonly #users = new Map<string, Map<string, boolean>>();
+  readonly #filling = new Set<string>();
+  readonly #locks = new Map<string, Promise<void>>();
 
   constructor(attemptsDirectory: string) {
     this.#attemptsDirectory = attemptsDirectory;
@@ -55,13 +66,46 @@ export class VolumeDirectories {
    * The directory of all volumes. Links in this path are followed, so the machine's owner can move
    * it to another disk.
    */
-  get #path(): string {
+  get path(): string {
     return join(this.#attemptsDirectory, volumesDirectory);
   }
 
-  /** Records volumes as in use, such as those that an earlier daemon opened. */
-  adopt(names: readonly string[], attempt: string): void {
-    for (const name of names) this.#users.set(name, attempt);
+  /**
+   * Records volumes as in use, such as those that an earlier daemon opened.
+   * @param writable See `PreparedMounts`.
+   */
+  adopt(names: readonly string[], attempt: string, writable: readonly string[] = []): void {
+    for (const name of names) {
+      const users = this.#users.get(name) ?? new Map<string, boolean>();
+      this.#users.set(name, users.set(attempt, users.get(attempt) ?? false));
+    }
+    this.claims.adopt(attempt, writable);
+  }
+
+  /** Waits until no other attempt is preparing one of the volumes, and then holds them. */
+  async lock(names: readonly string[]): Promise<Disposable> {
+    const { promise, resolve } = Promise.withResolvers<void>();
+    const earlier = names.flatMap((name) => this.#locks.get(name) ?? []);
+    for (const name of names) this.#locks.set(name, promise);
+    await Promise.all(earlier);
+    return {
+      [Symbol.dispose]: () => {
+        for (const name of names) {
+          this.#filling.delete(name);
+          if (this.#locks.get(name) === promise) this.#locks.delete(name);
+        }
+        resolve();
+      },
+    };
+  }
+
+  /** Whether more than one attempt is using the volume. */
+  isShared(name: string): boolean {
+    return (this.#users.get(name)?.size ?? 0) > 1;
+  }
+
+  isAssignedTo(name: string, attempt: string): boolean {
+    return this.#users.get(name)?.get(attempt) === true;
   }
 
   /**
@@ -70,7 +114,7 @@ export class VolumeDirectories {
    */
   assertExist(names: readonly string[] = []): void {
     for (const name of names) {
-      using volumes = Directory.find(this.#path);
+      using volumes = Directory.find(this.path);
       if ([filesDirectory, chownTempDirectory].some((files) => volumes?.stat(join(name, files))))
         continue;
       const path = this.filesOf(name);
@@ -82,16 +126,71 @@ export class VolumeDirectories {
   }
 
   /**
-   * Creates the volumes if necessary and assigns them to the attempt. Rejects with UNAVAILABLE if
-   * another attempt is still using one.
+   * Creates the volumes if necessary, and gives the idle ones to the attempt's uid.
    * @param uid Undefined to leave ownership unchanged: attempts share a uid, or the container
    *   manages the owners.
+   * @param readOnly Volumes in which the owners that a container has set must be kept.
    */
-  async open(names: readonly string[], attempt: string, uid: number | undefined): Promise<void> {
-    const taken = names.find((name) => (this.#users.get(name) ?? attempt) !== attempt);
-    if (taken !== undefined) throw inUse(taken, this.#users.get(taken));
+  async open(
+    names: readonly string[],
+    attempt: string,
+    uid: number | undefined,
+    readOnly: readonly string[] = [],
+  ): Promise<void> {
     this.adopt(names, attempt);
-    for (const name of names) await this.#assign(name, uid);
+    for (const name of new Set(names)) {
+      const users = this.#users.get(name) ?? new Map<string, boolean>();
+      using volume = await this.#create(name);
+      const keepsOwners = readOnly.includes(name) && volume.stat(containerMark) !== undefined;
+      const isAssigned = uid !== undefined && users.size === 1 && !keepsOwners;
+      if (users.size === 1) await volume.chmod('', 0o700);
+      if (isAssigned) await assign(volume, name, uid);
+      else if (volume.stat(chownTempDirectory))
+        await volume.rename(chownTempDirectory, filesDirectory);
+      if (uid === undefined && process.getuid?.() === 0)
+        await volume.writeFile(containerMark, '', 0o600);
+      users.set(attempt, isAssigned);
+    }
+  }
+
+  /** Returns an empty directory for the initial content of a volume, or undefined if it has files. */
+  async beginFill(name: string): Promise<string | undefined> {
+    using volume = Directory.open(join(this.path, name));
+    if ((await volume.list(filesDirectory)).length > 0) return undefined;
+    await volume.removeTreeSafely(fillDirectory);
+    await volume.makeDirectory(fillDirectory, 0o755);
+    this.#filling.add(name);
+    return join(this.path, name, fillDirectory);
+  }
+
+  isFilling(name: string): boolean {
+    return this.#filling.has(name);
+  }
+
+  /** Moves the content that was staged after `beginFill` into the volume, if there is any. */
+  async finishFill(name: string): Promise<void> {
+    if (!this.#filling.delete(name)) return;
+    using volume = Directory.open(join(this.path, name));
+    // A symbolic link from an image could expose any host path.
+    const staged = volume.stat(fillDirectory);
+    const names = staged?.isDirectory() ? volume.listBytes(fillDirectory) : [];
+    const isContainer = volume.stat(containerMark) !== undefined;
+    // An image's empty directory still determines the owner and mode of a container's volume.
+    if (staged?.isDirectory() && (names.length > 0 || isContainer)) {
+      const users = this.#users.get(name) ?? new Map<string, boolean>();
+      if (users.size <= 1) return await volume.rename(fillDirectory, filesDirectory);
+      // Other attempts have mounted the directory, so it cannot be replaced.
+      const { uid = 0 } = volume.stat(filesDirectory) ?? {};
+      if (!isContainer && uid !== staged.uid) await volume.chownTree(fillDirectory, uid);
+      using from = volume.openDirectory(fillDirectory);
+      using to = volume.openDirectory(filesDirectory);
+      for (const entry of names) if (!to.stat(entry)) await from.rename(entry, entry, to);
+      if (isContainer && names.length > 0) {
+        await volume.chown(filesDirectory, staged.uid, staged.gid);
+        await volume.chmod(filesDirectory, staged.mode & 0o7777);
+      }
+    }
+    await volume.removeTreeSafely(fillDirectory);
   }
 
   /**
@@ -105,7 +204,7 @@ export class VolumeDirectories {
       let copy = 0;
       while (this.#users.has(`${cachePrefix}${cache}.${copy}`)) copy += 1;
       const name = `${cachePrefix}${cache}.${copy}`;
-      this.#users.set(name, attempt);
+      this.adopt([name], attempt);
       return [mountPath, name] as const;
     });
     return Object.fromEntries(claimed);
@@ -116,7 +215,7 @@ export class VolumeDirectories {
    * ones.
    */
   async evictCaches(wallMs: number): Promise<void> {
-    using volumes = Directory.find(this.#path);
+    using volumes = Directory.find(this.path);
     if (volumes === undefined) return;
     const all = (await volumes.list('')).filter(isCache).map((name) => {
       // The owner changes when an attempt starts and ends, so ctime is the time of last use. After
@@ -143,13 +242,13 @@ export class VolumeDirectories {
    * because the host has users with the same id, and the container engine mounts the files as root.
    */
   async giveToContainerUser(name: string, uid: number): Promise<void> {
-    using volumes = Directory.open(this.#path);
+    using volumes = Directory.open(this.path);
     await volumes.changeTree(join(name, filesDirectory), () => ({ uid }));
   }
 
   /** Makes a volume's files world-writable. Their private parent directory restricts access. */
   async makeWorldWritable(name: string): Promise<void> {
-    using volumes = Directory.open(this.#path);
+    using volumes = Directory.open(this.path);
     await volumes.changeTree(join(name, filesDirectory), (stats) => {
       const isExecutable = stats.isDirectory() || (stats.mode & 0o111) !== 0;
       // Writable files must not be setuid or setgid.
@@ -157,27 +256,84 @@ export class VolumeDirectories {
     });
   }
 
-  /** Releases the attempt's volumes. Its processes must have exited. */
-  async close(names: readonly string[], attempt: string): Promise<void> {
+  /** Releases the volumes and mounts of the attempt in this directory. Its processes must have exited. */
+  async close(names: readonly string[], attemptDirectory: string): Promise<void> {
+    const attempt = basename(attemptDirectory);
+    this.claims.release(attempt);
+    if (process.getuid?.() === 0) MountStage.remove(attemptDirectory);
     for (const name of names) {
-      if (this.#users.get(name) !== attempt) continue;
-      using volumes = Directory.find(this.#path);
+      const users = this.#users.get(name);
+      if (!users?.has(attempt)) continue;
+      using volumes = Directory.find(this.path);
       // Revoke access, so that a later attempt with the same uid cannot enter.
-      if (process.getuid?.() === 0) await volumes?.chown(name, 0, 0);
-      this.#users.delete(name);
+      const isNeeded = users.entries().some(([user, isAssigned]) => isAssigned && user !== attempt);
+      if (process.getuid?.() === 0 && !isNeeded && volumes?.stat(name))
+        await volumes.chown(name, 0, 0);
+      users.delete(attempt);
+      if (users.size === 0) this.#users.delete(name);
     }
+  }
+
+  /** Throws UNAVAILABLE while an attempt or a job is using the volume. */
+  assertIdle(name: string): void {
+    if (this.#users.has(name)) throw inUse(name, this.#users.get(name));
+  }
+
+  /** Opens an existing volume for a job, which keeps sandboxes from changing its owners. */
+  async openForReading(name: string, jobDirectory: string): Promise<void> {
+    this.assertExist([name]);
+    this.adopt([name], basename(jobDirectory));
+    using volume = Directory.open(join(this.path, name));
+    if (volume.stat(chownTempDirectory)) await volume.rename(chownTempDirectory, filesDirectory);
+  }
+
+  /** Creates or replaces an idle volume with the files that `fill` writes. Changes nothing if it rejects. */
+  async replace(name: string, jobDirectory: string, fill: (path: string) => Promise<void>) {
+    using _ = await this.lock([name]);
+    this.assertIdle(name);
+    this.adopt([name], basename(jobDirectory));
+    using volumes = await Directory.create(this.path, 0o711);
+    const isNew = volumes.stat(name) === undefined;
+    await volumes.makeDirectory(name, 0o700);
+    using volume = volumes.openDirectory(name);
+    await volume.chmod('', 0o700);
+    for (const left of [fillDirectory, replacedDirectory]) await volume.removeTreeSafely(left);
+    await volume.makeDirectory(fillDirectory, 0o755);
+    await volume.chmod(fillDirectory, 0o755);
+    try {
+      await fill(join(this.path, name, fillDirectory));
+    } catch (error) {
+      await volumes.removeTreeSafely(isNew ? name : join(name, fillDirectory));
+      throw error;
+    }
+    // An archive can contain any owner and mode, as a container's files can.
+    if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
+    await volume.syncFileSystem();
+    for (const old of [chownTempDirectory, filesDirectory].filter((it) => volume.stat(it)))
+      await volume.rename(old, replacedDirectory);
+    await volume.rename(fillDirectory, filesDirectory);
+    await volume.syncEntries();
+    await volume.removeTreeSafely(replacedDirectory);
+  }
+
+  /** Creates a directory for restic next to the volumes, and returns its path. */
+  async openRepository(path: string): Promise<string> {
+    using volumes = await Directory.create(this.path, 0o711);
+    await volumes.makeDirectory(path, 0o700);
+    if (process.getuid?.() === 0) await volumes.chown(path, serviceUids.files, serviceUids.files);
+    return join(this.path, path);
   }
 
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt is using it. */
   async remove(name: string): Promise<void> {
-    if (this.#users.has(name)) throw inUse(name, this.#users.get(name));
-    using volumes = Directory.find(this.#path);
+    this.assertIdle(name);
+    using volumes = Directory.find(this.path);
     await volumes?.removeTreeSafely(name);
   }
 
   /** Deletes all copies of a cache. Rejects with UNAVAILABLE while an attempt uses one. */
   async removeCache(cache: string): Promise<void> {
-    using volumes = Directory.find(this.#path);
+    using volumes = Directory.find(this.path);
     const all = (await volumes?.list('')) ?? [];
     const start = `${cachePrefix}${cache}.`;
     const copies = all.filter((it) => it.startsWith(start) && /^\d+$/.test(it.slice(start.length)));
@@ -186,8 +342,8 @@ export class VolumeDirectories {
     for (const copy of copies) await this.remove(copy);
   }
 
-  async #assign(name: string, uid: number | undefined): Promise<void> {
-    using volumes = await Directory.create(this.#path, 0o711);
+  async #create(name: string): Promise<Directory> {
+    using volumes = await Directory.create(this.path, 0o711);
     await volumes.chmod('', 0o711);
     await volumes.makeDirectory(name, 0o700);
     using volume = volumes.openDirectory(name);
@@ -198,34 +354,33 @@ export class VolumeDirectories {
       if (!isCache(name))
         await Promise.all([volume, volumes, attempts].map((one) => one.syncEntries()));
     }
-    await volume.chmod('', 0o700);
-    if (uid === undefined) {
-      if (volume.stat(chownTempDirectory)) await volume.rename(chownTempDirectory, filesDirectory);
-      if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
-      return;
-    }
-    const files = volume.stat(filesDirectory);
-    const isFromContainer = volume.stat(containerMark) !== undefined;
-    if (files?.uid !== uid || isFromContainer) {
-      if (files) await volume.rename(filesDirectory, chownTempDirectory);
-      let depthMax = 0;
-      // The kernel clears the setuid and setgid bits of an executable whose owner is set.
-      await volume.changeTree(chownTempDirectory, (stats, depth) => {
-        if (stats.isDirectory()) depthMax = Math.max(depthMax, depth);
-        return { uid };
-      });
-      await volume.rename(chownTempDirectory, filesDirectory);
-      if (isFromContainer && depthMax >= treeDepthMax) throw tooDeep(name);
-      if (isFromContainer) await volume.remove(containerMark);
-    }
-    await volume.chown('', 0, uid);
-    await volume.chmod('', 0o750);
+    return volumes.openDirectory(name);
   }
 }
 
-function inUse(name: string, attempt: string | undefined): MusterError {
+/** Gives the files of an idle volume to a sandbox's uid. */
+async function assign(volume: Directory, name: string, uid: number): Promise<void> {
+  const files = volume.stat(filesDirectory);
+  const isFromContainer = volume.stat(containerMark) !== undefined;
+  if (files?.uid !== uid || isFromContainer) {
+    if (files) await volume.rename(filesDirectory, chownTempDirectory);
+    let depthMax = 0;
+    // The kernel clears the setuid and setgid bits of an executable whose owner is set.
+    await volume.changeTree(chownTempDirectory, (stats, depth) => {
+      if (stats.isDirectory()) depthMax = Math.max(depthMax, depth);
+      return { uid };
+    });
+    await volume.rename(chownTempDirectory, filesDirectory);
+    if (isFromContainer && depthMax >= treeDepthMax) throw tooDeep(name);
+    if (isFromContainer) await volume.remove(containerMark);
+  }
+  await volume.chown('', 0, uid);
+  await volume.chmod('', 0o750);
+}
+
+function inUse(name: string, users: ReadonlyMap<string, boolean> | undefined): MusterError {
   return new MusterError('UNAVAILABLE', `the volume ${name} is still in use on this node`, {
-    details: `attempt ${attempt} is using the volume`,
+    details: `attempt ${users?.keys().next().value} is using the volume`,
   });
 }
 

@@ -1,5 +1,7 @@
 /** Builds the bubblewrap options for an attempt's sandbox. */
+
 import { imageNetworkFiles, type WritableDirectories } from '../images/model/image-paths.ts';
+import type { BindMount } from '../mounts/bind-mounts.ts';
 import { type SystemView, sandboxUid } from './system-view.ts';
 
 /** An image that a sandbox uses as its root instead of the host system. */
@@ -36,10 +38,8 @@ export interface SandboxSettings {
   readonly devices: readonly (readonly [file: string, place: string])[];
   /** Read-only host directories, keyed by sandbox path. */
   readonly readOnlyMounts: Readonly<Record<string, string>>;
-  /** Writable host directories, as host path and sandbox path. */
-  readonly volumes: readonly (readonly [directory: string, place: string])[];
-  /** Read-only host directories, including their submounts, as host path and sandbox path. */
-  readonly mounts: readonly (readonly [directory: string, place: string])[];
+  /** The task's volumes, shared directories and files, outer mounts first. */
+  readonly binds: readonly Pick<BindMount, 'source' | 'target' | 'isReadOnly'>[];
   /**
    * Whether bwrap can limit the size of a tmpfs. Only then is /dev made read-only, with a separate
    * /dev/shm.
@@ -93,7 +93,11 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     ...['--bind', settings.workDirectory, '/work', '--chdir', settings.workdir],
     // Mount the task's volumes and host directories last, so that none of the mount points above is
     // resolved inside one of them.
-    ...taskMounts(settings),
+    ...settings.binds.flatMap(({ source, target, isReadOnly }) => [
+      isReadOnly ? '--ro-bind' : '--bind',
+      source,
+      target,
+    ]),
     ...(settings.supportsTmpfsSize ? ['--remount-ro', '/dev'] : []),
     ...['--remount-ro', '/'],
     ...['--seccomp', String(settings.seccompFd)],
@@ -101,15 +105,6 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
     '--clearenv',
     ...Object.entries(settings.env).flatMap(([name, value]) => ['--setenv', name, value]),
   ];
-}
-
-/** Mounts outer directories before the ones inside them, as `checkNestedMounts` expects. */
-function taskMounts({ volumes, mounts }: SandboxSettings): string[] {
-  const all = [
-    ...volumes.map((volume) => ['--bind', ...volume] as const),
-    ...mounts.map((mount) => ['--ro-bind', ...mount] as const),
-  ];
-  return all.toSorted(([, , a], [, , b]) => a.length - b.length).flat();
 }
 
 function systemMounts(settings: SandboxSettings): string[] {

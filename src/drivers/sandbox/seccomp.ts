@@ -50,13 +50,13 @@ const CLONE_NEWUSER = 0x1000_0000;
  * @param kernel The kernel release, e.g. `6.1.0-18-amd64`.
  * @param options `allowSetns` is for commands that load the filter before they join a sandbox.
  *   After they have joined, setns fails because they have no capabilities over any namespace that
- *   they could join.
+ *   they could join. `forbidSetuid` is for attempts that write to a host directory.
  * @returns The program in the format of bwrap's `--seccomp`: 8-byte little-endian instructions.
  */
 export function seccompFilter(
   architecture: SeccompArchitecture,
   kernel: string,
-  options = { allowSetns: false },
+  options: { readonly allowSetns?: boolean; readonly forbidSetuid?: boolean } = {},
 ): Uint8Array {
   const tracing = canTracersEvade(kernel) ? [ptraceNumbers] : [];
   const denied = [...Object.values(deniedSyscalls), ...tracing]
@@ -82,7 +82,49 @@ export function seccompFilter(
   // On a match, each rule jumps over the remaining rules and the `allow` that follows them.
   const denyRules = denied.map((number, index) => skipIfEqual(number, denied.length - index));
   const tail = [returnValue(allow), returnValue(failWith(EPERM))];
-  return encode([...head, ...cloneRules, ...denyRules, ...tail]);
+  const setuid = options.forbidSetuid ? setuidRules(architecture) : [];
+  return encode([...head, ...setuid, ...cloneRules, ...denyRules, ...tail]);
+}
+
+/** The suffix of the filter files that were built with `forbidSetuid`. */
+export const withoutSetuid = '-without-setuid';
+
+export const setuidBits = { user: 0o4000, group: 0o2000 } as const;
+/** O_CREAT and __O_TMPFILE. Without them, open(2) ignores its mode argument. */
+export const creationFlags = 0o100 | 0o2000_0000;
+
+/** The system calls that set a file's mode, with the positions of their mode and flags arguments. */
+export const modeSyscalls: Readonly<
+  Record<string, { x64: number; arm64: number | null; mode: number; flags?: number }>
+> = {
+  chmod: { x64: 90, arm64: null, mode: 1 },
+  fchmod: { x64: 91, arm64: 52, mode: 1 },
+  fchmodat: { x64: 268, arm64: 53, mode: 2 },
+  fchmodat2: { x64: 452, arm64: 452, mode: 2 },
+  creat: { x64: 85, arm64: null, mode: 1 },
+  mknod: { x64: 133, arm64: null, mode: 1 },
+  mknodat: { x64: 259, arm64: 33, mode: 2 },
+  open: { x64: 2, arm64: null, mode: 2, flags: 1 },
+  openat: { x64: 257, arm64: 56, mode: 3, flags: 2 },
+};
+/** A filter cannot read the mode of openat2(2). ENOSYS makes programs fall back to openat(2). */
+const openat2Number = 437;
+
+/** Rules that fail a call with EPERM if it sets the setuid or setgid bit. */
+function setuidRules(architecture: SeccompArchitecture): Instruction[] {
+  const loadArgument = (index: number) => loadWord(firstArgumentOffset + 8 * index);
+  const rules = Object.values(modeSyscalls).flatMap(({ [architecture]: number, mode, flags }) => {
+    if (number === null) return [];
+    const checks = [
+      ...(flags === undefined ? [] : [loadArgument(flags), skipUnlessAnyBit(creationFlags, 3)]),
+      loadArgument(mode),
+      skipUnlessAnyBit(setuidBits.user | setuidBits.group, 1),
+      returnValue(failWith(EPERM)),
+      returnValue(allow),
+    ];
+    return [skipUnlessEqual(number, checks.length), ...checks];
+  });
+  return [skipUnlessEqual(openat2Number, 1), returnValue(failWith(ENOSYS)), ...rules];
 }
 
 /**

@@ -12,10 +12,14 @@ import { Collection, noSuch } from '../../platform/store/controller/collection.t
 import type { Store } from '../../platform/store/ports.ts';
 import type { CertificateView, certificates as endpoints } from '../api.ts';
 import { gatewayLimits } from '../limits.ts';
-import { type CustomCertificates, hostLengthMax } from '../model/custom-certificates.ts';
+import {
+  type CustomCertificates,
+  coversHost,
+  hostLengthMax,
+} from '../model/custom-certificates.ts';
 
 /** A stored custom certificate. Times are in milliseconds since the Unix epoch. */
-interface CertificateRecord {
+export interface CertificateRecord {
   readonly name: string;
   readonly hosts: readonly string[];
   readonly issuer: string;
@@ -31,8 +35,8 @@ interface CertificatesDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly secretBox: SecretBox;
-  /** Sends the certificates to every node. */
-  broadcast(certificates: CustomCertificates): void;
+  /** Called when `forGateways` has changed. */
+  onChange(): void;
 }
 
 /** Manages the certificates that users upload for their own domains. Every gateway serves them. */
@@ -61,18 +65,13 @@ export class Certificates {
     return { certificates };
   }
 
+  covers(host: string): boolean {
+    return this.#all.all().some(([, { hosts }]) => coversHost(hosts, host));
+  }
+
   /** Expiry dates, for alerts. */
-  get expiries(): readonly {
-    readonly name: string;
-    readonly until: string;
-    readonly isExpiringSoon: boolean;
-  }[] {
-    const now = this.#deps.clock.wallNow();
-    return this.#all.all().map(([, record]) => ({
-      name: record.name,
-      until: isoTime(record.notAfter).slice(0, 10),
-      isExpiringSoon: expiresSoon(record, now),
-    }));
+  get expiries() {
+    return this.#all.all().map(([, record]) => expiryOf(record, this.#deps.clock.wallNow()));
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
@@ -89,7 +88,7 @@ export class Certificates {
       const read = readCertificate(pem, keyPem, changedAt);
       const record = { name, ...read, changedAt, sealed: secretBox.seal(sealName(name), keyPem) };
       await commit.commit(store, [], [this.#all.put(name, record)]);
-      this.#deps.broadcast(this.forGateways);
+      this.#deps.onChange();
       return viewOf(record);
     },
     remove: async ({ id }, { commit }) => {
@@ -97,7 +96,7 @@ export class Certificates {
       const names = this.#all.all().map(([name]) => name);
       if (record === undefined) throw noSuch('certificate', id, names);
       await commit.commit(this.#deps.store, [], [this.#all.delete(id)]);
-      this.#deps.broadcast(this.forGateways);
+      this.#deps.onChange();
       return viewOf(record);
     },
   };
@@ -111,6 +110,11 @@ function sealName(name: string): string {
   return `certificate/${name}`;
 }
 
+export function expiryOf(record: CertificateRecord, wallNow: number) {
+  const until = isoTime(record.notAfter).slice(0, 10);
+  return { name: record.name, until, isExpiringSoon: expiresSoon(record, wallNow) };
+}
+
 function viewOf({ name, hosts, issuer, notAfter, changedAt }: CertificateRecord): CertificateView {
   return { name, hosts, issuer, valid_until: isoTime(notAfter), changed_at: isoTime(changedAt) };
 }
@@ -118,8 +122,9 @@ function viewOf({ name, hosts, issuer, notAfter, changedAt }: CertificateRecord)
 /**
  * Parses and validates a certificate and its key. Throws INVALID_ARGUMENT if browsers could not use
  * it.
+ * @param earlyMs How long before the start of its validity the certificate is accepted.
  */
-function readCertificate(pem: string, keyPem: string, wallNow: number) {
+export function readCertificate(pem: string, keyPem: string, wallNow: number, earlyMs = 0) {
   const chain = pem.match(/-----BEGIN CERTIFICATE-----[^-]+-----END CERTIFICATE-----/g) ?? [];
   const [certificate] = chain.map((one) =>
     parseOrThrow('cannot parse the certificate', () => new X509Certificate(one)),
@@ -146,7 +151,7 @@ function readCertificate(pem: string, keyPem: string, wallNow: number) {
       'renew the certificate',
     );
   }
-  if (wallNow < notBefore) {
+  if (wallNow + earlyMs < notBefore) {
     throw invalidCertificate(
       `the certificate is not valid before ${certificate.validFrom}`,
       "check the controller's system clock",

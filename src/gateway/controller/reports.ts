@@ -1,9 +1,11 @@
 /** Collects request metrics and access logs from the gateways of all nodes. */
+
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { AccessLogEntryView } from '../../services/api.ts';
 import type { GatewayReport, ServiceCounts } from '../model/access-log.ts';
+import { portText } from '../model/routes.ts';
 
 /** Timeout per node, so that one hung node does not block the whole report. */
 const reportTimeoutMs = 2000;
@@ -54,11 +56,12 @@ export class Gateways {
     return { connections, services: this.#totals };
   }
 
-  /** Returns an error message for each published port that some node cannot listen on. */
-  async takenPorts(): Promise<ReadonlyMap<number, string>> {
+  /** Returns an error message for each published port that some node cannot listen on, by `portText`. */
+  async takenPorts(): Promise<ReadonlyMap<string, string>> {
     const reports = await this.#reports({ lines: 0 });
     const taken = reports.flatMap(([, node, { taken_ports: ports = [] }]) =>
-      ports.map(({ port, problem }) => {
+      ports.map(({ problem, ...published }) => {
+        const port = portText(published);
         return [port, `cannot publish port ${port} on node ${node}: ${problem}`] as const;
       }),
     );

@@ -66,6 +66,7 @@ export const GatewayReport = Type.Object({
     Type.Array(
       Type.Object({
         port: Type.Integer({ minimum: 1, maximum: 65_535 }),
+        protocol: Type.Optional(Type.Enum(['udp'])),
         problem: Type.String({ maxLength: 200 }),
       }),
       { maxItems: gatewayLimits.publishedPortsMax },

@@ -1,4 +1,4 @@
-/** Schema and host name matching for certificates that users upload. */
+/** Schema and host name matching for certificates that do not come from the cluster CA. */
 
 import { type Static, Type } from '../../lib/schema.ts';
 import { gatewayLimits } from '../limits.ts';
@@ -8,7 +8,7 @@ export const hostLengthMax = 253;
 
 const pem = Type.String({ minLength: 1, maxLength: gatewayLimits.customCertificateBytesMax });
 
-/** The uploaded certificates, each with its private key and the host names that it covers. */
+/** The uploaded and ACME certificates, each with its private key and the host names that it covers. */
 export const CustomCertificates = Type.Object({
   certificates: Type.Array(
     Type.Object({
@@ -18,8 +18,10 @@ export const CustomCertificates = Type.Object({
       certificate_pem: pem,
       key_pem: pem,
     }),
-    { maxItems: gatewayLimits.customCertificatesMax },
+    { maxItems: gatewayLimits.customCertificatesMax + gatewayLimits.domainsMax },
   ),
+  /** The thumbprint of the ACME account key, with which a gateway responds to any HTTP-01 challenge. */
+  acme_thumbprint: Type.Optional(Type.String({ maxLength: 64 })),
 });
 export type CustomCertificates = Static<typeof CustomCertificates>;
 

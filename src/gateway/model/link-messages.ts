@@ -3,6 +3,7 @@
 import { Type } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import { defineMessages, text } from '../../platform/link/model/define-messages.ts';
+import { AccessTable } from './access.ts';
 import { GatewayReport } from './access-log.ts';
 import { CustomCertificates } from './custom-certificates.ts';
 import { ServiceRoutes } from './routes.ts';
@@ -33,6 +34,15 @@ export const gatewayMessages = defineMessages({
     data: CustomCertificates.properties,
     isResentOnRegister: true,
   },
+
+  /** The credentials that protected services admit. Sent when a control link opens and on every change. */
+  gateway_credentials: {
+    data: AccessTable.properties,
+    isResentOnRegister: true,
+  },
+
+  /** Reports that a client is using, or waiting for, a service that scales to zero. */
+  service_used: { data: { name: text(platformLimits.serviceNameLengthMax) } },
 
   /** Requests the access log and request counters of a node's gateway. */
   access_log_request: {

@@ -142,13 +142,15 @@ export function mdnsQuery(name: string): Uint8Array {
  * Encodes a response that gives one IPv4 address of the name and states that it has no IPv6 address.
  *
  * @param question the query, if it was a legacy unicast query, which the response must repeat
+ * @param ttlSecondsMax shortens the TTL
  */
 export function mdnsResponse(
   name: string,
   address: string,
   question?: { readonly id: number; readonly type: number },
+  ttlSecondsMax = ttlSeconds,
 ): Uint8Array {
-  const ttl = question ? legacyTtlSeconds : ttlSeconds;
+  const ttl = Math.min(question ? legacyTtlSeconds : ttlSeconds, ttlSecondsMax);
   const additionals: Answer[] = [
     { name, ttl, type: 'TXT', data: gatewayMarker },
     // Without this record, clients would wait for an AAAA response (RFC 6762 §6.1).

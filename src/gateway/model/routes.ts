@@ -1,10 +1,13 @@
 /** The gateway's routing table and load balancing. The controller sends the table to every trusted node. */
 
+import { ProjectRoutes } from '../../drivers/network/projects/model/project-network.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import { serviceLimits } from '../../services/limits.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { gatewayLimits } from '../limits.ts';
+import { AccessRule } from './access.ts';
+import { hostLengthMax } from './custom-certificates.ts';
 
 /**
  * A replica in the routing table. Only ready replicas are listed. A service without any keeps its
@@ -25,9 +28,13 @@ export const ServiceRoute = Type.Object({
   /** The first DNS label of the service's host names. */
   name: Type.String({ minLength: 1, maxLength: platformLimits.serviceNameLengthMax }),
   /**
-   * A published TCP port on every gateway, for any protocol. If absent, routing is by host name.
+   * A published port on every gateway, for any protocol. If absent, routing is by host name.
    */
   port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
+  /** The protocol of the published port. Absent: TCP. */
+  protocol: Type.Optional(Type.Enum(['udp'])),
+  /** The only address on which the port is published. Absent: the gateway's address. */
+  address: Type.Optional(Type.String({ maxLength: 45 })),
   replicas: Type.Array(ServiceReplica, { maxItems: serviceLimits.serviceReplicasMax }),
   /**
    * True if a user stopped the service. The gateway then does not suggest that clients retry soon.
@@ -35,6 +42,16 @@ export const ServiceRoute = Type.Object({
   is_stopped: Type.Optional(Type.Boolean()),
   /** Whether a cookie keeps each client on one replica. */
   is_sticky: Type.Optional(Type.Boolean()),
+  /**
+   * Present if clients must sign in. Cookies are bound to the id, so a new service of this name gets none.
+   */
+  auth: Type.Optional(
+    Type.Object({ service_id: Type.String({ maxLength: 64 }), rule: AccessRule }),
+  ),
+  /** Host names that select the service regardless of their first label. */
+  domains: Type.Optional(
+    Type.Array(Type.String({ maxLength: hostLengthMax }), { maxItems: gatewayLimits.domainsMax }),
+  ),
 });
 export type ServiceRoute = Static<typeof ServiceRoute>;
 
@@ -65,11 +82,19 @@ export const ServiceRoutes = Type.Object({
   links: Type.Optional(
     Type.Array(LinkRoute, { maxItems: gatewayLimits.servicesMax * taskLimits.portsPerTaskMax }),
   ),
+  /** The services that are members of project networks. */
+  projects: Type.Optional(ProjectRoutes),
   /**
    * Names of the services whose replicas have not all been reported since the controller started. Their
    * entries may be incomplete; see `mergeRoutes`.
    */
   pending: Type.Optional(Type.Array(Type.String(), { maxItems: gatewayLimits.servicesMax })),
+  /** The services that scale to zero. Gateways report their use, and hold clients while they start. */
+  idle: Type.Optional(
+    Type.Array(Type.Object({ name: ServiceRoute.properties.name, timeout_ms: Type.Integer() }), {
+      maxItems: gatewayLimits.servicesMax,
+    }),
+  ),
   /** The node is untrusted, so its gateway serves only tunnels from the gateways of trusted nodes. */
   is_tunnel_only: Type.Optional(Type.Boolean()),
 });
@@ -94,6 +119,17 @@ export function tunnelRoutes(
   return { services: [], links: routes, ...(pending && { pending }), is_tunnel_only: true };
 }
 
+/** The table for an older gateway, which would ignore `auth`. Only links reach the protected services. */
+export function withoutProtectedRoutes(routes: ServiceRoutes): ServiceRoutes {
+  const links = routes.links ?? [];
+  const hidden = routes.services
+    .filter(({ auth }) => auth !== undefined)
+    .filter(({ name }) => !links.some((link) => link.name === name && link.port === undefined))
+    .map(({ name, replicas }) => ({ name, replicas }));
+  const services = routes.services.filter(({ auth }) => auth === undefined);
+  return { ...routes, services, ...(hidden.length > 0 && { links: [...links, ...hidden] }) };
+}
+
 /**
  * Returns the table that a node uses after it has received `next`. Pending services keep their previous
  * replicas, so a restart of the controller interrupts no traffic.
@@ -102,18 +138,44 @@ export function mergeRoutes(previous: ServiceRoutes | null, next: ServiceRoutes)
   const pending = new Set(next.pending);
   if (pending.size === 0 || !previous || previous.is_tunnel_only !== next.is_tunnel_only)
     return next;
-  const keyOf = ({ name, port }: { readonly name: string; readonly port?: number }) =>
-    `${name}:${port}`;
+  const keyOf = ({ name, port = 0, ...more }: { readonly name: string } & Partial<PublishedPort>) =>
+    name + publishedPortKey({ port, ...more });
   const keptOf = <Route extends { readonly name: string }>(routes: readonly Route[] = []) =>
     new Map(routes.filter(({ name }) => pending.has(name)).map((route) => [keyOf(route), route]));
   const services = keptOf(previous.services);
   const links = keptOf(previous.links);
+  const projects = keptOf(previous.projects);
   return {
     ...next,
-    // Only the new table decides which routes are public.
-    services: next.services.map((route) => services.get(keyOf(route)) ?? route),
+    // Only the new table decides which routes are public, and who is admitted.
+    services: next.services.map((route) => ({
+      ...route,
+      replicas: (services.get(keyOf(route)) ?? route).replicas,
+    })),
     links: [...(next.links ?? []).filter((route) => !links.has(keyOf(route))), ...links.values()],
+    ...(next.projects && {
+      projects: next.projects.map((route) => projects.get(keyOf(route)) ?? route),
+    }),
   };
+}
+
+/** Where gateways listen for a service. */
+export type PublishedPort = Pick<ServiceRoute, 'protocol' | 'address'> & { readonly port: number };
+
+/** The routing key of a published port. It cannot collide with a host name. */
+export function publishedPortKey({ port, protocol, address }: PublishedPort): string {
+  return `:${port}${protocol ? `/${protocol}` : ''}${address ? `@${address}` : ''}`;
+}
+
+/** Names a published port in messages, such as `8080` or `53/udp`. */
+export function portText({ port, protocol }: PublishedPort): string {
+  return protocol ? `${port}/${protocol}` : String(port);
+}
+
+/** Removes the routes that an older gateway would publish over TCP and on all of its addresses. */
+export function withoutPortOptions(routes: ServiceRoutes): ServiceRoutes {
+  const services = routes.services.filter(({ protocol, address }) => !protocol && !address);
+  return { ...routes, services };
 }
 
 /** Returns the id of a replica's port in the routing table. */

@@ -6,20 +6,22 @@ import { fieldsOf, type RequestHead } from './http1.ts';
  * Matches Muster's session cookie. Browsers send it to every port of a host, but services must not
  * see it.
  */
-const sessionCookie = new RegExp(`(?:^|;[ \\t]*)${sessionCookieName}=[^;]*`, 'g');
+const sessionCookie = new RegExp(`(?:^|;)[ \\t]*${sessionCookieName}=[^;]*`, 'g');
 
 export interface ClientInfo {
   /** The client's IP address. */
   readonly address: string;
+  /** The authenticated client, if the service requires sign-in. */
+  readonly user?: { readonly name: string; readonly role: string };
 }
 
 /**
- * Headers that are removed or edited before forwarding: those that only the gateway may set, and
- * cookies. Underscore spellings also match, because many servers treat `_` as `-`. CGI servers turn
+ * Headers that are removed or edited before forwarding: those that only the gateway may set, Muster API
+ * keys, and cookies. Underscore spellings also match, because many servers treat `_` as `-`. CGI servers turn
  * `Proxy` into the environment variable HTTP_PROXY (httpoxy, CVE-2016-5385).
  */
 const rewrittenLines =
-  /\r\n(?:(cookie)|forwarded|proxy|x[-_]forwarded(?:[-_][^:]*)?|x[-_]real[-_]ip|content_length|transfer_encoding):([^\r]*)/gi;
+  /\r\n(?:(cookie)|forwarded|proxy|x[-_]forwarded(?:[-_][^:]*)?|x[-_]real[-_]ip|content_length|transfer_encoding|authorization(?=:[ \t]*bearer +mk1_)|x-api-key(?=:[ \t]*mk1_)):([^\r]*)/gi;
 
 function linesForReplica({ lines }: RequestHead): string {
   return lines.replace(rewrittenLines, (_line, cookie: string | undefined, value: string) => {
@@ -34,10 +36,16 @@ function hopByHopLines({ upgrade, acceptsTrailers }: RequestHead): string {
   return acceptsTrailers ? '\r\nconnection: te\r\nte: trailers' : '';
 }
 
+function identityLines({ user }: ClientInfo): string {
+  if (user === undefined) return '';
+  const name = user.name.replace(/[^!-~]/g, '?');
+  return `\r\nx-forwarded-user: ${name}\r\nx-forwarded-role: ${user.role}`;
+}
+
 /** Serialises the HTTP/1.1 request head that is sent upstream, with `X-Forwarded-*` headers. */
-export function upstreamRequestHead(request: RequestHead, { address }: ClientInfo): string {
+export function upstreamRequestHead(request: RequestHead, client: ClientInfo): string {
   const { method, target, host, framing } = request;
-  const forwarded = `\r\nx-forwarded-for: ${address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}`;
+  const forwarded = `\r\nx-forwarded-for: ${client.address}\r\nx-forwarded-proto: https\r\nx-forwarded-host: ${host}${identityLines(client)}`;
   const encoding = framing.kind === 'chunked' ? '\r\ntransfer-encoding: chunked' : '';
   const lines = `${linesForReplica(request)}${forwarded}${encoding}${hopByHopLines(request)}`;
   return `${method} ${target} HTTP/1.1\r\nhost: ${host}${lines}\r\n\r\n`;
@@ -54,11 +62,11 @@ export function lastChunkWith(trailerLines: string): string {
 /** Returns the headers for an upstream request over HTTP/2, without pseudo-headers. */
 export function upstreamHttp2Headers(
   request: RequestHead,
-  { address }: ClientInfo,
+  client: ClientInfo,
 ): Record<string, string | string[]> {
-  const forwardedHeaders = { 'x-forwarded-for': address, 'x-forwarded-proto': 'https' };
+  const forwardedHeaders = { 'x-forwarded-for': client.address, 'x-forwarded-proto': 'https' };
   return {
-    ...headersOf(linesForReplica(request)),
+    ...headersOf(linesForReplica(request) + identityLines(client)),
     ...forwardedHeaders,
     'x-forwarded-host': request.host,
   };

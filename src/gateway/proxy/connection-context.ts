@@ -1,24 +1,34 @@
 /** The types that client connections share with the gateway. */
 
 import type { RequestHead } from '../model/http1.ts';
+import type { ClientInfo } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
 import type { ProxyError } from './error-response.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 
-export interface Http2Request {
+/** A request that may be forwarded to its service. */
+export interface AdmittedRequest {
   readonly service: string;
   readonly request: RequestHead;
   readonly accessRecord: AccessRecord;
-  readonly address: string;
+  readonly client: ClientInfo;
+}
+
+/** A request to which the gateway responds itself. */
+export interface AnsweredRequest {
+  readonly accessRecord: AccessRecord;
+  readonly response: ProxyError;
 }
 
 /** What a client connection needs from the gateway. `Gateway` documents the methods. */
 export interface ConnectionContext {
   readonly replicas: LoadBalancer;
   now(): number;
-  beginAccessRecord(service: string | null, request: RequestHead, address: string): AccessRecord;
+  admit(
+    request: RequestHead,
+    address: string,
+    isSecure: boolean,
+  ): AdmittedRequest | AnsweredRequest;
   finishAccessRecord(record: AccessRecord): void;
-  notFoundError(host: string): ProxyError;
-  httpsRedirect(request: RequestHead): ProxyError;
   removeClient(client: object): void;
 }

@@ -11,6 +11,8 @@ export interface ProxyError {
   readonly retryAfter?: number;
   /** Target of a redirect. */
   readonly location?: string;
+  /** Further response headers, with names in lower case. */
+  readonly headers?: Readonly<Record<string, string>>;
 }
 
 /** Converts a parse error in a request head to an error for the client. */
@@ -34,8 +36,12 @@ export interface ProxyErrorResponse {
  * cost 2 MB.
  */
 const reasons: Readonly<Record<number, string>> = {
+  200: 'OK',
+  303: 'See Other',
   308: 'Permanent Redirect',
   400: 'Bad Request',
+  401: 'Unauthorized',
+  403: 'Forbidden',
   404: 'Not Found',
   405: 'Method Not Allowed',
   408: 'Request Timeout',
@@ -53,8 +59,8 @@ const reasons: Readonly<Record<number, string>> = {
  * @param accept The request's Accept header.
  */
 export function renderProxyError(error: ProxyError, accept: string): ProxyErrorResponse {
-  const { status, message, suggestion = '', retryAfter, location } = error;
-  const isPage = accept.includes('text/html');
+  const { status, message, suggestion = '', retryAfter, location, headers } = error;
+  const isPage = status !== 200 && accept.includes('text/html');
   const body = isPage
     ? html`<!doctype html>
 <html lang="en">
@@ -78,6 +84,7 @@ export function renderProxyError(error: ProxyError, accept: string): ProxyErrorR
       'content-length': String(Buffer.byteLength(body)),
       'cache-control': 'no-store',
       'x-content-type-options': 'nosniff',
+      ...headers,
       ...(location !== undefined && { location }),
       ...(retryAfter !== undefined && { 'retry-after': String(retryAfter) }),
     },

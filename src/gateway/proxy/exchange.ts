@@ -86,6 +86,7 @@ export class Exchange implements StreamHandlers {
   /** Request body chunks that arrived before the upstream connection was open. */
   #pendingBody: Uint8Array[] = [];
   #isBodySent = false;
+  #wasHeld = false;
   #isRequestComplete: boolean;
   /** The part of the response head received so far. */
   readonly #partialHead = new GrowingBuffer();
@@ -134,10 +135,7 @@ export class Exchange implements StreamHandlers {
 
   start(): void {
     const replica = this.#replicas.choose(this.#service, this.#tried, this.#stickyId ?? undefined);
-    if (replica === undefined) {
-      this.#fail(this.#replicas.noReplicaError(this.#service, this.#tried.length));
-      return;
-    }
+    if (replica === undefined) return void this.#waitForReplica();
     this.#replica = replica;
     this.#replicas.addExchange(this, replica.id);
     const idleMs = this.#isRetryable ? Number.POSITIVE_INFINITY : nonRetryableIdleMsMax;
@@ -146,6 +144,16 @@ export class Exchange implements StreamHandlers {
     const idle = this.#request.upgrade === null ? connections.takeIdle(replica, idleMs) : undefined;
     if (idle === undefined) void this.#open(replica);
     else this.#send(idle);
+  }
+
+  /** Holds the request once while a sleeping service starts, and otherwise fails it. Never rejects. */
+  async #waitForReplica(): Promise<void> {
+    const held = this.#wasHeld ? null : this.#replicas.hold(this.#service, () => this.#isFinished);
+    if (held === null)
+      return this.#fail(this.#replicas.noReplicaError(this.#service, this.#tried.length));
+    this.#wasHeld = true;
+    await held;
+    if (!this.#isFinished) this.start();
   }
 
   /** Connects and sends the request, or moves on to the next replica. Never rejects. */

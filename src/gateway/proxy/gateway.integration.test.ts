@@ -775,12 +775,13 @@ test('other listen errors are reported and retried', async (t) => {
     trackConnection: nothing,
     failed: nothing,
     handOverToGateway: nothing,
+    udp: { listen: () => assert.fail('the port is not UDP') },
   };
   const ports = new PublishedPorts({ ...deps, isPortTaken, isOwnHost: () => false });
   t.after(() => ports.close());
   // No host has this address (RFC 5737).
   ports.listen('192.0.2.1', [], []);
-  ports.setPorts([8080]);
+  ports.setPorts([{ port: 8080 }]);
   await until('listening is retried', () => {
     clock.advance(10_000);
     return tries > 2;

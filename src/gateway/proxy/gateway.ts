@@ -2,6 +2,7 @@
  * The reverse proxy of one node. It terminates TLS, selects certificates by SNI, and dispatches
  * each connection to HTTP/1.1, HTTP/2 or a tunnel from another gateway.
  */
+
 import { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import {
@@ -11,6 +12,8 @@ import {
 } from 'node:net';
 import type { SecureContext, Server, TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
+import type { Protocol } from '../../drivers/network/model/network-mode.ts';
+import type { ProjectAccess } from '../../drivers/network/projects/sockets.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import {
   ConnectionLimit,
@@ -26,15 +29,19 @@ import type { GatewayReport } from '../model/access-log.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
-import type { ServiceCertificate } from '../ports.ts';
+import type { GatewayListener, ServiceCertificate } from '../ports.ts';
+import { AccessControl } from './access-control.ts';
 import { AccessLog, type AccessRecord } from './access-log.ts';
+import type { AdmittedRequest, AnsweredRequest } from './connection-context.ts';
 import { ReplicaConnections } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
 import { Http1Connection } from './http1-connection.ts';
 import type { Http2Connections } from './http2-connections.ts';
 import { LoadBalancer } from './load-balancer.ts';
+import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
 import { Tunnels, tunnelProtocol } from './tunnels.ts';
+import { UdpProxy } from './udp-proxy.ts';
 
 /** Interval of the timeout sweep, which runs only while there are connections. */
 const sweepMs = 1000;
@@ -47,12 +54,14 @@ export interface GatewayDeps {
   readonly nodeId: string;
   readonly credentials: TlsCredentials;
   readonly loopback: Loopback;
-  readonly networks: LinkedNetworks;
+  readonly networks: LinkedNetworks & ProjectAccess;
   /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
-  /** Called when a client that is not a trusted node tries to open a tunnel. */
-  tunnelRejected(address: string): void;
-  isPortTaken(host: string, port: number): Promise<boolean>;
+  /** Called when a client that is not a trusted node opens a tunnel, or sends an invalid API key. */
+  authFailed(listener: GatewayListener, address: string): void;
+  /** Called at intervals while a service that scales to zero is in use. */
+  serviceUsed(service: string): void;
+  isPortTaken(host: string, port: number, protocol: Protocol): Promise<boolean>;
   /**
    * Steers new connections to the other listeners on the same ports. Resolves when these servers
    * may close.
@@ -79,6 +88,7 @@ interface OpenClient {
 export class Gateway {
   readonly replicas: LoadBalancer;
   readonly accessLog = new AccessLog();
+  readonly accessControl: AccessControl;
   readonly #deps: GatewayDeps;
   #credentials: TlsCredentials;
   #nodeContext: SecureContext;
@@ -102,9 +112,12 @@ export class Gateway {
   readonly #tunnels: Tunnels;
   readonly #published: PublishedPorts;
   readonly #linked: LinkedPorts;
+  readonly #udp: UdpProxy;
+  readonly #projects: ProjectProxy;
   #cancelSweep: (() => void) | null = null;
   #onDrained: (() => void) | null = null;
   #isTunnelOnly = false;
+  #acmeThumbprint: string | undefined;
 
   constructor(deps: GatewayDeps) {
     this.#deps = deps;
@@ -118,11 +131,24 @@ export class Gateway {
       loopback,
       openTunnel: (replica, timeoutMs) => this.#tunnels.open(replica, timeoutMs),
     });
-    this.replicas = new LoadBalancer({ clock, ownNodeId, connections });
+    this.replicas = new LoadBalancer({
+      clock,
+      ownNodeId,
+      connections,
+      serviceUsed: deps.serviceUsed,
+    });
+    this.accessControl = new AccessControl({
+      clock,
+      keyRejected: (address) => deps.authFailed('gateway', address),
+    });
     const trackConnection = (socket: Socket) => this.#track(socket);
     const shared = { clock, replicas: this.replicas, trackConnection };
+    const tunnels = this.#tunnels;
+    this.#udp = new UdpProxy({ ...shared, ownNodeId, loopback, tunnels });
+    this.#projects = new ProjectProxy({ clock, ownNodeId, tunnels, networks: deps.networks });
     this.#published = new PublishedPorts({
       ...shared,
+      udp: this.#udp,
       failed: deps.publishFailed,
       isPortTaken: deps.isPortTaken,
       isOwnHost: (host) =>
@@ -170,7 +196,7 @@ export class Gateway {
     await listening(server);
     this.#server = server;
     this.#published.listen(host, [this.port, ...ownPorts], published);
-    await this.#linked.listen();
+    await Promise.all([this.#linked.listen(), this.#projects.listen()]);
   }
 
   /**
@@ -196,7 +222,11 @@ export class Gateway {
       for (const client of this.#clients.values()) client.retire();
     }
     this.replicas.setRoutes(routes);
-    this.#published.setPorts(routes.services.flatMap(({ port }) => port ?? []));
+    this.#published.setPorts(
+      routes.services.flatMap(({ port, ...more }) => (port === undefined ? [] : { port, ...more })),
+    );
+    this.#udp.sweep();
+    this.#projects.setRoutes(routes.projects ?? []);
     this.accessLog.pruneServices((name) => this.replicas.has(name));
     for (const name of this.#serviceContexts.keys()) {
       if (!this.replicas.has(name)) this.#serviceContexts.delete(name);
@@ -207,7 +237,8 @@ export class Gateway {
   }
 
   /** Sets the custom certificates. They apply to new connections. */
-  setCustomCertificates({ certificates }: CustomCertificates): void {
+  setCustomCertificates({ certificates, acme_thumbprint: thumbprint }: CustomCertificates): void {
+    this.#acmeThumbprint = thumbprint;
     this.#customContexts = certificates.map(
       ({ hosts, certificate_pem: certificatePem, key_pem: keyPem }) => ({
         hosts,
@@ -261,6 +292,8 @@ export class Gateway {
     this.#plainServer?.close();
     this.#published.close();
     this.#linked.close();
+    this.#udp.close();
+    this.#projects.close();
     this.#server = null;
     this.#plainServer = null;
   }
@@ -281,17 +314,34 @@ export class Gateway {
   }
 
   /**
-   * Creates the access log record for a new request. Its service is null if no service matches the
-   * host.
+   * Selects the service of a request and checks the client's access to it. Every request passes through
+   * here, whatever its protocol.
+   * @param isSecure False for plain HTTP, which is never forwarded.
    */
-  beginAccessRecord(
+  admit(
+    request: RequestHead,
+    address: string,
+    isSecure: boolean,
+  ): AdmittedRequest | AnsweredRequest {
+    const route = this.replicas.routeOfHost(request.host);
+    const accessRecord = this.#beginAccessRecord(route?.name ?? null, request, address);
+    if (route === undefined) return { accessRecord, response: this.#notFoundError(request.host) };
+    if (!isSecure) return { accessRecord, response: this.#plainResponse(request) };
+    const { name: service, auth } = route;
+    if (auth === undefined) return { service, request, accessRecord, client: { address } };
+    const result = this.accessControl.check(request, auth, address);
+    if ('status' in result) return { accessRecord, response: result };
+    return { service, request, accessRecord, client: { address, user: result } };
+  }
+
+  #beginAccessRecord(
     service: string | null,
     { method, target }: RequestHead,
     address: string,
   ): AccessRecord {
     const { clock } = this.#deps;
     return {
-      service: service !== null && this.replicas.has(service) ? service : null,
+      service,
       method,
       target,
       address,
@@ -309,7 +359,7 @@ export class Gateway {
     this.accessLog.add(record, this.now());
   }
 
-  notFoundError(host: string): ProxyError {
+  #notFoundError(host: string): ProxyError {
     const [, port = ''] = /:(\d+)$/.exec(host) ?? [];
     const published = this.replicas.serviceAtPort(Number(port));
     if (published !== undefined) {
@@ -327,8 +377,11 @@ export class Gateway {
     };
   }
 
-  /** Returns the redirect to HTTPS for a plain HTTP request. */
-  httpsRedirect({ host, target }: RequestHead): ProxyError {
+  /** Responds to an ACME HTTP-01 challenge (RFC 8555 §8.3), and redirects everything else to HTTPS. */
+  #plainResponse({ host, target }: RequestHead): ProxyError {
+    const [, token] = /^\/\.well-known\/acme-challenge\/([\w-]{1,128})$/.exec(target) ?? [];
+    if (token !== undefined && this.#acmeThumbprint !== undefined)
+      return { status: 200, message: `${token}.${this.#acmeThumbprint}` };
     const name = host.replace(/:\d+$/, '');
     const port = this.port === 443 ? '' : `:${this.port}`;
     const location = `https://${name}${port}${target === '*' ? '/' : target}`;
@@ -346,8 +399,8 @@ export class Gateway {
   async #contextFor(name: string): Promise<SecureContext> {
     const own = this.#customContexts.find(({ hosts }) => coversHost(hosts, name));
     if (own) return own.context;
-    const service = serviceOfHost(name);
-    if (service === null || !this.replicas.has(service)) return this.#nodeContext;
+    const service = this.replicas.routeOfHost(name)?.name;
+    if (service === undefined) return this.#nodeContext;
     const cached = this.#serviceContexts.get(service);
     if (cached === undefined) return (await this.#fetchContext(service)) ?? this.#nodeContext;
     // Refresh in the background. If the daemon or controller is down, the cached certificate stays
@@ -390,8 +443,13 @@ export class Gateway {
   #accept(socket: TLSSocket): boolean {
     if (socket.alpnProtocol === tunnelProtocol) {
       const address = addressOf(socket);
-      const isAllowed = this.#tunnels.serve(socket, this.replicas);
-      if (!isAllowed) this.#deps.tunnelRejected(address);
+      const isAllowed = this.#tunnels.serve(
+        socket,
+        this.replicas,
+        (kind, target) =>
+          this.#udp.acceptTunnel(kind, target) ?? this.#projects.acceptTunnel(kind, target),
+      );
+      if (!isAllowed) this.#deps.authFailed('tunnel', address);
       return isAllowed;
     }
     if (this.#isTunnelOnly) return false;

@@ -10,7 +10,7 @@ import { TLSSocket } from 'node:tls';
 import type { ServiceReplica } from '../model/routes.ts';
 import { upstreamHttp2Headers } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
-import type { ConnectionContext, Http2Request } from './connection-context.ts';
+import type { AdmittedRequest, ConnectionContext } from './connection-context.ts';
 
 /**
  * Proxies the gRPC calls of one client connection. The upstream uses HTTP/2 with prior knowledge
@@ -34,9 +34,10 @@ export class Grpc {
   }
 
   /** Proxies one call, trying each replica until one accepts a connection. Never rejects. */
-  async proxy(stream: ServerHttp2Stream, target: Http2Request): Promise<void> {
+  async proxy(stream: ServerHttp2Stream, target: AdmittedRequest): Promise<void> {
     const { replicas } = this.#gateway;
     const tried: string[] = [];
+    await replicas.hold(target.service, () => isClosed(stream));
     while (!isClosed(stream)) {
       const replica = replicas.choose(target.service, tried);
       if (replica === undefined) {
@@ -85,15 +86,15 @@ export class Grpc {
     {
       request,
       accessRecord: record,
-      address,
+      client,
       replicaId,
-    }: Http2Request & { readonly replicaId: string },
+    }: AdmittedRequest & { readonly replicaId: string },
   ): void {
     const { replicas } = this.#gateway;
     // Cancel with a signal: `close` would first end the stream, as if the request were complete.
     const cancellation = new AbortController();
     const headers = {
-      ...upstreamHttp2Headers(request, { address }),
+      ...upstreamHttp2Headers(request, client),
       ':method': request.method,
       ':path': request.target,
       ':authority': request.host,

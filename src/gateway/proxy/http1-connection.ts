@@ -20,7 +20,6 @@ import {
   readRequest,
   tooLarge,
 } from '../model/http1.ts';
-import { serviceOfHost } from '../model/routes.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
 import { closeOnError } from './close-on-error.ts';
@@ -151,13 +150,11 @@ export class Http1Connection implements Downstream {
     this.#request = request;
     if (!request.isKeepAlive) this.#closesAfterResponse = true;
     if (request.framing.kind !== 'none') this.#body = new BodyReader(request.framing);
-    const service = serviceOfHost(request.host);
-    const record = this.#gateway.beginAccessRecord(service, request, this.#address);
-    this.#accessRecord = record;
-    if (record.service === null) return this.sendError(this.#gateway.notFoundError(request.host));
-    if (!this.#isSecure) return this.sendError(this.#gateway.httpsRedirect(request));
-    const text = upstreamRequestHead(request, { address: this.#address });
-    const target = { service: record.service, request, text };
+    const result = this.#gateway.admit(request, this.#address, this.#isSecure);
+    this.#accessRecord = result.accessRecord;
+    if ('response' in result) return this.sendError(result.response);
+    const text = upstreamRequestHead(request, result.client);
+    const target = { service: result.service, request, text };
     this.#exchange = new Exchange(this.#gateway.replicas, target, this);
     this.#exchange.start();
   }

@@ -18,10 +18,9 @@ import { platformLimits } from '../../platform/limits.ts';
 import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
-import { serviceOfHost } from '../model/routes.ts';
 import { headersOf, lastChunkWith, upstreamRequestHead } from '../model/upstream-request.ts';
 import { closeOnError } from './close-on-error.ts';
-import type { ConnectionContext, Http2Request } from './connection-context.ts';
+import type { AdmittedRequest, ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
 import { type Downstream, Exchange } from './exchange.ts';
 import { Grpc } from './grpc.ts';
@@ -85,32 +84,31 @@ export class Http2Connections {
     const request = text.length > gatewayLimits.gatewayHeadBytesMax ? tooLarge : readRequest(text);
     if (request instanceof HeadError)
       return respondWithError(stream, proxyErrorOf(request), 'GET', accept);
-    const record = this.#gateway.beginAccessRecord(serviceOfHost(request.host), request, address);
-    stream.once('close', () => this.#gateway.finishAccessRecord(record));
-    if (record.service === null) {
-      record.status = 404;
-      respondWithError(stream, this.#gateway.notFoundError(request.host), request.method, accept);
+    const result = this.#gateway.admit(request, address, true);
+    stream.once('close', () => this.#gateway.finishAccessRecord(result.accessRecord));
+    if ('response' in result) {
+      result.accessRecord.status = result.response.status;
+      respondWithError(stream, result.response, request.method, accept);
     } else if (/^application\/grpc(?:$|[+;])/.test(headers['content-type'] ?? '')) {
-      void grpc.proxy(stream, { service: record.service, request, accessRecord: record, address });
-    } else {
-      const target = { service: record.service, request, accessRecord: record, address };
-      new Http2Exchange(this.#gateway, stream, target).start();
-    }
+      void grpc.proxy(stream, result);
+    } else new Http2Exchange(this.#gateway, stream, result).start();
   }
 }
 
 /** One HTTP/2 stream, proxied upstream as an HTTP/1.1 request. */
 class Http2Exchange implements Downstream {
   readonly #stream: ServerHttp2Stream;
-  readonly #target: Http2Request;
+  readonly #target: AdmittedRequest;
   readonly #exchange: Exchange;
   #responseTrailers = '';
+  /** The bytes of the response body that are still to come, or Infinity if its length is unknown. */
+  #remainingBytes = Number.POSITIVE_INFINITY;
 
-  constructor(gateway: ConnectionContext, stream: ServerHttp2Stream, target: Http2Request) {
+  constructor(gateway: ConnectionContext, stream: ServerHttp2Stream, target: AdmittedRequest) {
     this.#stream = stream;
     this.#target = target;
-    const { service, request, address } = target;
-    const text = upstreamRequestHead(request, { address });
+    const { service, request, client } = target;
+    const text = upstreamRequestHead(request, client);
     this.#exchange = new Exchange(gateway.replicas, { service, request, text }, this);
     stream.on('drain', () => this.#exchange.resume());
     stream.once('close', () => this.#exchange.abort());
@@ -166,6 +164,7 @@ class Http2Exchange implements Downstream {
     const stream = this.#stream;
     this.#target.accessRecord.status = status;
     if (stream.destroyed) return 'plain';
+    if (framing.kind === 'length') this.#remainingBytes = framing.bytes;
     const waitForTrailers = framing.kind === 'chunked';
     if (waitForTrailers)
       stream.once('wantTrailers', () => stream.sendTrailers(headersOf(this.#responseTrailers)));
@@ -179,7 +178,12 @@ class Http2Exchange implements Downstream {
 
   onResponseData(bytes: Uint8Array): boolean {
     this.#target.accessRecord.bytes += bytes.length;
-    return this.#stream.destroyed || this.#stream.write(bytes);
+    this.#remainingBytes -= bytes.length;
+    if (this.#stream.destroyed) return true;
+    if (this.#remainingBytes > 0) return this.#stream.write(bytes);
+    // Ending the stream with its last data saves a frame, and with it a system call.
+    this.#stream.end(bytes);
+    return true;
   }
 
   onResponseEnd(trailerLines: string): void {
@@ -188,7 +192,7 @@ class Http2Exchange implements Downstream {
       /\r\n(?:keep-alive|te|http2-settings):[^\r]*/gi,
       '',
     );
-    this.#stream.end();
+    if (!this.#stream.writableEnded) this.#stream.end();
   }
 
   onUpgrade(): void {

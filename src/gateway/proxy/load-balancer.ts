@@ -2,13 +2,16 @@
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   chooseReplica,
+  publishedPortKey,
   type ReplicaLoad,
   type ServiceReplica,
   type ServiceRoute,
   type ServiceRoutes,
+  serviceOfHost,
 } from '../model/routes.ts';
 import type { ReplicaConnections } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
+import { IdleServices } from './idle-services.ts';
 
 /** How long an unreachable replica is used only as a last resort. */
 const avoidMs = 5000;
@@ -24,9 +27,6 @@ const probeIntervalMs = 5000;
  * minutes.
  */
 const responseTimeoutMs = 10 * 60_000;
-
-/** The routing key of a published port. It cannot collide with a host name. */
-export const publishedPortKey = (port: number) => `:${port}`;
 
 interface MutableReplicaLoad extends ReplicaLoad {
   outstanding: number;
@@ -48,7 +48,9 @@ export class LoadBalancer {
   readonly connections: ReplicaConnections;
   readonly #clock: Clock;
   readonly #ownNodeId: string;
-  #services = new Map<string, readonly ServiceReplica[]>();
+  readonly #idle: IdleServices;
+  /** By routing key: the service's name, or `publishedPortKey`. */
+  #services = new Map<string, ServiceRoute>();
   /**
    * Routes for `--link` connections, by `NAME` or `NAME:PORT`. They are separate from `#services`,
    * so that no host name can select one.
@@ -56,9 +58,8 @@ export class LoadBalancer {
   #links = new Map<string, readonly ServiceReplica[]>();
   /** Service names by published port. */
   #published = new Map<number, string>();
-  /** Routing keys of the services that a user has stopped. */
-  #stopped = new Set<string>();
-  #sticky = new Set<string>();
+  /** Service names by custom domain. */
+  #domains = new Map<string, string>();
   #ids = new Set<string>();
   readonly #replicaLoads = new Map<string, MutableReplicaLoad>();
   /**
@@ -74,7 +75,10 @@ export class LoadBalancer {
     readonly clock: Clock;
     readonly ownNodeId: string;
     readonly connections: ReplicaConnections;
+    /** Called at intervals while a service that scales to zero is in use. */
+    readonly serviceUsed: (service: string) => void;
   }) {
+    this.#idle = new IdleServices(deps.clock, deps.serviceUsed);
     this.connections = deps.connections;
     this.#clock = deps.clock;
     this.#ownNodeId = deps.ownNodeId;
@@ -88,6 +92,13 @@ export class LoadBalancer {
     return this.#services.has(service);
   }
 
+  /** Returns the route that a host name, with an optional port, selects. */
+  routeOfHost(host: string): ServiceRoute | undefined {
+    const byDomain =
+      this.#domains.size > 0 && this.#domains.get(host.replace(/\.?(?::\d+)?$/, '').toLowerCase());
+    return this.#services.get(byDomain || (serviceOfHost(host) ?? ''));
+  }
+
   /** Returns the name of the service that publishes this port. */
   serviceAtPort(port: number): string | undefined {
     return this.#published.get(port);
@@ -96,8 +107,8 @@ export class LoadBalancer {
   /** Names of the services that have a replica on this node. */
   get localServiceNames(): readonly string[] {
     const isLocal = ({ node_id: nodeId }: ServiceReplica) => nodeId === this.#ownNodeId;
-    return [...this.#services].flatMap(([name, all]) =>
-      all.some(isLocal) && !name.startsWith(':') ? [name] : [],
+    return [...this.#services].flatMap(([name, { replicas }]) =>
+      replicas.some(isLocal) && !name.startsWith(':') ? [name] : [],
     );
   }
 
@@ -106,36 +117,47 @@ export class LoadBalancer {
    * replicas.
    */
   localReplica(replicaId: string): ServiceReplica | undefined {
-    for (const replicas of [...this.#services.values(), ...this.#links.values()]) {
+    const routed = [...this.#services.values()].map(({ replicas }) => replicas);
+    for (const replicas of [...routed, ...this.#links.values()]) {
       const found = replicas.find(({ id }) => id === replicaId);
       if (found !== undefined) return found.node_id === this.#ownNodeId ? found : undefined;
     }
     return undefined;
   }
 
-  setRoutes({ services, links = [] }: ServiceRoutes): void {
+  setRoutes(routes: ServiceRoutes): void {
+    const { services, links = [] } = routes;
+    this.#idle.setRoutes(routes);
     this.#links = new Map(
       links.map(({ name, port, replicas }) => [
         port === undefined ? name : `${name}:${port}`,
         replicas,
       ]),
     );
-    const keyOf = ({ name, port }: ServiceRoute) =>
-      port === undefined ? name : publishedPortKey(port);
-    this.#services = new Map(services.map((route) => [keyOf(route), route.replicas]));
+    const keyOf = ({ name, port, ...more }: ServiceRoute) =>
+      port === undefined ? name : publishedPortKey({ port, ...more });
+    this.#services = new Map(services.map((route) => [keyOf(route), route]));
     this.#published = new Map(
-      services.flatMap(({ name, port }) => (port === undefined ? [] : [[port, name]])),
+      services.flatMap(({ name, port, protocol }) =>
+        port === undefined || protocol ? [] : [[port, name]],
+      ),
     );
-    this.#stopped = new Set(services.flatMap((one) => (one.is_stopped ? [keyOf(one)] : [])));
-    this.#sticky = new Set(services.flatMap((one) => (one.is_sticky ? [keyOf(one)] : [])));
+    this.#domains = new Map(
+      services.flatMap(({ name, domains = [] }) => domains.map((domain) => [domain, name])),
+    );
     this.#ids = new Set(
       [...services, ...links].flatMap(({ replicas }) => replicas.map(({ id }) => id)),
     );
     this.sweep();
   }
 
+  /** Whether the routing table lists the replica. */
+  isRouted(replicaId: string): boolean {
+    return this.#ids.has(replicaId);
+  }
+
   isSticky(service: string): boolean {
-    return this.#sticky.has(service);
+    return this.#services.get(service)?.is_sticky === true;
   }
 
   choose(
@@ -143,7 +165,25 @@ export class LoadBalancer {
     tried: readonly string[],
     preferredId?: string,
   ): ServiceReplica | undefined {
-    return this.#chooseAmong(this.#services.get(service), tried, preferredId);
+    const route = this.#services.get(service);
+    if (route !== undefined) this.#idle.markUsed(route.name);
+    return this.#chooseAmong(route?.replicas, tried, preferredId);
+  }
+
+  /**
+   * If the service scales to zero and has no ready replica, wakes it and returns a promise that resolves
+   * when the client should stop waiting. Otherwise returns null. Never rejects.
+   */
+  hold(service: string, isCancelled: () => boolean): Promise<void> | null {
+    const name = this.#services.get(service)?.name ?? '';
+    const isOver = () => isCancelled() || this.#services.get(service)?.replicas.length !== 0;
+    return this.#idle.hold(name, isOver);
+  }
+
+  /** Like `hold`, for a workload that connects to the service with `--link`. */
+  holdLinked(service: string, port: number, isCancelled: () => boolean): Promise<void> | null {
+    const isOver = () => isCancelled() || this.#linkedReplicas(service, port)?.length !== 0;
+    return this.#idle.hold(service, isOver);
   }
 
   /**
@@ -155,8 +195,13 @@ export class LoadBalancer {
     port: number,
     tried: readonly string[],
   ): ServiceReplica | undefined {
+    this.#idle.markUsed(service);
+    return this.#chooseAmong(this.#linkedReplicas(service, port), tried);
+  }
+
+  #linkedReplicas(service: string, port: number): readonly ServiceReplica[] | undefined {
     const linked = this.#links.get(`${service}:${port}`) ?? this.#links.get(service);
-    return this.#chooseAmong(linked ?? this.#services.get(service), tried);
+    return linked ?? this.#services.get(service)?.replicas;
   }
 
   #chooseAmong(
@@ -184,7 +229,7 @@ export class LoadBalancer {
         retryAfter: 5,
       };
     }
-    if (this.#stopped.has(service)) {
+    if (this.#services.get(service)?.is_stopped) {
       return {
         status: 503,
         message: `Service ${service} is stopped`,
@@ -245,6 +290,7 @@ export class LoadBalancer {
         this.#probedAt.delete(id);
       }
     }
+    this.#idle.sweep((id) => (this.#replicaLoads.get(id)?.outstanding ?? 0) > 0);
     const idleCount = this.connections.sweep((id) => this.#ids.has(id));
     return idleCount > 0 || this.#exchanges.length > 0;
   }

@@ -1,17 +1,23 @@
 /**
- * TCP proxies to replicas. They listen on the ports that services publish on every node, and inside
+ * Proxies to replicas. They listen on the ports that services publish on every node, and inside
  * the network namespaces of attempts that connect to services with `--link`.
  */
+
+import type { Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
-import { createServer, type Server, type Socket } from 'node:net';
+import { createServer, Server, type Socket } from 'node:net';
+import type { Protocol } from '../../drivers/network/model/network-mode.ts';
+import { isLoopback } from '../../lib/ip-address.ts';
 import { tcpOptions } from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
+import type { GatewayReport } from '../model/access-log.ts';
 import { ClientHelloReader, exposesSessionCookie } from '../model/client-hello.ts';
 import { CookieRedactor } from '../model/cookie-redactor.ts';
-import type { ServiceReplica } from '../model/routes.ts';
-import { type LoadBalancer, publishedPortKey } from './load-balancer.ts';
+import { type PublishedPort, publishedPortKey, type ServiceReplica } from '../model/routes.ts';
+import type { LoadBalancer } from './load-balancer.ts';
 import { splice } from './splice.ts';
+import type { UdpProxy } from './udp-proxy.ts';
 
 /** Delay before another attempt to listen on a port. */
 const retryMs = 10_000;
@@ -26,7 +32,12 @@ const pollMs = 10_000;
 /** Delay before retrying to listen in the network namespace of an attempt that uses `--link`. */
 const linkRetryMs = 250;
 
+const needsRoot = 'a port below 1024 requires a node that was started as root';
+
+type TakenPort = NonNullable<GatewayReport['taken_ports']>[number];
+
 export interface PublishedPortsDeps {
+  readonly udp: Pick<UdpProxy, 'listen'>;
   readonly clock: Clock;
   readonly replicas: LoadBalancer;
   /** Registers a connection, and evicts others if the connection limit is exceeded. */
@@ -40,20 +51,21 @@ export interface PublishedPortsDeps {
    */
   handOverToGateway(browser: Socket, received: Buffer): void;
   /** Returns whether another process listens on the port. */
-  isPortTaken(host: string, port: number): Promise<boolean>;
+  isPortTaken(host: string, port: number, protocol: Protocol): Promise<boolean>;
 }
 
-/** Proxies each TCP connection on a published port to one replica, regardless of the protocol. */
+type Listener = Server | UdpSocket;
+
+/** Listens on the published ports. Each TCP connection or UDP session goes to one replica. */
 export class PublishedPorts {
   readonly #deps: PublishedPortsDeps;
-  readonly #servers = new Map<number, Server>();
-  /**
-   * The error for each port that cannot be published. Only the first failure is passed to `failed`.
-   */
-  readonly #failed = new Map<number, string>();
+  /** These maps are keyed by `publishedPortKey`. A listener is null while its port is being checked. */
+  readonly #listeners = new Map<string, { readonly port: number; listener: Listener | null }>();
+  /** The ports that cannot be published. Only the first failure is passed to `failed`. */
+  readonly #failed = new Map<string, TakenPort>();
   /** When another process was last seen listening on each port, in monotonic ms. */
-  readonly #lastConflictMs = new Map<number, number>();
-  #desired: readonly number[] = [];
+  readonly #lastConflictMs = new Map<string, number>();
+  #desired: readonly PublishedPort[] = [];
   #host: string | null = null;
   /** Ports reserved for Muster itself. */
   #ownPorts: readonly number[] = [];
@@ -66,17 +78,21 @@ export class PublishedPorts {
   }
 
   get servers(): readonly Server[] {
-    return [...this.#servers.values()];
+    return [...this.#listeners.values()].flatMap(({ listener }) =>
+      listener instanceof Server ? [listener] : [],
+    );
   }
 
   /** The ports that are listening. */
   get open(): readonly number[] {
-    return [...this.#servers].flatMap(([port, { listening }]) => (listening ? [port] : []));
+    return [...this.#listeners.values()].flatMap(({ port, listener }) =>
+      listener === null || (listener instanceof Server && !listener.listening) ? [] : [port],
+    );
   }
 
   /** The ports that cannot be published, with the reason. */
-  get taken(): readonly { readonly port: number; readonly problem: string }[] {
-    return [...this.#failed].map(([port, problem]) => ({ port, problem: problem.slice(0, 200) }));
+  get taken(): readonly TakenPort[] {
+    return [...this.#failed.values()];
   }
 
   listen(host: string, ownPorts: readonly number[], shared: readonly number[]): void {
@@ -87,63 +103,81 @@ export class PublishedPorts {
     this.#shared = [];
   }
 
-  setPorts(desired: readonly number[]): void {
+  setPorts(desired: readonly PublishedPort[]): void {
     this.#desired = desired;
-    for (const [port, server] of this.#servers) {
-      if (desired.includes(port)) continue;
-      server.close();
-      this.#servers.delete(port);
+    const keys = new Set(desired.map(publishedPortKey));
+    for (const [key, { listener }] of this.#listeners) {
+      if (keys.has(key)) continue;
+      listener?.close();
+      this.#listeners.delete(key);
     }
-    for (const port of this.#failed.keys()) if (!desired.includes(port)) this.#failed.delete(port);
-    for (const port of desired) if (!this.#servers.has(port)) this.#open(port);
+    for (const key of this.#failed.keys()) if (!keys.has(key)) this.#failed.delete(key);
+    for (const one of desired)
+      if (!this.#listeners.has(publishedPortKey(one))) void this.#publish(one);
   }
 
   close(): void {
     this.#host = null;
     this.#cancelRetry();
-    for (const server of this.#servers.values()) server.close();
-    this.#servers.clear();
+    for (const { listener } of this.#listeners.values()) listener?.close();
+    this.#listeners.clear();
   }
 
-  #open(port: number): void {
-    const host = this.#host;
-    if (host === null) return;
-    if (this.#ownPorts.includes(port)) return this.#fail(port, 'the port is reserved for Muster');
-    const { clock } = this.#deps;
-    const server = createServer({ ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true });
-    this.#servers.set(port, server);
-    server
-      .on('connection', (socket) => {
-        this.#deps.trackConnection(socket);
-        void proxyToReplica(
-          socket,
-          this.#deps.replicas,
-          (tried) => this.#deps.replicas.choose(publishedPortKey(port), tried),
-          this.#browserGuard(port, socket),
-        );
-      })
-      .on('listening', () => this.#failed.delete(port))
-      .on('error', ({ message, code }: NodeJS.ErrnoException) => {
-        if (code === 'EADDRINUSE') this.#lastConflictMs.set(port, clock.now());
-        this.#servers.delete(port);
-        this.#fail(port, message);
-      });
+  /** Starts to listen, or records the failure and retries later. Never rejects. */
+  async #publish(published: PublishedPort): Promise<void> {
+    const { port, protocol = 'tcp' } = published;
+    const host = this.#host === null ? undefined : listenAddressOf(published, this.#host);
+    if (host === undefined) return;
+    if (this.#ownPorts.includes(port))
+      return this.#fail(published, 'the port is reserved for Muster');
+    const { clock, isPortTaken } = this.#deps;
+    const key = publishedPortKey(published);
+    const entry: { readonly port: number; listener: Listener | null } = { port, listener: null };
+    this.#listeners.set(key, entry);
     // SO_REUSEPORT is needed to take over from the previous gateway. It would also steal
     // connections from any other program that listens on this port with SO_REUSEPORT, so first
     // check that the port is free.
-    const listen = () => void server.listen({ host, port, reusePort: true });
-    if (this.#shared.includes(port)) return listen();
-    void this.#deps.isPortTaken(host, port).then((isTaken) => {
-      if (this.#servers.get(port) !== server) return;
-      if (isTaken) this.#lastConflictMs.set(port, clock.now());
-      const freeMs = clock.now() - (this.#lastConflictMs.get(port) ?? Number.NEGATIVE_INFINITY);
-      if (freeMs >= restartMs) return listen();
-      this.#servers.delete(port);
-      const problem = isTaken
-        ? 'the port is already in use'
-        : 'the port was in use within the last five minutes; will retry after that';
-      this.#fail(port, problem);
-    });
+    if (!this.#shared.includes(port)) {
+      const isTaken = await isPortTaken(host, port, protocol);
+      if (this.#listeners.get(key) !== entry) return;
+      if (isTaken) this.#lastConflictMs.set(key, clock.now());
+      if (isTaken) return this.#fail(published, 'the port is already in use');
+      if (clock.now() - (this.#lastConflictMs.get(key) ?? Number.NEGATIVE_INFINITY) < restartMs)
+        return this.#fail(
+          published,
+          'the port was in use within the last five minutes; will retry after that',
+        );
+    }
+    const listener =
+      protocol === 'udp'
+        ? this.#deps.udp.listen(host, port, key)
+        : this.#listenTcp(host, port, key);
+    entry.listener = listener;
+    try {
+      await once(listener, 'listening');
+      this.#failed.delete(key);
+    } catch (error) {
+      if (this.#listeners.get(key) !== entry) return;
+      listener.close();
+      const code = error instanceof Error && 'code' in error ? error.code : undefined;
+      if (code === 'EADDRINUSE') this.#lastConflictMs.set(key, clock.now());
+      // The address belongs to another node.
+      if (code === 'EADDRNOTAVAIL' && published.address !== undefined) return this.#retryLater(key);
+      const problem = error instanceof Error ? error.message : String(error);
+      this.#fail(published, code === 'EACCES' ? needsRoot : problem);
+    }
+  }
+
+  #listenTcp(host: string, port: number, key: string): Server {
+    const { replicas } = this.#deps;
+    return createServer({ ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true }, (socket) => {
+      this.#deps.trackConnection(socket);
+      const choose = (tried: readonly string[]) => replicas.choose(key, tried);
+      const held = replicas.hold(key, () => socket.destroyed);
+      void proxyToReplica(socket, replicas, choose, held, this.#browserGuard(port, socket));
+    })
+      .on('error', () => undefined)
+      .listen({ host, port, reusePort: true });
   }
 
   /**
@@ -169,12 +203,29 @@ export class PublishedPorts {
     };
   }
 
-  #fail(port: number, problem: string): void {
-    if (!this.#failed.has(port)) this.#deps.failed(port, problem);
-    this.#failed.set(port, problem);
+  #fail(published: PublishedPort, problem: string): void {
+    const { port, protocol } = published;
+    const key = publishedPortKey(published);
+    if (!this.#failed.has(key)) this.#deps.failed(port, problem);
+    this.#failed.set(key, { port, ...(protocol && { protocol }), problem: problem.slice(0, 200) });
+    this.#retryLater(key);
+  }
+
+  #retryLater(key: string): void {
+    this.#listeners.delete(key);
     this.#cancelRetry();
     this.#cancelRetry = this.#deps.clock.after(retryMs, () => this.setPorts(this.#desired));
   }
+}
+
+/**
+ * Returns the address on which to publish a port. Undefined if the node's `bind` setting excludes the
+ * requested address. Loopback addresses are always allowed.
+ */
+function listenAddressOf({ address }: PublishedPort, bind: string): string | undefined {
+  if (address === undefined) return bind;
+  const isAllowed = ['0.0.0.0', '::', address].includes(bind) || isLoopback(address);
+  return isAllowed ? address : undefined;
 }
 
 /**
@@ -183,13 +234,18 @@ export class PublishedPorts {
  */
 type Guard = (bytes: Buffer, unsplice: () => void) => boolean;
 
-/** Connects the client to a ready replica, or closes it if none is reachable. Never rejects. */
+/**
+ * Connects the client to a ready replica, or closes it if none is reachable. Never rejects.
+ * @param held The result of `LoadBalancer.hold`.
+ */
 async function proxyToReplica(
   client: Socket,
   replicas: LoadBalancer,
   choose: (tried: readonly string[]) => ServiceReplica | undefined,
+  held: Promise<void> | null,
   guard: Guard = () => true,
 ): Promise<void> {
+  await held;
   const tried: string[] = [];
   for (;;) {
     const replica = choose(tried);
@@ -287,8 +343,11 @@ export class LinkedPorts {
       { ...tcpOptions, allowHalfOpen: true, pauseOnConnect: true },
       (socket) => {
         trackConnection(socket);
-        void proxyToReplica(socket, replicas, (tried) =>
-          replicas.chooseLinked(service, port, tried),
+        void proxyToReplica(
+          socket,
+          replicas,
+          (tried) => replicas.chooseLinked(service, port, tried),
+          replicas.holdLinked(service, port, () => socket.destroyed),
         );
       },
     ).on('error', () => undefined);

@@ -24,12 +24,22 @@ import { splice } from './splice.ts';
 /**
  * ALPN name of the tunnel protocol, which shares the HTTPS port. The initiator sends a replica id
  * on one line. The peer replies with `+\n` once it has connected to that replica, or closes the
- * connection. From then on the tunnel carries raw bytes to and from the replica.
+ * connection. From then on the tunnel carries raw bytes to and from the replica. If the line
+ * is `KIND TARGET`, the tunnel carries datagrams instead; see `datagram-tunnel.ts`.
  */
 export const tunnelProtocol = 'muster-tunnel/1';
 const connectedLine = '+\n';
-/** Size limit for the first line of a tunnel. It is longer than any replica id. */
-const lineBytesMax = 80;
+/** Size limit for the first line of a tunnel. It is longer than any replica id or project name. */
+const lineBytesMax = 300;
+
+/** The node to connect to, and the tunnel's first line in `id`. */
+export type TunnelTarget = Pick<ServiceReplica, 'id' | 'node_id' | 'gateway'>;
+
+/** Returns a function that takes over a datagram tunnel, or undefined if the target is unknown. */
+export type DatagramTargets = (
+  kind: string,
+  target: string,
+) => ((socket: Socket) => void) | undefined;
 
 /**
  * The tunnels of one gateway. A tunnel may lead to any member, but only a trusted node may open one.
@@ -61,17 +71,17 @@ export class Tunnels {
   /**
    * Opens a tunnel to a replica. Rejects if its gateway or the replica cannot be reached in time.
    */
-  async open(replica: ServiceReplica, timeoutMs: number): Promise<Socket> {
+  async open(replica: TunnelTarget, timeoutMs: number): Promise<Socket> {
     const socket = await openTunnel(replica, this.#credentials, timeoutMs, this.#clock);
     if (this.#admit(socket)) return socket;
     throw new Error("the replica's node is no longer a cluster member");
   }
 
   /** Serves an incoming tunnel. Returns false if the peer may not open one. */
-  serve(socket: TLSSocket, replicas: LoadBalancer): boolean {
+  serve(socket: TLSSocket, replicas: LoadBalancer, datagrams: DatagramTargets): boolean {
     this.#incoming.add(socket);
     if (!socket.authorized || !this.#admit(socket)) return false;
-    void serveTunnel(socket, replicas);
+    void serveTunnel(socket, replicas, datagrams);
     return true;
   }
 
@@ -114,7 +124,7 @@ function isNode(socket: TLSSocket, nodeId: string, caPem: string, wallMs: number
 }
 
 async function openTunnel(
-  { id, node_id: nodeId, gateway = '' }: ServiceReplica,
+  { id, node_id: nodeId, gateway = '' }: TunnelTarget,
   { keyPem, certificatePem, caPem }: TlsCredentials,
   timeoutMs: number,
   clock: Clock,
@@ -151,8 +161,18 @@ async function openTunnel(
 }
 
 /** Connects an admitted tunnel to the replica that it names. Never rejects. */
-async function serveTunnel(socket: TLSSocket, replicas: LoadBalancer): Promise<void> {
+async function serveTunnel(
+  socket: TLSSocket,
+  replicas: LoadBalancer,
+  datagrams: DatagramTargets,
+): Promise<void> {
   const greeting = await firstLine(socket, gatewayLimits.gatewayHeadMsMax);
+  const [kind = '', target] = greeting?.line.trimEnd().split(' ') ?? [];
+  const takeOver = target === undefined || socket.destroyed ? undefined : datagrams(kind, target);
+  if (takeOver !== undefined) {
+    socket.write(connectedLine);
+    return takeOver(socket);
+  }
   const replica = greeting === null ? undefined : replicas.localReplica(greeting.line.trimEnd());
   if (replica === undefined || greeting === null) return void socket.destroy();
   try {

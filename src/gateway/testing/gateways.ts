@@ -1,4 +1,5 @@
 /** Test helpers that run gateways and upstream servers in the test process. */
+
 import { once } from 'node:events';
 import { createServer, type RequestListener, type Server } from 'node:http';
 import type { AddressInfo } from 'node:net';
@@ -9,6 +10,7 @@ import { createCertificateRequest } from '../../cluster/pki/x509/certificate-req
 import { MachineLoopback } from '../../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../../drivers/network/free-port.ts';
 import { AttemptNetworks } from '../../drivers/network/network-namespaces.ts';
+import { ProjectRecords } from '../../drivers/network/projects/records.ts';
 import { handOverPorts } from '../../lib/net/reuse-port.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
@@ -17,7 +19,7 @@ import type { ServiceCertificate } from '../ports.ts';
 import { Gateway } from '../proxy/gateway.ts';
 
 /** Creates a cluster CA that issues certificates for nodes and services. */
-export async function testCertificates() {
+export async function testCertificates(nodeAddress = '127.0.0.1') {
   const { files, authority } = await testAuthority();
   const { certificatePem: caPem } = files;
   const certificates = new Map<string, Promise<ServiceCertificate>>();
@@ -36,7 +38,7 @@ export async function testCertificates() {
       return known;
     },
     async node(isClientOnly = false) {
-      const { nodeId, keyPem, certificate: full } = await testNode(authority, ['127.0.0.1']);
+      const { nodeId, keyPem, certificate: full } = await testNode(authority, [nodeAddress]);
       const subject = { nodeId, name: 'borrowed', addresses: [], isClientOnly };
       const certificate = isClientOnly
         ? await authority.issue((await createCertificateRequest(keyPem)).pem, subject)
@@ -65,10 +67,14 @@ export async function testGateways(test: TestContext, clock: Clock = createSyste
         networks: {
           linkedNetworks: () => [],
           watch() {},
+          projects: new ProjectRecords('/nowhere'),
+          openProjectSocket: () => Promise.reject(new Error('no projects')),
           listen: () => Promise.reject(new Error('no links')),
         },
         publishFailed: (port, problem) => void refused.push(`${port}: ${problem}`),
-        tunnelRejected: (address) => void rejectedTunnels.push(address),
+        authFailed: (listener, address) =>
+          void (listener === 'tunnel' && rejectedTunnels.push(address)),
+        serviceUsed() {},
         isPortTaken,
         handOverPorts: (servers) => handOverPorts(clock, servers),
       });

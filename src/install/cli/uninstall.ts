@@ -3,7 +3,7 @@
  * it.
  */
 import { constants } from 'node:fs';
-import { access, readFile, readlink, realpath, rm, stat } from 'node:fs/promises';
+import { access, lstat, readdir, readFile, readlink, realpath, rm, stat } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
@@ -35,6 +35,7 @@ export async function uninstall(
 ): Promise<number> {
   const membership = await readLocalMembership(cli);
   const node = await inspectLocalNode(cli, membership);
+  if (!force && membership) assertNotOneOfSeveralControllers(membership);
   if (!force) assertSafeToRemove(node);
   const hasData = await succeeds(stat(cli.home));
   const program = await inspectInstallation();
@@ -56,6 +57,8 @@ export async function uninstall(
     'The following will be removed:',
     removals.map(({ description }) => description),
   );
+  const volumes = data ? await storedVolumes(cli.home) : [];
+  await printList(cli, 'These volumes will be deleted permanently:', volumes);
   await printList(cli, 'The following will be kept:', stays);
   if (removals.length === 0) return 0;
   if (!yes && !(await requireConfirmation(cli, 'uninstalling requires confirmation'))) return 1;
@@ -70,7 +73,7 @@ async function printList(cli: Cli, heading: string, lines: readonly string[]): P
 
 interface LocalNode {
   readonly isUp: boolean;
-  /** Whether this is the cluster's only controller, which holds all of its state. */
+  /** Whether this is a controller, which holds the cluster's state. */
   readonly isController: boolean;
   /** Names of the other nodes, or null if the controller is unreachable. */
   readonly otherNodeNames: readonly string[] | null;
@@ -99,6 +102,14 @@ async function inspectLocalNode(cli: Cli, membership: Membership | null): Promis
     if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
     return { ...unknown, isUp: true };
   }
+}
+
+function assertNotOneOfSeveralControllers({ node, controllers = [] }: Membership): void {
+  if (controllers.length <= 1 || !controllers.some(({ node_id: id }) => id === node.id)) return;
+  throw new MusterError('CONFLICT', 'this node is one of the cluster’s controllers', {
+    details: 'the other controllers would keep counting on it',
+    suggestion: `first run: ${commandName()} controllers remove ${printable(node.name)}`,
+  });
 }
 
 function assertSafeToRemove({ isController, otherNodeNames: others, tasks }: LocalNode): void {
@@ -175,6 +186,19 @@ async function dataRemoval(cli: Cli): Promise<Removal> {
   }
   const remove = async () => (await cli.daemonCode.commands()).removeState(home);
   return { description: `${home} (keys, results, volumes and all other data)`, remove };
+}
+
+/** Names the volumes and backup repositories in the data directory. Needs no running node. */
+async function storedVolumes(home: string): Promise<readonly string[]> {
+  const directory = join(home, 'attempts', 'volumes');
+  // Deleting the data directory does not follow a link to another disk.
+  if (!(await lstat(directory).catch(() => undefined))?.isDirectory()) return [];
+  const volumes = (await readdir(directory)).filter((name) => /^[A-Za-z0-9]/.test(name));
+  const repositories = await readdir(join(directory, '.backups')).catch(() => []);
+  return [
+    ...volumes.toSorted().map((name) => `volume ${name}`),
+    ...repositories.toSorted().map((name) => `the backups of volume ${name.replace(/-\w+$/, '')}`),
+  ];
 }
 
 interface Installation {

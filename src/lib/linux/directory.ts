@@ -40,9 +40,10 @@ const removalDepthMax = 64;
 /** A walk of a tree yields to the event loop after this many entries. */
 const entriesPerTick = 256;
 
-/** A new owner, which is also the group, and a new mode. An absent field stays unchanged. */
+/** A new owner and a new mode. An absent field stays unchanged, but `gid` defaults to `uid`. */
 export interface EntryChange {
   readonly uid?: number;
+  readonly gid?: number;
   readonly mode?: number;
 }
 
@@ -130,6 +131,14 @@ export class Directory implements Disposable {
   listBytes(path: RelativePath = ''): Buffer[] {
     using directory = this.openDirectory(path);
     return fs.readdirSync(entryPath(directory.fd, '.'), 'buffer');
+  }
+
+  /** Returns an O_PATH descriptor of a directory or a regular file. The caller must close it. */
+  openPath(path: RelativePath): number {
+    using held = this.#hold(path);
+    if (!held.stats.isFile() && !held.stats.isDirectory())
+      throw wrongType(path, 'a file or a directory');
+    return fs.openSync(held.path, pathOnly);
   }
 
   /** Opens an existing regular file. */
@@ -405,8 +414,8 @@ async function changeHeldTree(
   const visit = async (held: HeldEntry, depth: number): Promise<void> => {
     if (++entries % entriesPerTick === 0) await new Promise(setImmediate);
     if (!hasFoundAllLinks(held)) return;
-    const { uid, mode } = changeOf(held.stats, depth);
-    if (uid !== undefined) fs.chownSync(held.path, uid, uid);
+    const { uid, gid, mode } = changeOf(held.stats, depth);
+    if (uid !== undefined) fs.chownSync(held.path, uid, gid ?? uid);
     if (mode !== undefined && !held.stats.isSymbolicLink()) fs.chmodSync(held.path, mode);
     if (!held.stats.isDirectory()) return;
     if (depth >= treeDepthMax) return void (skippedDirectories += 1);

@@ -176,6 +176,22 @@ export interface Loopback {
    * listening.
    */
   socket(port: number): Promise<Socket>;
+  /** Opens a UDP flow to the port. */
+  datagrams(port: number, handlers: FlowHandlers): Promise<Flow>;
+}
+
+/** The datagrams that are exchanged with one peer. */
+export interface Flow {
+  /** Never throws. A datagram that cannot be sent is dropped. */
+  send(bytes: Uint8Array): void;
+  /** Idempotent. */
+  close(): void;
+}
+
+export interface FlowHandlers {
+  received(bytes: Buffer): void;
+  /** Called when the peer is unreachable. The flow must still be closed. */
+  failed(): void;
 }
 
 /** An open, mutually authenticated, line-oriented connection. */

@@ -152,7 +152,7 @@ export function readProcessMemory(pid: number): ProcessMemory | undefined {
 }
 
 /** Sends a signal, ignoring the error if the process has already exited. */
-export function sendSignal(pid: number, signal: NodeJS.Signals): void {
+export function sendSignal(pid: number, signal: NodeJS.Signals | number): void {
   try {
     process.kill(pid, signal);
   } catch {

@@ -24,9 +24,10 @@ export async function allocate(
   const { lease: leaseMs, ...others } = options;
   const lease = leaseMs === undefined ? { keep: true } : { seconds: leaseMs / 1000 };
   const { memory } = await cli.client();
-  const { handle, node } = await memory.allocate(parseSize(size), { ...others, ...lease });
+  const { handle, node, warning } = await memory.allocate(parseSize(size), { ...others, ...lease });
   await cli.out.write(`${handle}\n`);
   await cli.note(`muster: ${formatSize(parseSize(size))} on ${node}`);
+  if (warning !== undefined) await cli.note(`muster: warning: ${warning}`);
 }
 
 export async function write(

@@ -42,7 +42,7 @@ test('an unresponsive node does not cause its regions to be reported as missing'
     ['suspect', 'INTERNAL', 'UNAVAILABLE'],
     ['offline', 'INTERNAL', 'UNAVAILABLE'],
     ['left', 'INTERNAL', 'UNAVAILABLE'],
-    ['removed', 'INTERNAL', 'NOT_FOUND'],
+    ['removed', 'INTERNAL', 'DATA_LOSS'],
   ] as const;
   for (const [state, nodeError, code] of cases) {
     const nodes = [{ id: 'abcd01', name: 'nas', state, address: '10.0.0.2' }];
@@ -58,4 +58,36 @@ test('an unresponsive node does not cause its regions to be reported as missing'
       code,
     });
   }
+});
+
+test('replicas avoid a sole controller if two other nodes have room', async () => {
+  const lentBytes: Record<string, number> = { ctl0: 300, big0: 200, tiny: 100 };
+  const nodes = Object.keys(lentBytes).map((id) => ({
+    ...{ id, name: id, state: 'online', address: '10.0.0.1' },
+    ...{ capacity: { memoryBytes: 1 }, metrics: {} },
+  }));
+  const send = async (id: string) => ({
+    lent_bytes: lentBytes[id],
+    used_bytes: 0,
+    holding: 'none',
+  });
+  const place = async (size: number, controllerId: string | null) => {
+    const partialDeps = {
+      queue: { nodes: () => nodes },
+      links: { request: send },
+      replicas: { get: () => null },
+      caPem: () => '',
+      soleController: () => controllerId,
+    };
+    // The test uses no other dependency.
+    const memory = new Memory(partialDeps as unknown as MemoryDeps);
+    const call = { caller: { principal: { actor: 'anna' } } } as Parameters<MemoryList>[1];
+    const primary = await memory.operations().open({ size_bytes: size, replicas: 2 }, call);
+    const request = { handle: `${primary.node_id}000000000001`, size_bytes: size, owner: 'anna' };
+    const backup = await memory.backupFor(request, primary.node_id);
+    return [primary.node, backup.node, primary.warning !== undefined];
+  };
+  assert.deepEqual(await place(100, 'ctl0'), ['big0', 'tiny', false]);
+  assert.deepEqual(await place(150, 'ctl0'), ['big0', 'ctl0', true]);
+  assert.deepEqual(await place(100, null), ['ctl0', 'big0', false]);
 });

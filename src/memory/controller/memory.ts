@@ -48,6 +48,8 @@ interface MemoryDeps {
   record(nodeId: string): NodeRecord | undefined;
   members(): readonly NodeRecord[];
   caPem(): string;
+  /** The id of this controller's node, or null if another controller can take over automatically. */
+  soleController(): string | null;
 }
 
 interface Found {
@@ -167,9 +169,43 @@ export class Memory {
     const others = this.#nodes().filter(({ id }) => id !== nodeId);
     const principal = `${replicaPrefix}${nodeId}\n${handle}\n${epoch}\n${owner}`;
     const found = await this.#byFreeCapacity(mostFree(others, freeBytes), { principal, handle });
-    const best = found.find(({ access }) => access.holding !== undefined);
-    if (best !== undefined && freeCapacity(best) >= size) return this.#accessTo(best);
-    throw noCapacity(size, best, false);
+    const candidates = found.filter(({ access }) => access.holding !== undefined);
+    const [best] = this.#replicaHolders(candidates, size);
+    if (best !== undefined) return this.#accessTo(best);
+    throw noCapacity(size, candidates[0], false);
+  }
+
+  /**
+   * Returns the nodes that have room for a replica, best first. A sole controller comes last,
+   * because a failover needs a controller, and so cannot happen when its machine fails.
+   */
+  #replicaHolders(found: readonly Found[], size: number): readonly Found[] {
+    const controllerId = this.#deps.soleController();
+    const rank = ({ node }: Found) => Number(node.id === controllerId);
+    return found.filter((each) => freeCapacity(each) >= size).toSorted((a, b) => rank(a) - rank(b));
+  }
+
+  /**
+   * Selects the primary of a new replicated region, which later requests its backup. Adds a warning
+   * if one of the two will be on a sole controller.
+   */
+  async #placeReplicated(
+    size: number,
+    only: NodeStatus | null,
+    principal: string,
+  ): Promise<MemoryAccessView> {
+    const found = await this.#byFreeCapacity(mostFree(this.#nodes(), freeBytes), { principal });
+    const holders = this.#replicaHolders(found, size);
+    const primary =
+      (only === null ? holders[0] : undefined) ??
+      (await this.find(null, size, only, principal, { isGpu: false }));
+    const backup = holders.find(({ node }) => node.id !== primary.node.id);
+    const controllerId = this.#deps.soleController();
+    const controller = [primary, backup].find((each) => each?.node.id === controllerId);
+    return {
+      ...this.#accessTo(primary),
+      ...(controller && { warning: controllerWarning(controller.node) }),
+    };
   }
 
   /** Applies a node's claim to a replicated region and returns the resulting record. */
@@ -258,7 +294,8 @@ export class Memory {
     node: NodeStatus | undefined,
     query: DataOf<'memory_access_request'>,
   ): Promise<Found> {
-    if (node === undefined || node.state === 'removed') throw regionNotFound();
+    if (node === undefined) throw regionNotFound();
+    if (node.state === 'removed') throw nodeRemoved(node);
     // The node may still have the region: in its memory server, or on disk if it is persistent.
     if (node.state !== 'online' || node.address === null) throw nodeUnresponsive(node);
     try {
@@ -298,7 +335,8 @@ export class Memory {
   }
 
   /**
-   * Returns null if no primary is serving the region. Rejects with NOT_FOUND if the region is gone.
+   * Returns null if no primary is serving the region. Rejects with NOT_FOUND if the region was freed, and
+   * with DATA_LOSS if it is lost.
    */
   async #primaryOf(handle: string, principal: string): Promise<Found | null> {
     const { replicas } = this.#deps;
@@ -396,12 +434,13 @@ export class Memory {
         const only = name === undefined ? null : findNode(queue, name);
         const { actor } = caller.principal;
         const isGpu = handle === undefined ? gpu : isOnGpu(handle);
-        const found = await this.find(region, size, only, actor, {
-          isGpu,
-          allowUntrusted: input.allow_untrusted,
-        });
-        this.#admit(actor, found.node.id);
-        return this.#accessTo(found);
+        const options = { isGpu, allowUntrusted: input.allow_untrusted };
+        const access =
+          region === null && input.replicas === 2 && !isGpu
+            ? await this.#placeReplicated(size, only, actor)
+            : this.#accessTo(await this.find(region, size, only, actor, options));
+        this.#admit(actor, access.node_id);
+        return access;
       },
     };
   }
@@ -467,7 +506,7 @@ function freeCapacity({ access }: Found): number {
 function regionLost(nodes: readonly NodeStatus[], isConfirmed: boolean): MusterError {
   const names = nodes.map(({ name }) => name).join(' and ') || 'its former nodes';
   if (isConfirmed) {
-    return new MusterError('NOT_FOUND', 'the region is lost', {
+    return new MusterError('DATA_LOSS', 'the region is lost', {
       details: `the region was held by ${names}, which failed before another node had a complete copy`,
       suggestion: 'allocate a new region: muster mem alloc',
     });
@@ -477,6 +516,20 @@ function regionLost(nodes: readonly NodeStatus[], isConfirmed: boolean): MusterE
     suggestion:
       'after a network partition the region returns with its nodes; check: muster nodes list',
   });
+}
+
+function nodeRemoved({ name }: NodeStatus): MusterError {
+  return new MusterError('DATA_LOSS', 'the region is lost, unless it was freed earlier', {
+    details: `its node ${name} was removed from the cluster`,
+    suggestion: 'allocate a new region: muster mem alloc',
+  });
+}
+
+function controllerWarning({ name }: NodeStatus): string {
+  return (
+    `one replica is on ${name}, the only active controller, so the region is unavailable while that machine is down. ` +
+    'To avoid this, use two other nodes, or add controllers: muster controllers add'
+  );
 }
 
 function untrustedNode({ name }: NodeStatus): MusterError {

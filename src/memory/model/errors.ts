@@ -6,7 +6,7 @@ import { type Allocation, leases, memoryErrors } from './frames.ts';
 export const defaultErrorTexts: Readonly<Partial<Record<number, string>>> = {
   [memoryErrors.NOMEM]: 'not enough lendable memory on this node',
   [memoryErrors.INVALID]: 'invalid request',
-  [memoryErrors.CORRUPT]: 'the region is corrupt on disk and its content is lost: free the region',
+  [memoryErrors.CORRUPT]: 'the region is lost: allocate a new region',
   [memoryErrors.OVERFLOW]: 'the range extends past the end of the region',
   [memoryErrors.TIMEOUT]: 'the cluster did not respond in time: try again',
   [memoryErrors.NOTFOUND]: 'region not found on this node',
@@ -73,7 +73,9 @@ export const replicationErrorTexts: Readonly<Partial<Record<number, string>>> = 
 export const gpuLostText =
   'the GPU that held this region was reset or removed, and the content is lost: free the region';
 export const regionsLostText =
-  'region not found: this node lost its regions because its memory process exited or its disk failed';
+  'the region is lost, unless it was freed earlier: this node lost its regions in a reboot, a crash or a disk failure';
+export const regionCorruptText =
+  'the region is corrupt on disk and its content is lost: free the region';
 export const regionBusyText = 'the region is being loaded from disk or resized: try again shortly';
 export const batchResizeText = 'a region larger than 64 KiB cannot be resized in a BATCH';
 const noSpaceText = 'not enough lendable memory or disk space on this node';

@@ -2,7 +2,7 @@
  * The state that a memory session shares with its command handlers, and the access checks on that state.
  * `session.ts` lists the states and invariants.
  */
-import { regionBusyText, regionsLostText } from './errors.ts';
+import { regionBusyText, regionCorruptText, regionsLostText } from './errors.ts';
 import {
   commands,
   type ErrorPayload,
@@ -210,7 +210,9 @@ export class SessionState {
       // Freeing a lost region is harmless, and a client that retries treats NOTFOUND as success.
       const isFree = head.command === commands.FREE;
       this.output.respondError(head, isFree ? memoryErrors.NOTFOUND : slot, regionsLostText);
-    } else if (slot < 0) this.output.respondError(head, slot);
+    } else if (slot === memoryErrors.CORRUPT)
+      this.output.respondError(head, slot, regionCorruptText);
+    else if (slot < 0) this.output.respondError(head, slot);
     const isElsewhere = slot < 0 && this.regions.replicas?.hasRemotePrimary(head.handle) === true;
     if (isElsewhere || this.regions.isReplicated(slot)) this.replicated.push(head.handle);
     const isVisible = slot >= 0 || slot === memoryErrors.NOTFOUND;

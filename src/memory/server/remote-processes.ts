@@ -218,6 +218,7 @@ const codes: Readonly<Partial<Record<ErrorCode, number>>> = {
   UNAUTHENTICATED: memoryErrors.DENIED,
   PERMISSION_DENIED: memoryErrors.DENIED,
   NOT_FOUND: memoryErrors.NOTFOUND,
+  DATA_LOSS: memoryErrors.CORRUPT,
   RESOURCE_EXHAUSTED: memoryErrors.QUOTA,
 };
 

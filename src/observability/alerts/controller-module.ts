@@ -1,7 +1,7 @@
 /** Controller module for alerts. */
 
+import type { ControllersView } from '../../cluster/controllers/api.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import type { Certificates } from '../../gateway/controller/certificates.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { type Services, serviceCounts } from '../../services/controller/services.ts';
@@ -23,13 +23,23 @@ interface AlertsModuleDeps {
   readonly events: Events;
   readonly queue: Queue;
   readonly services: Services;
-  readonly certificates: Certificates;
+  certificates(this: void): ReadingInputs['certificates'];
   backup(this: void): ReadingInputs['backup'];
+  controllerStates(): ControllersView;
+  volumeBackups(this: void): NonNullable<ReadingInputs['volumeBackups']>;
 }
 
 export function alertsModule(
   context: ControllerContext & AlertsAdapters,
-  { events, queue, services, certificates, backup }: AlertsModuleDeps,
+  {
+    events,
+    queue,
+    services,
+    certificates,
+    backup,
+    volumeBackups,
+    controllerStates,
+  }: AlertsModuleDeps,
 ) {
   const { store, clock, random, log, cluster, alertChannels, consoleOrigin } = context;
   const alerts = new Alerts({
@@ -41,8 +51,10 @@ export function alertsModule(
     cluster: { id: cluster.id, name: cluster.name },
     nodes: () => queue.nodes(),
     services: () => serviceCounts(services, queue.dispatcher, clock.wallNow()),
-    certificates: () => certificates.expiries,
+    certificates,
     backup,
+    controllers: controllerStates,
+    volumeBackups,
     publishEvents: (all) => events.record(all),
     consoleOrigin,
   });

@@ -156,7 +156,7 @@ export class EventOperations {
   /**
    * Streams events until the signal aborts.
    * @param lastId The id of the last event that the client received. If undefined, only new events
-   *   are sent.
+   *   are sent. `onAccepted` receives the id after which the stream starts.
    */
   async follow(
     caller: AuthenticatedCaller,
@@ -164,7 +164,10 @@ export class EventOperations {
       lastId,
       kind,
     }: { readonly lastId?: string | undefined; readonly kind?: EventKind | undefined },
-    { onAccepted, emit }: { onAccepted(): void; emit(followed: FollowedView): Promise<void> },
+    {
+      onAccepted,
+      emit,
+    }: { onAccepted(position: string): void; emit(followed: FollowedView): Promise<void> },
     signal: AbortSignal,
   ): Promise<void> {
     const [boot, sequence] = /^([0-9a-f]+)-(\d{1,15})$/.exec(lastId ?? '')?.slice(1) ?? [];
@@ -178,8 +181,9 @@ export class EventOperations {
       if (followed.type === 'gap') await emit(followed);
       else await emit({ type: 'event', event: this.#view(followed.event) });
     };
+    const follower = { onAccepted: () => onAccepted(`${this.#events.boot}-${from}`), emit: send };
     await this.#quota.withSlot(caller, () =>
-      this.#events.follow(from, kindsOf(kind), { onAccepted, emit: send }, signal),
+      this.#events.follow(from, kindsOf(kind), follower, signal),
     );
   }
 

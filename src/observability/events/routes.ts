@@ -33,7 +33,8 @@ function eventStream(app: App, events: EventOperations, stopping: AbortSignal): 
           'Stream cluster events',
           'viewer',
           'Server-sent events of type `event`. Send `Last-Event-ID` to receive missed events first. ' +
-            'A `gap` event means that some earlier events are no longer available.',
+            'A `gap` event means that some earlier events are no longer available. ' +
+            'Without `Last-Event-ID`, the stream starts with a `position` event, whose id allows it to be resumed.',
         ),
         querystring: FollowQuery,
         response: contentResponses('Server-sent events', 'text/event-stream'),
@@ -47,9 +48,11 @@ function eventStream(app: App, events: EventOperations, stopping: AbortSignal): 
       const sse = new SseStream(reply, signal);
       let remaining = limit;
       const follower = {
-        onAccepted: () => {
+        onAccepted: (position: string) => {
           disableIdleTimeout(request.raw);
           sse.open();
+          // A failed write also aborts the signal, which ends the stream.
+          if (lastId === undefined) sse.send('position', {}, position).catch(() => {});
           if (remaining === 0) limitReached.abort();
         },
         emit: async (followed: FollowedView) => {

@@ -2,6 +2,7 @@
 
 import type { StatusView } from '../../cluster/api.ts';
 import { needsAttention } from '../../cluster/backups/model/status.ts';
+import type { ControllersView } from '../../cluster/controllers/api.ts';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
 import type { GatewayMetrics, Gateways } from '../../gateway/controller/reports.ts';
 import { durationBounds, responseClasses } from '../../gateway/model/access-log.ts';
@@ -21,6 +22,7 @@ export type Counts = Readonly<Record<string, number>>;
 
 export interface PrometheusOperationsDeps {
   status(): Promise<StatusView>;
+  controllerStates(): ControllersView;
   readonly queue: Queue;
   readonly services: Services;
   readonly clock: Clock;
@@ -52,6 +54,7 @@ export class PrometheusOperations {
     const members = queue.nodes().filter(({ state }) => state !== 'removed');
     return [
       ...clusterSamples(status),
+      ...controllerSamples(this.#deps.controllerStates()),
       ...events.counts.map(({ kind, what, count }) =>
         sample('muster_state_changes_total', count, { kind, state: what }),
       ),
@@ -92,6 +95,23 @@ function clusterSamples({
     ...countSamples('muster_nodes', 'state', byState),
     ...countSamples('muster_tasks', 'state', tasks),
     sample('muster_queue_depth', tasks.pending + tasks.queued),
+  ];
+}
+
+function controllerSamples({
+  controllers,
+  survives_failure: survives,
+}: ControllersView): readonly Sample[] {
+  return [
+    sample('muster_controllers_survive_failure', Number(survives)),
+    ...controllers.flatMap(({ name: node, leader, problem, lag }) => {
+      const measured: Measured = {
+        muster_controller_leader: Number(leader),
+        muster_controller_ready: Number(problem === null),
+        muster_controller_lag_entries: lag ?? undefined,
+      };
+      return definedSamples(measured, { node });
+    }),
   ];
 }
 

@@ -8,6 +8,7 @@ import type { SettingKey } from './model/settings.ts';
 export const secretFileSettings = [
   'alerts.webhook_secret_file',
   'alerts.smtp_password_file',
+  'oidc.client_secret_file',
   'store_password_file',
   'files.s3_credentials_file',
 ] as const;

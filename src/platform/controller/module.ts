@@ -28,6 +28,9 @@ export interface ControllerContext {
   address(): ControllerAddress;
   /** The origin of the web console, such as `https://192.168.1.5:7443`. */
   consoleOrigin(): string;
+  hasSeveralControllers(this: void): boolean;
+  /** The name, without `.local`, that resolves to the leader. Null with a single controller. */
+  stableName(this: void): string | null;
 }
 
 /** The handlers of a controller's declared endpoints. */

@@ -28,6 +28,8 @@ declare module 'fastify' {
     readonly bodies: BodyDeadline;
     /** The daemon's log. Fastify's own `log` is disabled. */
     readonly daemonLog: Log;
+    /** Returns the `host:port` of each controller's API server. */
+    controllerAddresses(): readonly string[];
     /** Returns whether the caller still has the permissions that it had when the request began. */
     isStillAuthorised(request: { readonly raw: IncomingMessage; readonly caller: Caller }): boolean;
   }

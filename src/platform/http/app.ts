@@ -22,6 +22,7 @@ import type { BodyDeadline } from './body-deadline.ts';
 import { pageHeaders, securityHeaders } from './browser-security.ts';
 import { errorHandler } from './error-handler.ts';
 import { requireForwarderToken } from './forwarder.ts';
+import { controllersHeader } from './model/failover.ts';
 import { errorPage } from './page.ts';
 import { acceptJson, limitBodies } from './read-body.ts';
 import { compileValidator } from './validation.ts';
@@ -34,10 +35,13 @@ export interface AppDeps {
   readonly bodies: BodyDeadline;
   readonly clock: Clock;
   readonly log: Log;
+  /** Returns the `host:port` of each controller's API server. Default: none. */
+  readonly controllerAddresses?: (() => readonly string[]) | undefined;
 }
 
 /** Returns an app without routes. It does not listen: `ApiServer` passes requests to `app.routing`. */
-export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
+export function createApp(deps: AppDeps): App {
+  const { authenticator, bodies, clock, log, controllerAddresses = () => [] } = deps;
   const handleError = errorHandler();
   const app: App = Fastify({
     genReqId: requestIds(),
@@ -54,6 +58,7 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
   app.decorate('clock', clock);
   app.decorate('bodies', bodies);
   app.decorate('daemonLog', log);
+  app.decorate('controllerAddresses', controllerAddresses);
   app.decorate('isStillAuthorised', ({ raw, caller }) =>
     isStillAuthorised(authenticator, raw, caller),
   );
@@ -71,6 +76,9 @@ export function createApp({ authenticator, bodies, clock, log }: AppDeps): App {
     requireForwarderToken(request.raw);
     requireHost(request.raw);
     authenticate(authenticator, request);
+    const controllers = request.caller.principal === null ? [] : controllerAddresses();
+    // Set it on the raw response, so that streamed responses have it too.
+    if (controllers.length > 1) reply.raw.setHeader(controllersHeader, controllers.join(','));
     if (request.is404) rejectUnknownRoute(request, reply);
     else done();
   });

@@ -67,3 +67,10 @@ export class RetryLater extends MusterError {
     this.retryAfterSeconds = seconds;
   }
 }
+
+/** The error for a request that has waited for a leader in vain. Clients do not retry it. */
+export class HoldExpired extends MusterError {
+  constructor({ code, message, details, suggestion }: MusterError) {
+    super(code, message, { details, suggestion });
+  }
+}

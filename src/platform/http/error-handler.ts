@@ -1,7 +1,8 @@
 /** Converts errors from handlers, hooks and Fastify itself into HTTP responses. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
-import { failure, RetryLater } from './envelope.ts';
+import { failure, HoldExpired, RetryLater } from './envelope.ts';
+import { shouldRetryHeader } from './model/failover.ts';
 
 /** Sends the body of an error response. The status and the headers are already set. */
 export type ErrorSender = (
@@ -38,6 +39,9 @@ export function errorHandler(sendError: ErrorSender = sendEnvelope) {
     reply.removeHeader('connection');
     request.server.bodies.discard(request.raw);
     const status = code === unsupportedMediaType ? 415 : errorMeanings[error.code].httpStatus;
+    const mayBeFailover = error.code === 'UNAVAILABLE' && !(error instanceof HoldExpired);
+    if (mayBeFailover && request.server.controllerAddresses().length > 1)
+      reply.header(shouldRetryHeader, 'true');
     sendError(reply.code(status).headers(headersFor(error)), error, request);
   };
 }

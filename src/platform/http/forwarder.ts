@@ -4,12 +4,7 @@
 
 import { randomUUID } from 'node:crypto';
 import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
-import {
-  Agent,
-  request as httpsRequest,
-  type RequestOptions,
-  request as sendRequest,
-} from 'node:https';
+import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import { type Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { TLSSocket } from 'node:tls';
@@ -21,6 +16,8 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import { platformLimits } from '../limits.ts';
+import { HoldExpired } from './envelope.ts';
+import { failoverMsMax } from './model/failover.ts';
 import type { Upgrade } from './upgrade.ts';
 
 interface ForwarderDeps {
@@ -42,8 +39,6 @@ export interface Failover {
   noLeader(): MusterError;
 }
 
-/** How long a request waits for a leader. A failover takes less than 10 s. */
-const holdMsMax = 15_000;
 /** Interval for checking whether the leader has changed. */
 const leaderCheckMs = 250;
 
@@ -107,27 +102,67 @@ export class Forwarder {
     const signal = this.#admit(source, requestSignal);
     const body = new LazyBody(request);
     const headers = [...this.#headers(request, source, extra), ...body.framing];
-    const call = { request, body, headers, signal };
+    const isRead = request.method === 'GET' || request.method === 'HEAD';
+    return await this.#forward({
+      signal,
+      isRepeatable: (wasConnected) => !body.isTaken && (isRead || !wasConnected),
+      send: (target, options) =>
+        exchange(target, body, {
+          ...options,
+          agent: this.#agent(target),
+          method: request.method,
+          path: request.url ?? '/',
+          headers,
+        }),
+    });
+  }
+
+  /** Like `send`, for a WebSocket upgrade request. `signal` must abort when the client disconnects. */
+  sendUpgrade(
+    request: IncomingMessage,
+    source: string,
+    extra: readonly string[],
+    signal: AbortSignal,
+  ): Promise<UpgradeResult> {
+    const headers = this.#headers(request, source, extra);
+    return this.#forward({
+      signal,
+      // A WebSocket has no effect that outlasts its connection.
+      isRepeatable: () => true,
+      send: (target, options) =>
+        requestUpgrade(target, request.url ?? '/', headers, this.#deps.credentials(), options),
+    });
+  }
+
+  async #forward<Response>(call: ForwardedCall<Response>): Promise<Response> {
     const { failover } = this.#deps;
     if (failover?.isPossible()) return await this.#sendToLeader(call, failover);
-    const result = await this.#sendToAny(call, () => signal);
+    const result = await this.#sendToAny(call, () => call.signal);
     if ('response' in result) return result.response;
     throw unreachable(result.failures);
   }
 
   /** Holds the request while there is no leader, and abandons a leader that has been replaced. */
-  async #sendToLeader(call: ForwardedCall, failover: Failover): Promise<IncomingMessage> {
+  async #sendToLeader<Response>(
+    call: ForwardedCall<Response>,
+    failover: Failover,
+  ): Promise<Response> {
     const { clock } = failover;
-    const endMs = clock.now() + holdMsMax;
+    const startMs = clock.now();
+    let endMs: number | undefined;
     for (;;) {
       const result = await this.#sendToAny(call, ({ id }) =>
         this.#whileLeader(id, call.signal, clock),
       );
       if ('response' in result) return result.response;
-      const isOver = clock.now() > endMs;
-      if (isOver && result.failures[0]?.error.code !== 'UNAUTHENTICATED') throw failover.noLeader();
-      if (isOver) throw unreachable(result.failures);
       if (!result.isRepeatable) throw outcomeUnknown();
+      // The time that a long poll has spent on the former leader is not part of the hold.
+      const wasConnected = result.failures.some((failure) => failure.wasConnected);
+      endMs ??= (wasConnected ? clock.now() : startMs) + failoverMsMax;
+      if (clock.now() > endMs) {
+        const isRejected = result.failures[0]?.error.code === 'UNAUTHENTICATED';
+        throw new HoldExpired(isRejected ? unreachable(result.failures) : failover.noLeader());
+      }
       await pause(clock, leaderCheckMs);
       if (call.signal.aborted) throw toMusterError(call.signal.reason);
     }
@@ -147,57 +182,31 @@ export class Forwarder {
   }
 
   /** Tries the controllers in order. `isRepeatable` is false if one may have acted on the request. */
-  async #sendToAny(
-    { request, body, headers, signal }: ForwardedCall,
+  async #sendToAny<Response>(
+    { send, isRepeatable, signal }: ForwardedCall<Response>,
     signalFor: (target: ForwardTarget) => AbortSignal,
-  ): Promise<{ response: IncomingMessage } | { failures: Failure[]; isRepeatable: boolean }> {
+  ): Promise<{ response: Response } | { failures: Failure[]; isRepeatable: boolean }> {
     const failures: Failure[] = [];
     const targets = this.#deps.controllers();
     for (const target of targets) {
-      const exchange = new Exchange(target, {
-        timeout: target === targets.at(-1) ? lastConnectTimeoutMs : connectTimeoutMs,
-        agent: this.#agent(target),
-        method: request.method,
-        path: request.url ?? '/',
-        headers,
-        signal: signalFor(target),
-      });
+      let wasConnected = false;
       try {
-        return { response: await exchange.response(body) };
-      } catch (error) {
+        const response = await send(target, {
+          timeout: target === targets.at(-1) ? lastConnectTimeoutMs : connectTimeoutMs,
+          signal: signalFor(target),
+          onConnected: () => {
+            wasConnected = true;
+          },
+        });
+        return { response };
+      } catch (thrown) {
         if (signal.aborted) throw toMusterError(signal.reason);
-        failures.push({ at: target.https, error: tlsError(error) ?? toMusterError(error) });
-        const isRead = request.method === 'GET' || request.method === 'HEAD';
-        if (body.isTaken || (exchange.isConnected && !isRead))
-          return { failures, isRepeatable: false };
+        const error = tlsError(thrown) ?? toMusterError(thrown);
+        failures.push({ at: target.https, error, wasConnected });
+        if (!isRepeatable(wasConnected)) return { failures, isRepeatable: false };
       }
     }
     return { failures, isRepeatable: true };
-  }
-
-  /** Like `send`, for a WebSocket upgrade request. */
-  async sendUpgrade(
-    request: IncomingMessage,
-    source: string,
-    extra: readonly string[],
-  ): Promise<UpgradeResult> {
-    const headers = this.#headers(request, source, extra);
-    const failures: Failure[] = [];
-    for (const target of this.#deps.controllers()) {
-      try {
-        const credentials = this.#deps.credentials();
-        return await requestUpgrade(
-          target,
-          request.url ?? '/',
-          headers,
-          credentials,
-          headersTimeoutMs,
-        );
-      } catch (error) {
-        failures.push({ at: target.https, error: tlsError(error) ?? toMusterError(error) });
-      }
-    }
-    throw unreachable(failures);
   }
 
   /** Returns a signal that also aborts if the request is evicted at the concurrency limit. */
@@ -245,53 +254,46 @@ export class Forwarder {
 }
 
 /**
- * One request to one controller. The headers are sent immediately, because the body may be idle for
- * hours.
+ * Sends one request to one controller. The headers are sent immediately, because the body may be idle
+ * for hours. Resolves when the response headers arrive, which may be before the request body has ended.
  */
-class Exchange {
-  readonly #origin: string;
-  readonly #options: RequestOptions;
-  /** Whether the request may have reached the controller. */
-  isConnected = false;
-
-  constructor({ https }: ForwardTarget, options: RequestOptions) {
-    this.#origin = `https://${https}`;
-    this.#options = options;
-  }
-
-  /** Resolves when the response headers arrive, which may be before the request body has ended. */
-  response(body: LazyBody): Promise<IncomingMessage> {
-    return new Promise((resolve, reject) => {
-      const sent = sendRequest(this.#origin, this.#options);
-      let hasResponse = false;
-      sent.on('error', reject);
-      sent.on('timeout', () =>
-        sent.destroy(new MusterError('TIMEOUT', 'the controller did not respond in time')),
-      );
-      sent.once('finish', () => sent.setTimeout(hasResponse ? 0 : headersTimeoutMs));
-      sent.once('response', (upstream) => {
-        hasResponse = true;
-        sent.setTimeout(0);
-        upstream.once('end', () => sent.writableFinished || sent.destroy());
-        resolve(upstream);
-      });
-      const begin = () => {
-        this.isConnected = true;
-        sent.setTimeout(0);
-        const content = body.open();
-        if (content === null) return void sent.end();
-        sent.flushHeaders();
-        content.pipe(sent);
-        content.once('error', (error) => sent.destroy(error));
-        // After an early response, the controller does not need the rest of the body.
-        for (const over of ['response', 'close']) sent.once(over, () => content.destroy());
-      };
-      sent.once('socket', (socket) => {
-        if (sent.reusedSocket) begin();
-        else socket.once('secureConnect', begin);
-      });
+function exchange(
+  { https }: ForwardTarget,
+  body: LazyBody,
+  { onConnected, ...options }: RequestOptions & AttemptOptions,
+): Promise<IncomingMessage> {
+  return new Promise((resolve, reject) => {
+    const sent = httpsRequest(`https://${https}`, options);
+    let hasResponse = false;
+    sent.on('error', reject);
+    sent.on('timeout', () => sent.destroy(timedOut()));
+    sent.once('finish', () => sent.setTimeout(hasResponse ? 0 : headersTimeoutMs));
+    sent.once('response', (upstream) => {
+      hasResponse = true;
+      sent.setTimeout(0);
+      upstream.once('end', () => sent.writableFinished || sent.destroy());
+      resolve(upstream);
     });
-  }
+    const begin = () => {
+      onConnected();
+      sent.setTimeout(0);
+      const content = body.open();
+      if (content === null) return void sent.end();
+      sent.flushHeaders();
+      content.pipe(sent);
+      content.once('error', (error) => sent.destroy(error));
+      // After an early response, the controller does not need the rest of the body.
+      for (const over of ['response', 'close']) sent.once(over, () => content.destroy());
+    };
+    sent.once('socket', (socket) => {
+      if (sent.reusedSocket) begin();
+      else socket.once('secureConnect', begin);
+    });
+  });
+}
+
+function timedOut(): MusterError {
+  return new MusterError('TIMEOUT', 'the controller did not respond in time');
 }
 
 /** Streams a controller's response to the client. */
@@ -394,13 +396,24 @@ function tooManyCalls(): MusterError {
 interface Failure {
   readonly at: string;
   readonly error: MusterError;
+  /** Whether the request may have reached the controller. */
+  readonly wasConnected: boolean;
 }
 
-interface ForwardedCall {
-  readonly request: IncomingMessage;
-  readonly body: LazyBody;
-  readonly headers: string[];
+interface AttemptOptions {
+  /** Connection timeout in ms. */
+  readonly timeout: number;
+  /** Aborts the request, and also its response or WebSocket. */
   readonly signal: AbortSignal;
+  onConnected(this: void): void;
+}
+
+interface ForwardedCall<Response> {
+  readonly signal: AbortSignal;
+  /** Sends the request to one controller. */
+  send(this: void, target: ForwardTarget, options: AttemptOptions): Promise<Response>;
+  /** Whether the request may be sent again after a failure. */
+  isRepeatable(this: void, wasConnected: boolean): boolean;
 }
 
 function outcomeUnknown(): MusterError {
@@ -485,6 +498,8 @@ type UpgradeResult =
       readonly response: IncomingMessage;
       readonly socket: Duplex;
       readonly head: Buffer;
+      /** Aborts when the connection must be closed. */
+      readonly signal: AbortSignal;
     };
 
 /**
@@ -496,7 +511,7 @@ async function requestUpgrade(
   path: string,
   headers: readonly string[],
   { keyPem, certificatePem, caPem }: TlsCredentials,
-  timeoutMs: number,
+  { timeout, signal, onConnected }: AttemptOptions,
 ): Promise<UpgradeResult> {
   const outgoing = httpsRequest(`https://${https}${path}`, {
     headers: [...headers, 'connection', 'Upgrade', 'upgrade', 'websocket'],
@@ -507,17 +522,22 @@ async function requestUpgrade(
     checkServerIdentity: checkNodeIdentity(id),
     // Use a dedicated connection, because it belongs to the client after the upgrade.
     agent: false,
-    timeout: timeoutMs,
+    timeout,
+    signal,
   });
-  outgoing.once('timeout', () =>
-    outgoing.destroy(new Error('the controller did not respond in time')),
+  outgoing.once('socket', (socket) =>
+    socket.once('secureConnect', () => {
+      onConnected();
+      outgoing.setTimeout(headersTimeoutMs);
+    }),
   );
+  outgoing.once('timeout', () => outgoing.destroy(timedOut()));
   const { promise, resolve, reject } = Promise.withResolvers<UpgradeResult>();
-  outgoing.once('error', reject);
+  outgoing.on('error', reject);
   outgoing.once('response', (response) => resolve({ kind: 'refused', response }));
   outgoing.once('upgrade', (response, socket, head) => {
     socket.setTimeout(0);
-    resolve({ kind: 'accepted', response, socket, head });
+    resolve({ kind: 'accepted', response, socket, head, signal });
   });
   outgoing.end();
   return await promise;
@@ -526,8 +546,7 @@ async function requestUpgrade(
 /** Relays the controller's 101 response, then pipes both connections until either one closes. */
 export function joinSockets(
   client: Upgrade,
-  { response, socket, head }: Extract<UpgradeResult, { kind: 'accepted' }>,
-  stopping: AbortSignal,
+  { response, socket, head, signal }: Extract<UpgradeResult, { kind: 'accepted' }>,
 ): void {
   const lines = [`HTTP/1.1 101 ${STATUS_CODES[101]}`];
   for (let at = 0; at < response.rawHeaders.length; at += 2) {
@@ -540,10 +559,11 @@ export function joinSockets(
   const end = () => {
     client.socket.destroy();
     socket.destroy();
-    stopping.removeEventListener('abort', end);
+    signal.removeEventListener('abort', end);
   };
   for (const side of [client.socket, socket]) side.on('error', end).once('close', end);
-  stopping.addEventListener('abort', end);
+  signal.addEventListener('abort', end);
+  if (signal.aborted) end();
   client.socket.pipe(socket);
   socket.pipe(client.socket);
 }

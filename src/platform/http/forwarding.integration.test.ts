@@ -103,10 +103,9 @@ test('a local user has the local role that the cluster assigned to the node', as
   assert.equal((created.json.data as TaskView).owner, 'node:pi');
   worker.end(await worker.run());
   assert.equal((await local.call('GET', '/api/v1/keys')).status, 403);
-  assert.equal(
-    (await local.call('POST', '/api/v1/backup', { json: { directory: '/x' } })).status,
-    403,
-  );
+  // The node handles a backup request itself, so it never reaches the controller's disk.
+  await local.call('POST', '/api/v1/backup', { json: { directory: '/x' } });
+  assert.deepEqual(hostCalls.splice(0), ['backup /x']);
   assert.deepEqual(cluster.hostCalls, []);
 });
 

@@ -5,7 +5,7 @@ import type { MusterError } from '../../lib/errors.ts';
 import { platformLimits } from '../limits.ts';
 
 /** Returns a complete HTML document. */
-export function page(title: string, content: Html): string {
+export function page(title: string, content: Html, head = html``): string {
   return html`<!doctype html>
 <html lang="en">
 <head>
@@ -14,7 +14,7 @@ export function page(title: string, content: Html): string {
 <meta name="color-scheme" content="dark light">
 <title>${title}</title>
 <link rel="icon" href="data:,">
-<link rel="stylesheet" href="/assets/page.css">
+<link rel="stylesheet" href="/assets/page.css">${head}
 </head>
 <body>
 ${content}
@@ -75,9 +75,24 @@ ${suggestion}
   return page(`${error.message} · Muster`, content);
 }
 
+/**
+ * Renders a page that continues to `url` at once. Unlike after a redirect, the browser treats the next
+ * request as one that this site started.
+ */
+export function redirectPage(title: string, url: string): string {
+  const content = html`<main><h1>${title}</h1><p><a href="${url}">Continue</a></p></main>`;
+  return page(
+    `${title} · Muster`,
+    content,
+    html`<meta http-equiv="refresh" content="0;url=${url}">`,
+  );
+}
+
 interface SigninPage {
   /** The same-origin path to redirect to after signing in. */
   readonly next: string;
+  /** The host of the single sign-on provider, if there is one. */
+  readonly provider?: string | null;
   /** The name that was entered in the previous attempt. */
   readonly name?: string;
   /** The error of the previous attempt. */
@@ -85,14 +100,17 @@ interface SigninPage {
 }
 
 /** Renders the sign-in form. It needs no JavaScript and works in text browsers. */
-export function signinPage({ next, name = '', error }: SigninPage): string {
+export function signinPage({ next, provider, name = '', error }: SigninPage): string {
+  const singleSignOn = provider
+    ? html`<p><a class="button" href="/signin/oidc?next=${encodeURIComponent(next)}">Sign in with ${provider}</a></p>`
+    : html``;
   const errorNotice =
     error === undefined
       ? html``
       : html`<p role="alert" class="danger">${error.message}. ${error.suggestion ?? ''}</p>`;
   const content = html`<main class="signin">
 <h1>Sign in to Muster</h1>
-${errorNotice}
+${errorNotice}${singleSignOn}
 <form method="post" action="/signin">
 <input type="hidden" name="next" value="${next}">
 <p><label for="name">Name</label>
@@ -109,14 +127,17 @@ sign-in link, or <code>muster users create NAME --role admin</code> to create an
   return page('Sign in · Muster', content);
 }
 
+/** Leaves room for the URL of a service, which is encoded twice while a browser signs in to it. */
+export const localPathLengthMax = 3000;
+
 /**
  * Sanitises the redirect target after sign-in, to prevent open redirects. Returns `/` for anything
  * that a browser could resolve to another origin, such as an absolute URL, `//evil` or `/\evil`.
  */
 export function localPath(target: string | undefined): string {
   const base = 'https://here.invalid';
-  if (target === undefined || !/^\/(?![/\\])[\x21-\x7e]{0,500}$/.test(target)) return '/';
-  if (target.includes('\\')) return '/';
+  if (target === undefined || !/^\/(?![/\\])[\x21-\x7e]*$/.test(target)) return '/';
+  if (target.length > localPathLengthMax || target.includes('\\')) return '/';
   const url = URL.parse(target, base);
   // Resolving dot segments turns `/..//evil` into `//evil`.
   const isSameOrigin = url?.origin === base && !url.pathname.startsWith('//');

@@ -436,6 +436,8 @@ export interface ApiServerOptions {
   authorities(): ClusterAuthorities;
   readonly console: ConsoleFiles;
   readonly channels: ChannelAcceptor;
+  /** Returns the `host:port` of each controller's API server. Default: none. */
+  readonly controllerAddresses?: (() => readonly string[]) | undefined;
   /** Defaults to `serverTiming`. */
   readonly timing?: ServerTiming;
 }

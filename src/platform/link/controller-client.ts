@@ -160,6 +160,10 @@ export class HttpsControllerFiles implements ControllerClient {
     return await dialWebSocket(url, target.nodeId, credentials(), clock);
   }
 
+  openVolumeInput(streamId: string): Promise<Readable> {
+    return this.#call('GET', `/internal/volume-inputs/${streamId}`);
+  }
+
   openExecutable(platform: string): Promise<Readable> {
     return this.#call('GET', `/internal/executables/${platform}`);
   }

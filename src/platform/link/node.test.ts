@@ -53,6 +53,9 @@ function setup() {
     ackResult: { registered: true, link_version: linkVersion } as object,
     dials: [] as string[],
     hosts: ['10.0.0.1'],
+    /** The controller that accepts connections. The hosts of others are named after their ids. */
+    leaderId: 'c',
+    otherIds: [] as string[],
     closings: 0,
     registrations: 0,
   };
@@ -70,15 +73,16 @@ function setup() {
     handlers.lines([encodeLine({ ...envelope, message_type: 'ack', data }).trimEnd()]);
   };
   const client = new LinkClient({
-    dial: async ({ host }, handlers) => {
+    dial: async ({ host, nodeId }, handlers) => {
       controller.dials.push(host);
-      if (!controller.answers) throw new Error('nobody is there');
+      if (!controller.answers || nodeId !== controller.leaderId) throw new Error('nobody is there');
       return {
-        peerNodeId: 'c',
+        peerNodeId: nodeId,
         address: host,
         backlogBytes: 0,
         write: (line) => {
-          if (controller.answers) queueMicrotask(() => ack(line, handlers));
+          if (controller.answers && nodeId === controller.leaderId)
+            queueMicrotask(() => ack(line, handlers));
         },
         close: () => {
           controller.closings += 1;
@@ -87,8 +91,12 @@ function setup() {
     },
     targets: () => {
       maybeFail('targets');
-      return controller.hosts.map((host) => ({ nodeId: 'c', host, port: 7947 }));
+      return [
+        ...controller.hosts.map((host) => ({ nodeId: 'c', host, port: 7947 })),
+        ...controller.otherIds.map((id) => ({ nodeId: id, host: id, port: 7947 })),
+      ];
     },
+    hasSeveralControllers: () => controller.otherIds.length > 0,
     envelope: new LinkEnvelope({ senderId: 'n', boot: 'b' }),
     clock,
     random: createSystemRandom(),
@@ -217,4 +225,47 @@ test('a node closes the link to a controller with another link version', async (
     [client.isConnected, controller.registrations, controller.closings],
     [false, 0, 1],
   );
+});
+
+/** Returns a client that is connected to the first of three controllers. */
+async function connectedToOneOfThree() {
+  const parts = setup();
+  parts.controller.otherIds = ['d', 'e'];
+  parts.client.start();
+  await parts.clock.advance(1);
+  parts.controller.dials = [];
+  return parts;
+}
+
+test('findLeader keeps the link if no other controller accepts', async () => {
+  const { clock, controller, client, lost } = await connectedToOneOfThree();
+  client.findLeader();
+  await clock.advance(60_000);
+  assert.deepEqual([controller.dials, lost, controller.closings], [['d', 'e'], [], 0]);
+  client.stop();
+});
+
+test('findLeader replaces the link once, even if it is called twice', async () => {
+  const { clock, controller, client, lost } = await connectedToOneOfThree();
+  controller.leaderId = 'e';
+  client.findLeader();
+  client.findLeader();
+  await clock.advance(1);
+  assert.deepEqual(
+    [controller.registrations, lost],
+    [2, ['the controller is no longer the leader']],
+  );
+  assert.equal(controller.closings, 2, 'the old link and the connection of the abandoned dial');
+  client.stop();
+  controller.dials = [];
+  client.findLeader();
+  assert.deepEqual(controller.dials, []);
+});
+
+test('an unacknowledged heartbeat makes the client find the new leader', async () => {
+  const { clock, controller, client } = await connectedToOneOfThree();
+  controller.leaderId = 'd';
+  await clock.advance(7000);
+  assert.equal(controller.registrations, 2);
+  client.stop();
 });

@@ -48,6 +48,8 @@ const unackedTimeoutMs = 15_000;
  */
 const rejectionHint =
   'run `muster doctor` to check whether this node was removed from the cluster; if so, run: muster join --new-identity';
+/** A controller that is stopping or has lost its lease also closes links, so the hint waits for a pattern. */
+const closesBeforeHint = 5;
 
 export interface LinkClientHandlers {
   /** Returns the node's registration data. Called when the link opens. */
@@ -101,6 +103,8 @@ export class LinkClient {
   #isRegistered = false;
   /** The controller's reason for rejecting the registration, or null if it gave none. */
   #rejection: DataOf<'error'> | null = null;
+  /** Consecutive links that the controller closed before registration. */
+  #unregisteredCloses = 0;
   #otherDaemonAt: string | null = null;
   readonly #requests: PendingLinkRequests;
   /** Counts dials, so that events from an abandoned connection can be recognised. */
@@ -366,7 +370,9 @@ export class LinkClient {
     if (this.#isRegistered)
       this.#deps.log.info('control link closed', { problem: problem?.message });
     else {
-      const { message, detail: details, hint: suggestion = rejectionHint } = this.#rejection ?? {};
+      this.#unregisteredCloses += 1;
+      const hint = this.#unregisteredCloses >= closesBeforeHint ? rejectionHint : undefined;
+      const { message, detail: details, hint: suggestion = hint } = this.#rejection ?? {};
       const fields = { problem: message, details, suggestion };
       this.#deps.log.warn('the controller closed the link before registration', fields);
     }
@@ -421,6 +427,7 @@ export class LinkClient {
         handlers.lease(sentMs);
         if (version !== null && this.#connection) {
           this.#isRegistered = true;
+          this.#unregisteredCloses = 0;
           this.#otherDaemonAt = null;
           handlers.connected(this.#connection.peerNodeId);
         }

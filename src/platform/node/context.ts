@@ -17,7 +17,7 @@ import type {
   SharedDirectories,
   SnapshotFile,
 } from '../../cluster/inventory/ports.ts';
-import type { Terminals, WorkerDriver } from '../../drivers/ports.ts';
+import type { Terminals, VolumeJobs, WorkerDriver } from '../../drivers/ports.ts';
 import type { GatewayProcesses, GatewayStore, ServiceKeys } from '../../gateway/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogTap, NodeLog } from '../../lib/ports/log.ts';
@@ -100,6 +100,7 @@ export interface NodeWorkerDeps {
   readonly lendingFile: LendingFile;
   readonly approvedLendingRules: ApprovedLendingRules;
   readonly sharedDirectories: SharedDirectories;
+  readonly volumeJobs: VolumeJobs;
   readonly gateways: GatewayProcesses;
   readonly serviceKeys: ServiceKeys;
   readonly gatewayStore: GatewayStore;

@@ -2,7 +2,9 @@
  * The daemon's proxy for the driver in the privileged process. If that process restarts, the proxy has it
  * adopt the running attempts, so the worker does not notice.
  */
+
 import { PassThrough, type Readable, type Writable } from 'node:stream';
+import type { NodeRoutes } from '../../drivers/network/projects/model/topology.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -48,6 +50,7 @@ export class RemoteDriver implements WorkerDriver {
   readonly #active = new Map<string, ActiveAttempt>();
   readonly #pulls = new Map<number, Pull>();
   #events: DriverEvents | undefined;
+  #projectRoutes: NodeRoutes | undefined;
   #lastPull = 0;
 
   constructor(connection: PrivilegedConnection, clock: Clock) {
@@ -120,6 +123,7 @@ export class RemoteDriver implements WorkerDriver {
   async #restore(channel: PrivilegedChannel): Promise<void> {
     if (this.#events === undefined) return;
     await channel.call('driver.start', {});
+    if (this.#projectRoutes) await channel.call('driver.setProjectRoutes', this.#projectRoutes);
     for (const { key, directory } of [...this.#active.values()]) {
       const state = await channel
         .call('driver.adopt', { key, directory })
@@ -153,7 +157,7 @@ export class RemoteDriver implements WorkerDriver {
   }
 
   async pullImage(image: ImageSource, onProgress: (progress: string) => void): Promise<string> {
-    const { name, isolationLevel, account, archive, abort } = image;
+    const { name, isolationLevel, account, archive, build, abort } = image;
     const pull = ++this.#lastPull;
     const request = {
       pull,
@@ -161,6 +165,7 @@ export class RemoteDriver implements WorkerDriver {
       isolationLevel,
       hasPeers: image.fetchFromPeerNode !== undefined,
       ...(account !== undefined && { account }),
+      ...(build && { build }),
       ...(archive && { archiveSha256: archive.sha256 }),
     };
     this.#pulls.set(pull, { image, onProgress });
@@ -221,6 +226,11 @@ export class RemoteDriver implements WorkerDriver {
 
   removeCache(name: string): Promise<void> {
     return this.#connection.call('driver.removeCache', { name });
+  }
+
+  setProjectRoutes(routes: NodeRoutes): Promise<void> {
+    this.#projectRoutes = routes;
+    return this.#connection.call('driver.setProjectRoutes', routes);
   }
 
   ownerOf(pid: number): Promise<AttemptKey | undefined> {

@@ -1,7 +1,10 @@
 /** The daemon's proxies for the adapters that run in the privileged process. */
+
 import { PassThrough } from 'node:stream';
+import { hostPathOf, missingShare } from '../../cluster/lending/model/shares.ts';
 import type { TerminalRequest, Terminals } from '../../drivers/ports.ts';
 import type { Pty, TerminalSize } from '../../drivers/pty/ports.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Workloads } from '../workloads.ts';
 import type { PrivilegedConnection } from './connection.ts';
@@ -17,9 +20,18 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     driver: new RemoteDriver(connection, clock),
     terminals,
     terminalNames: () => terminals.names,
+    volumeJobs: {
+      run: async (job, body) => (await connection.call('driver.runVolumeJob', { job, body })).body,
+    },
     sharedDirectories: {
-      shareable: (path) => connection.call('shares.shareable', { path }),
-      find: (path, shared, isWhole) => connection.call('shares.find', { path, shared, isWhole }),
+      shareable: (path, isWritable) => connection.call('shares.shareable', { path, isWritable }),
+      async find(mount, shares, isWhole) {
+        // The daemon's rules can be stricter than root's, and only they have the names.
+        const source = hostPathOf(shares, mount.source);
+        if (source === undefined || missingShare(shares, mount) !== undefined)
+          throw new MusterError('INVALID_ARGUMENT', `${mount.source} is no longer shared`);
+        return await connection.call('shares.find', { ...mount, source, isWhole });
+      },
     },
   };
 }

@@ -1,13 +1,15 @@
 /** The privileged process's handlers for the `driver.*` operations. */
+
 import { Readable } from 'node:stream';
 import { Digest } from '../../drivers/images/model/documents.ts';
 import type { ImageSource } from '../../drivers/ports.ts';
+import { withResolvedRepository } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { isolationLevels } from '../../tasks/model/spec.ts';
 import { readApprovedRules } from '../approved-rules.ts';
-import { assertLaunchAllowed, assertOwnDirectory } from './owner-rules.ts';
+import { assertLaunchAllowed, assertOwnDirectory, assertPrivilegesAllowed } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
 /**
@@ -47,18 +49,20 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       assertOwnDirectory(attemptsDirectory, launch);
       assertLaunchAllowed(config, launch);
       const rules = await readApprovedRules(home, config);
+      assertPrivilegesAllowed(rules, launch);
       const isContainer = launch.isolationLevel >= isolationLevels.container;
       const mounts: Record<string, string> = {};
-      for (const [mountPoint, path] of Object.entries(launch.mounts ?? {})) {
-        mounts[mountPoint] = await sharedDirectories.find(
-          path,
-          rules.directories ?? [],
-          isContainer,
-        );
+      const mountOptions = { ...launch.mountOptions };
+      for (const [target, source] of Object.entries(launch.mounts ?? {})) {
+        const { writable = false, create = false } = mountOptions[target] ?? {};
+        const request = { source, writable, create };
+        const { path, ...share } = await sharedDirectories.find(request, rules, isContainer);
+        mounts[target] = path;
+        mountOptions[target] = { writable, create, ...share };
       }
       const admitted = await admission.admit(launch, rules, clock.wallNow());
       try {
-        await driver.launch({ ...admitted, ...(launch.mounts && { mounts }) });
+        await driver.launch({ ...admitted, ...(launch.mounts && { mounts, mountOptions }) });
       } catch (error) {
         await admission.release(launch.key);
         throw error;
@@ -83,10 +87,20 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.usage': ({ key }) => driver.usage(key),
     'driver.load': ({ key }) => driver.load(key),
     'driver.check': ({ key, command, timeoutMs }) => driver.check(key, command, timeoutMs),
+    'driver.setProjectRoutes': async (routes) => await driver.setProjectRoutes?.(routes),
     'driver.ownerOf': ({ pid }) => driver.ownerOf(pid),
     'driver.removeVolume': ({ name }) => driver.removeVolume(name),
+    async 'driver.runVolumeJob'({ job, body }) {
+      const rules = await readApprovedRules(home, config);
+      const resolved = await withResolvedRepository(job, (mount) =>
+        sharedDirectories.find(mount, rules, false),
+      );
+      return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };
+    },
     'driver.removeCache': ({ name }) => driver.removeCache(name),
     async 'driver.pullImage'({ pull, hasPeers, archiveSha256: sha256, ...image }, abort) {
+      if (image.build)
+        assertPrivilegesAllowed(await readApprovedRules(home, config), { privileged: true });
       const fetch = async () => withBody(await daemon.call('image.archive', { pull })).body;
       const fetchFromPeerNode = async () => {
         const sent = await daemon.call('image.fromPeer', { pull });

@@ -35,9 +35,10 @@ export function hostHandlers(
     'node.nameByDigest': ({ name }) => nameByDigest(name, clock),
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
-    'shares.shareable': ({ path }) => workloads.sharedDirectories.shareable(path),
-    'shares.find': ({ path, shared, isWhole }) =>
-      workloads.sharedDirectories.find(path, shared, isWhole),
+    'shares.shareable': ({ path, isWritable }) =>
+      workloads.sharedDirectories.shareable(path, isWritable),
+    'shares.find': async ({ isWhole, ...mount }) =>
+      await workloads.sharedDirectories.find(mount, await readApprovedRules(home, config), isWhole),
     'accounts.isLockedOrExpired': ({ account }) => accounts().isLockedOrExpired(account),
     'accounts.verify': ({ account, password, remoteHost }) =>
       accounts().verify(account, password, remoteHost),

@@ -1,9 +1,11 @@
-/** Tests that the privileged process enforces the owner's rules for the host network and for volumes. */
+/** Tests that the privileged process enforces the owner's rules for networks, volumes and privileges. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { unrestrictedLending } from '../../cluster/lending/model/rules.ts';
 import type { Launch } from '../../drivers/ports.ts';
 import { loadConfig } from '../../platform/config/model/config.ts';
-import { assertLaunchAllowed } from './owner-rules.ts';
+import { assertLaunchAllowed, assertPrivilegesAllowed } from './owner-rules.ts';
 
 const launch: Launch = {
   key: { taskId: 'a', attempt: 1 },
@@ -43,4 +45,33 @@ test('a compromised daemon cannot give a volume to an attempt without a sandbox'
     () => assertLaunchAllowed(config, { ...withVolume, isolationLevel: 1 }),
     /require a sandbox/,
   );
+});
+
+test("a compromised daemon cannot start a privileged container without root's consent", () => {
+  assertPrivilegesAllowed(unrestrictedLending, {
+    ...launch,
+    container: { cap_add: ['chown'], user: '0' },
+  });
+  const containers: readonly NonNullable<Launch['container']>[] = [
+    { privileged: true },
+    { cap_add: ['all'] },
+    { cap_add: ['NET_RAW'] },
+    { devices: [{ host: '/dev/sda', container: '/dev/sda' }] },
+    { host_paths: [{ source: '/', target: '/host' }] },
+    { host_pid: true },
+    { host_ipc: true },
+    { security_opt: ['seccomp=unconfined'] },
+    { no_new_privileges: false },
+    { ulimits: { rtprio: { soft: 0, hard: -1 } } },
+  ];
+  for (const change of [
+    { privileged: true },
+    ...containers.map((container) => ({ container, privileged: false })),
+  ]) {
+    assert.throws(
+      () => assertPrivilegesAllowed(unrestrictedLending, { ...launch, ...change }),
+      /not allowed/,
+    );
+    assertPrivilegesAllowed({ ...unrestrictedLending, privileged: true }, { ...launch, ...change });
+  }
 });

@@ -2,7 +2,11 @@
  * Checks the daemon's requests against the machine owner's settings. The daemon applies the same rules
  * earlier and with better errors, so a request fails here only if the daemon is faulty or compromised.
  */
+
 import { basename, dirname, join } from 'node:path';
+import type { LendingRules } from '../../cluster/lending/model/rules.ts';
+import { isPrivileged } from '../../drivers/container/launch-options.ts';
+import { consentCommand } from '../../drivers/container/model/privileges.ts';
 import { hostNetworkRefusal, hostNetworkRuleOf } from '../../drivers/network/model/network-mode.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -53,6 +57,15 @@ export function assertLaunchAllowed(
     throw denied('volumes and caches require a sandbox', String(isolationLevel));
   const device = devices.find((path) => !gpuDevice.test(path));
   if (device !== undefined) throw denied('the device is not a GPU', device);
+}
+
+/** Throws PERMISSION_DENIED for a privileged container, unless root has consented to them. */
+export function assertPrivilegesAllowed(
+  approved: LendingRules,
+  launch: Pick<Launch, 'container' | 'privileged'>,
+): void {
+  if (isPrivileged(launch) && approved.privileged !== true)
+    throw denied("the machine's owner has not allowed privileged workloads", consentCommand);
 }
 
 function denied(reason: string, value: string): MusterError {

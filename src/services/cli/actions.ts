@@ -3,10 +3,11 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { invalidFlagValue } from '../../cli/command.ts';
-import type { Output } from '../../cli/output.ts';
 import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { describeAccess } from '../../gateway/model/access-text.ts';
+import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { platformLimits } from '../../platform/limits.ts';
@@ -17,24 +18,26 @@ import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { AccessLogEntryView, ServiceView } from '../api.ts';
+import { type ComposeOptions, rejectComposeFlags } from '../compose/cli/commands.ts';
+import { withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady } from './deployment.ts';
+import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
+import { printReplicaLogs } from './replica-logs.ts';
 
 type Arguments = readonly string[];
 
-/** Poll interval for new replicas while following logs. */
-const newReplicasMs = 2000;
-
-interface DeployOptions extends RunOptions {
+interface DeployOptions extends RunOptions, ComposeOptions, GatewayFlags {
   readonly replicas?: number | 'each';
   readonly health?: string;
   readonly publish?: readonly string[];
   readonly expose?: readonly string[];
   readonly healthStart?: number;
-  /** A Compose file that defines the services. */
-  readonly file?: string;
-  readonly adopt?: boolean;
-  readonly sticky?: boolean;
+  readonly healthInterval?: number;
+  readonly healthTimeout?: number;
+  readonly healthRetries?: number;
+  readonly onUnhealthy?: 'restart' | 'unready';
+  readonly restart?: NonNullable<TaskSpec['restart']>;
 }
 
 export async function deploy(
@@ -43,25 +46,21 @@ export async function deploy(
   options: DeployOptions,
 ): Promise<number> {
   if (options.file !== undefined) {
-    if (options.sticky !== undefined) {
-      throw new MusterError('INVALID_ARGUMENT', '--sticky cannot be used with a Compose file', {
-        suggestion: 'deploy that service on its own: muster deploy NAME --sticky',
-      });
-    }
     const { deployCompose } = await import('../compose/cli/deploy.ts');
     const names = [name, ...command].filter((one) => one !== '');
     return await deployCompose(cli, options.file, names, options);
   }
+  rejectComposeFlags(options);
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);
   const client = await cli.client();
-  const { replicas, adopt, sticky } = options;
+  const { replicas, adopt } = options;
   const input = {
     name,
     spec,
     ...replicaCountFields(replicas),
     ...(adopt && { adopt }),
-    ...(sticky !== undefined && { sticky }),
+    ...gatewayFields(options),
   };
   const service = await client.request('POST /services', input);
   return await showDeployed(cli, client, service, options);
@@ -74,21 +73,27 @@ export async function updateService(
 ): Promise<number> {
   const { command, ...others } = await serviceSpec(cli, words, options);
   const changes = { ...others, ...(words.length > 0 && { command }) };
-  if (Object.keys(changes).length === 0) {
+  const settings = gatewayFields(options);
+  if (Object.keys({ ...changes, ...settings }).length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'no changes specified', {
       suggestion: `specify what to change, for example: muster services update ${id} --memory 1g`,
     });
   }
   const client = await cli.client();
-  const service = await client.request('POST /services/:id/update', { id, change: changes });
+  const service = await client.request('POST /services/:id/update', {
+    id,
+    change: changes,
+    ...settings,
+  });
   return await showDeployed(cli, client, service, options);
 }
 
 async function serviceSpec(cli: Cli, command: Arguments, options: DeployOptions) {
   const spec = await prepareSpec(cli, command, options, false);
-  const open = options.publish ? publishedPorts(spec.ports, options.publish) : spec.ports;
+  const open = options.publish ? withPublishedPorts(spec.ports, options.publish) : spec.ports;
   const ports = options.expose ? withPrivatePorts(open, options.expose) : open;
-  return { ...spec, ...(ports && { ports }), ...healthOf(options) };
+  const { restart } = options;
+  return { ...spec, ...(ports && { ports }), ...(restart && { restart }), ...healthOf(options) };
 }
 
 /** Appends the ports given with `--expose`. */
@@ -97,7 +102,9 @@ function withPrivatePorts(
   texts: readonly string[],
 ): NonNullable<TaskSpec['ports']> {
   const ports = { ...open };
-  const published = Object.values(open).flatMap(({ publish }) => publish ?? []);
+  const published = Object.values(open).flatMap(({ number, publish, protocol }) =>
+    publish === undefined || protocol === 'udp' ? [] : (number ?? publish),
+  );
   for (const [name, port] of Object.entries(portsOf(texts, '--expose'))) {
     if (Object.hasOwn(open, name) || published.includes(port.number ?? 0)) {
       const problem = `port ${port.number ?? name} cannot be both public and private`;
@@ -106,25 +113,6 @@ function withPrivatePorts(
       });
     }
     ports[name] = { ...port, private: true };
-  }
-  return ports;
-}
-
-/** Applies `--publish`: `5432:tcp` maps to the port with that number, or else to the first port. */
-function publishedPorts(
-  existing: NonNullable<TaskSpec['ports']> = {},
-  texts: readonly string[],
-): NonNullable<TaskSpec['ports']> {
-  const ports = { ...existing };
-  for (const text of texts) {
-    const number = Number(/^(\d{1,5})(?::tcp)?$/.exec(text)?.[1]);
-    if (!(number >= 1 && number <= 65_535)) {
-      throw invalidFlagValue('--publish', text, { suggestion: 'use the form --publish 5432:tcp' });
-    }
-    const names = Object.keys(ports);
-    const name = names.find((each) => ports[each]?.number === number) ?? names[0];
-    if (name === undefined) ports[`port_${number}`] = { number, publish: number };
-    else ports[name] = { ...ports[name], publish: number };
   }
   return ports;
 }
@@ -140,7 +128,9 @@ async function showDeployed(
   return 0;
 }
 
-function healthOf({ health, healthStart }: DeployOptions) {
+function healthOf(options: DeployOptions) {
+  const { health, healthStart, healthInterval, healthTimeout, healthRetries, onUnhealthy } =
+    options;
   const path = /^http:(\/.*)$/.exec(health ?? '')?.[1];
   const script = /^cmd:(.*\S.*)$/s.exec(health ?? '')?.[1];
   if (health !== undefined && health !== 'tcp' && path === undefined && script === undefined) {
@@ -152,6 +142,10 @@ function healthOf({ health, healthStart }: DeployOptions) {
     ...(path !== undefined && { http: path }),
     ...(script !== undefined && { command: ['sh', '-c', script] }),
     ...(healthStart !== undefined && { start_ms: healthStart }),
+    ...(healthInterval !== undefined && { interval_ms: healthInterval }),
+    ...(healthTimeout !== undefined && { timeout_ms: healthTimeout }),
+    ...(healthRetries !== undefined && { retries: healthRetries }),
+    ...(onUnhealthy !== undefined && { on_unhealthy: onUnhealthy }),
   };
   return Object.keys(checks).length === 0 ? {} : { health: checks };
 }
@@ -284,62 +278,10 @@ export async function serviceLogs(
   }
   const local = await replicasWithoutController(cli, ({ service }) => service === id);
   if (local.length > 0) return await showLocalLogs(cli, local, { follow });
-  const read = async (task: string, label: string) => {
-    const out = labelled(cli.out, label);
-    const err = labelled(cli.err, label);
-    if (follow) {
-      for await (const event of client.followLog(task, { stream: 'both' })) {
-        if (event.type === 'log') await (event.stream === 'stderr' ? err : out).write(event.bytes);
-      }
-    } else {
-      for (const [stream, to] of [['stdout', out] as const, ['stderr', err] as const]) {
-        const body = await client.readLog(task, { stream });
-        // Without an encoding, the body yields buffers.
-        for await (const chunk of body) await to.write(chunk as Buffer);
-      }
-    }
-    await out.end();
-    await err.end();
-  };
-  const following = new Set<string>();
-  const failed = Promise.withResolvers<never>();
-  for (;;) {
+  await printReplicaLogs(cli, client, follow, async () => {
     const { tasks = [], replicas } = await client.request('GET /services/:id', { id });
-    for (const task of tasks) {
-      if (following.has(task.id) || task.node === null) continue;
-      following.add(task.id);
-      const label = replicas > 1 ? `${task.node} | ` : '';
-      const done = read(task.id, label);
-      if (follow) done.catch(failed.reject);
-      else await done;
-    }
-    if (!follow) return;
-    await Promise.race([delay(newReplicasMs), failed.promise]);
-  }
-}
-
-/**
- * Prefixes each line with a label. Writes whole lines, so that output from replicas is not
- * interleaved.
- */
-function labelled(output: Output, label: string) {
-  let rest = Buffer.alloc(0);
-  const lineBytesMax = 64 << 10;
-  return {
-    async write(bytes: Uint8Array): Promise<void> {
-      if (label === '') return output.writeTaskOutput(bytes);
-      rest = Buffer.concat([rest, bytes]);
-      const end = rest.length > lineBytesMax ? rest.length : rest.lastIndexOf(10) + 1;
-      if (end === 0) return;
-      const lines = rest.toString('latin1', 0, end).replace(/^(?=.)/gms, label);
-      rest = rest.subarray(end);
-      await output.writeTaskOutput(Buffer.from(lines, 'latin1'));
-    },
-    async end(): Promise<void> {
-      if (rest.length > 0)
-        await output.writeTaskOutput(Buffer.from(`${label}${rest.toString()}\n`));
-    },
-  };
+    return tasks.map((task) => ({ ...task, label: replicas > 1 ? `${task.node} | ` : '' }));
+  });
 }
 
 export const listServices = listing(
@@ -354,6 +296,9 @@ const serviceView = viewOf<ServiceView>('name', {
   reason: {},
   ready,
   url: {},
+  domains: { value: (it) => it.domains.join(', ') || null },
+  auth: { title: 'admits', value: (it) => it.auth && describeAccess(it.auth) },
+  idle_ms: { title: 'idle timeout', value: (it) => it.idle_ms && formatDuration(it.idle_ms) },
   private_ports: { title: 'private ports', value: (it) => it.private_ports.join(', ') || null },
   version: {},
   failure: {

@@ -5,15 +5,18 @@ import { shellWords } from '../../lib/command-text.ts';
 import type { ServiceView } from '../api.ts';
 import type { ServiceState } from '../model/service.ts';
 
-const tones: Readonly<Record<ServiceState, Tone>> = {
+export const stateTones: Readonly<Record<ServiceState, Tone>> = {
   running: 'ok',
   starting: 'plain',
   updating: 'plain',
   failing: 'danger',
+  sleeping: 'off',
   stopped: 'off',
+  completed: 'ok',
+  failed: 'danger',
 };
 
-export const state: Fields<ServiceView>['state'] = { tone: (it) => tones[it.state] };
+export const state: Fields<ServiceView>['state'] = { tone: (it) => stateTones[it.state] };
 
 export const ready: Fields<ServiceView>['ready'] = {
   text: (it) => `${it.ready}/${it.replicas}`,

@@ -1,26 +1,31 @@
 /** Command definitions for services. */
+import { apiRoles } from '../../accounts/model/roles.ts';
 import {
   choiceOption,
+  durationOption,
   group,
   leaf,
   type MusterCommand,
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
+import { idleMsMax, idleMsMin } from '../../gateway/model/idle.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import {
   defineInputs,
   definePlacementFlags,
   defineResources,
 } from '../../tasks/cli/run-commands.ts';
+import { defineComposeFlags, defineProjects } from '../compose/cli/commands.ts';
 import { serviceLimits } from '../limits.ts';
 
 const replicasRange = { min: 0, max: serviceLimits.serviceReplicasMax };
 
-/** Defines `deploy`, `forward` and `services`. */
+/** Defines `deploy`, `forward`, `services` and `projects`. */
 export function define(program: MusterCommand, run: Run): void {
   defineDeploy(program, run);
   defineForward(program, run);
+  defineProjects(program, run);
   const services = group(program, 'services', 'manage long-running services');
   const actions = () => import('./actions.ts');
 
@@ -146,11 +151,51 @@ function defineService(command: MusterCommand): void {
       '--health-start <duration>',
       'time allowed to pass the first health check (default: 2m)',
     )
+    .duration('--health-interval <duration>', 'time between health checks (default: 5s)')
+    .duration('--health-timeout <duration>', 'time allowed for one health check (default: 5s)')
+    .number(
+      '--health-retries <n>',
+      'failed checks in a row that make a replica unhealthy (default: 3)',
+      { min: 1, max: 100_000 },
+    )
+    .choice(
+      '--on-unhealthy <action>',
+      'restart an unhealthy replica (default), or only stop sending it requests',
+      ['restart', 'unready'],
+    )
+    .choice('--restart <policy>', 'when to restart a replica that exits (default: always)', [
+      'always',
+      'on-failure',
+      'no',
+    ])
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .option('-d, --detach', 'do not wait until the service is ready');
+  defineGatewayFlags(command);
   definePlacementFlags(command);
   defineResources(command);
   defineInputs(command);
+}
+
+function defineGatewayFlags(command: MusterCommand): void {
+  command
+    .optionsGroup('Gateway:')
+    .option('--auth', 'admit only signed-in users and API keys')
+    .addOption(
+      choiceOption('--auth-role <role>', 'admit only this role and higher ones', [...apiRoles]),
+    )
+    .repeated('--auth-user <name>', 'admit only this user, or an API key as key:NAME')
+    .option('--no-auth', 'admit everyone again')
+    .repeated('--domain <host>', 'a public host name; its certificate is obtained by ACME')
+    .option('--no-domain', 'remove all public host names')
+    .addOption(
+      durationOption('--idle <duration>', 'scale to zero after this long without a client', {
+        minMs: idleMsMin,
+        maxMs: idleMsMax,
+      }),
+    )
+    .option('--no-idle', 'keep the service running again')
+    .option('--sticky', 'keep each client on one replica with a cookie (sticky sessions)')
+    .option('--no-sticky', 'turn sticky sessions off again');
 }
 
 function defineDeploy(program: MusterCommand, run: Run): void {
@@ -165,10 +210,13 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       'fixed port and HTTP health check',
     ],
     ['muster deploy site --image nginx:1 --port 80', 'run a container image'],
-    ['muster deploy db --publish 5432:tcp -- ./db', 'TCP port 5432 on every node'],
+    ['muster deploy llm --port http --auth --idle 10m -- ./llm', 'sign-in, and scale to zero'],
+    ['muster deploy db --publish 5432 -- ./db', 'TCP port 5432 on every node'],
+    ['muster deploy dns --publish 53:5353/udp -- ./dns', 'UDP port 53, forwarded to port 5353'],
     ['muster deploy db --expose 5432 -- ./db', 'private: reachable with --link db:5432'],
     ['muster deploy bot --env TOKEN -- ./bot', 'a service without ports'],
     ['muster deploy -f compose.yaml', 'all services of a Compose file, or the named ones'],
+    ['muster deploy -f compose.yaml --dry-run', 'print the plan and the missing permissions'],
   ]);
   defineService(command);
   command
@@ -177,11 +225,8 @@ function defineDeploy(program: MusterCommand, run: Run): void {
       word: 'each',
       parse: (text) => parseNumber(text, replicasRange),
     })
-    .repeated('--publish <port:tcp>', 'publish a TCP port on every node, e.g. for a database')
-    .option('--sticky', 'keep each client on one replica with a cookie (sticky sessions)')
-    .option('--no-sticky', 'turn sticky sessions off again')
-    .option('--adopt', 'take over services and volumes that do not belong to this Compose project')
-    .option('-f, --file <compose>', 'deploy the services of a Compose file');
+    .repeated('--publish <ports>', 'publish on every node: [ADDRESS:]PORT[:TARGET][/udp]');
+  defineComposeFlags(command);
   command.remoteAction(
     run(async () => (await import('./actions.ts')).deploy),
     '--env-from',

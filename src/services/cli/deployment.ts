@@ -37,6 +37,7 @@ export async function untilReady(cli: Cli, client: MusterClient, first: ServiceV
     const problem = `the update failed and was rolled back: ${failure.reason}`;
     return { service, problem };
   }
+  if (state === 'failed') return { service, problem: `the service exited: ${service.reason}` };
   const summary = 'the service is not becoming ready and keeps being restarted';
   const failingText = `${summary}. See: muster services show ${name}; muster services logs ${name}`;
   const problem = state === 'failing' ? failingText : null;
@@ -44,7 +45,7 @@ export async function untilReady(cli: Cli, client: MusterClient, first: ServiceV
 }
 
 /** Waits for the service's URL. Gateways start listening only once there is a service to serve. */
-async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
+export async function withAddress(client: MusterClient, found: ServiceView): Promise<ServiceView> {
   if (found.state !== 'running' || found.url !== null) return found;
   let service = await client.request('GET /services/:id', { id: found.name });
   if (publicPortNames(service.spec ?? {}).length === 0) return found;

@@ -1,9 +1,11 @@
 /** Handlers for `muster secrets`, `volumes` and `certificates`. */
+
 import { type Cli, listing, showing } from '../../cli/cli.ts';
 import { confirm, readFileArgument, readSecret } from '../../cli/prompt.ts';
 import { viewOf, yesNo } from '../../cli/render/column.ts';
 import type { CertificateView } from '../../gateway/api.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { formatSize } from '../../lib/size.ts';
 import type { SecretView } from '../secrets/api.ts';
 import type { VolumeView } from '../volumes/api.ts';
 
@@ -66,7 +68,16 @@ const volumeView = viewOf<VolumeView>('name', {
     as: yesNo,
     tone: (it) => (it.is_reachable ? 'plain' : 'danger'),
   },
+  size_bytes: { title: 'size', as: formatSize, align: 'right' },
   used_by: { title: 'used by', value: (it) => it.used_by.join(', '), mayShrink: true },
+  backup: {
+    value: (it) => it.backup?.state ?? null,
+    tone: (it) => (['failed', 'stale'].includes(it.backup?.state ?? '') ? 'danger' : 'plain'),
+  },
+  operation: {
+    value: ({ operation }) => (operation?.state === 'running' ? operation.kind : null),
+    isDroppable: true,
+  },
   owner: {},
   created_at: [],
 });

@@ -1,5 +1,7 @@
 /** Command definitions for secrets, volumes and TLS certificates. */
+
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
+import { defineVolumeTransfers } from './volume-commands.ts';
 
 /** Defines `secrets`, `volumes` and `certificates`. */
 export function define(program: MusterCommand, run: Run): void {
@@ -26,7 +28,7 @@ export function define(program: MusterCommand, run: Run): void {
 
   const volumes = group(program, 'volumes', 'manage persistent volumes and caches');
 
-  leaf(volumes, 'list', 'list volumes and caches with their nodes', [
+  leaf(volumes, 'list', 'list volumes and caches with their nodes and sizes', [
     ['muster deploy db --volume data:/data -- ./db', 'create a volume'],
     ['muster volumes list', 'see which node holds it'],
   ]).remoteAction(run(async () => (await actions()).listVolumes));
@@ -38,6 +40,8 @@ export function define(program: MusterCommand, run: Run): void {
   ])
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).removeVolume));
+
+  defineVolumeTransfers(volumes, run);
 
   const certificates = group(program, 'certificates', 'manage TLS certificates for custom domains');
   const certificateActions = () => import('./storage-actions.ts');

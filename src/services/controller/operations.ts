@@ -1,33 +1,44 @@
 /** Handlers for the service endpoints: validation, authorisation and API views. */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
+import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
+import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
+import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
-import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
+import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
+import { checkPrivilegedAccess } from '../../tasks/controller/privileged-access.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { servicesUse } from '../../tasks/controller/spec-references.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import {
-  checkSecretProject,
   checkServiceProject,
   checkVolumeProjects,
   volumeNamesOf,
-} from '../compose/controller.ts';
-import { inProject, isSameProject } from '../compose/model/project.ts';
+} from '../compose/controller/conflicts.ts';
+import { type ComposeProject, inProject, isSameProject } from '../compose/model/project.ts';
+import {
+  checkPublishAddresses,
+  checkPublishedPorts,
+  publishedPortsOf,
+} from '../model/published-ports.ts';
 import {
   earlierVersions,
   type GroupMember,
+  gatewaySettingsOf,
   rolledBack,
   type ServiceRecord,
   type ServiceVersion,
@@ -36,7 +47,9 @@ import {
   withNewVersion,
 } from '../model/service.ts';
 import type { Volumes } from '../volumes/controller.ts';
-import { desiredReplicaCount, membersOf, publishedPortsOf, type Services } from './services.ts';
+import { checkGatewaySettings, withGatewaySettings } from './gateway-settings.ts';
+import { checkProjectAddress } from './project-routes.ts';
+import { desiredReplicaCount, membersOf, type Services } from './services.ts';
 
 /**
  * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
@@ -44,13 +57,30 @@ import { desiredReplicaCount, membersOf, publishedPortsOf, type Services } from 
  */
 export type ImageByDigest = (name: string | undefined) => Promise<string | null>;
 
+export type DeployRequest = Input<typeof endpoints.deploy>;
+
+/** The deployment of a Compose project, whose services and secrets are stored in one transaction. */
+export interface ProjectBatch {
+  readonly project: ComposeProject;
+  /** Nothing will be stored, so files need not be uploaded and images are not looked up. */
+  readonly isPlanOnly: boolean;
+  readonly externalVolumes: ReadonlySet<string>;
+  /** Whether the transaction creates the secret. */
+  isNewSecret(name: string): boolean;
+  /** The services that stay as they are, and those of the batch that are already validated. */
+  otherServices(): readonly ServiceRecord[];
+}
+
 export interface ServiceOperationsDeps {
   readonly gateways: Gateways;
+  readonly hosts: ServiceHosts;
+  readonly acme: Pick<AcmeCertificates, 'problemOf'>;
   readonly services: Services;
   readonly volumes: Pick<Volumes, 'find' | 'assign'>;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
+  stableName(): string | null;
   readonly queue: {
     readonly dispatcher: DispatcherView;
     nodes(): readonly { readonly id: string; readonly name: string }[];
@@ -94,67 +124,20 @@ export class ServiceOperations {
       return { ...(view ?? this.#view(service)), ...more };
     },
     deploy: async (request, { caller, commit }) => {
-      const { name, replicas, each_node: isEach, spec: requested, dry_run: isDryRun } = request;
-      const { project, adopt = false, sticky } = request;
-      const find = () => {
-        const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
-        const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
-        if (found) this.#deps.tasks.checkNoDisclosure(caller, found, `the service ${name}`, other);
-        if (!adopt) checkServiceProject(found, project);
-        return found;
-      };
-      // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
-      const own = structuredClone(requested as TaskSpec);
-      const spec = await this.#checked(caller, name, own, find());
-      const image = await this.#imageFor(caller, spec, spec.image, find());
-      const known = find();
-      if (!known) this.#deps.tasks.checkLinksToNewService(caller, name);
-      const next = known
-        ? this.#withSpec(known, spec, image)
-        : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
-      const routed = sticky === undefined ? next : { ...next, isSticky: sticky };
-      const service = inProject(scaled(routed, replicas, isEach), project);
-      if (!adopt) checkVolumeProjects(this.#deps, service, project);
-      rejectEachNodeVolumes(service);
-      this.#checkPublishedPorts(service);
-      if (isDryRun) return this.#view(service);
-      const { volumes } = this.#deps;
-      const owned = volumeNamesOf(service).filter(
-        (volume) => adopt || isSameProject(project, volumes.find(volume)?.project),
-      );
-      return await this.#store(service, { caller, commit }, volumes.assign(owned, project));
+      const { service, related } = (await this.prepare(request, caller))();
+      if (request.dry_run) return this.#view(service);
+      await this.#deps.services.save(service, commit, related);
+      return this.#view(service);
     },
-    checkProject: ({ project, services: requested, secrets = [], adopt = false }, { caller }) => {
-      const { services, tasks } = this.#deps;
-      const planned = requested.map(({ name, spec: own, replicas }) => {
-        const known = services.find(name) && this.#findAuthorised(caller, name);
-        // The request type is a read-only TaskSpec, as in `deploy`.
-        const spec: TaskSpec = { ...(own as TaskSpec), name, lifetime: 'service' };
-        // Do not check the secrets. A Compose deployment creates them after this check, so they may
-        // not exist yet.
-        this.#checkReferences(caller, { ...spec, secrets: {} }, known);
-        if (!known) tasks.checkLinksToNewService(caller, name);
-        return { name, spec, known, replicas: replicas ?? known?.replicas ?? 1 };
-      });
-      if (adopt) return {};
-      for (const service of planned) {
-        checkServiceProject(service.known, project);
-        checkVolumeProjects(this.#deps, service, project);
-      }
-      for (const name of secrets) checkSecretProject(services.all, name, project);
-      return {};
-    },
-    update: async ({ id, change }, { caller, commit }) => {
+    update: async ({ id, change = {}, ...settings }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
       // The request type is read-only, so a deep copy is safe to treat as mutable.
       const merged = mergedSpec(service.spec, structuredClone(change as Partial<TaskSpec>));
       const spec = await this.#checked(caller, service.name, merged, service);
       // Keep the pinned digest unless the change specifies an image.
       const image = await this.#imageFor(caller, spec, change.image, service);
-      return await this.#save(this.#withSpec(this.#findAuthorised(caller, id), spec, image), {
-        caller,
-        commit,
-      });
+      const next = this.#withSpec(this.#findAuthorised(caller, id), spec, image);
+      return await this.#save(withGatewaySettings(next, settings), { caller, commit });
     },
     scale: async ({ id, replicas, each_node: isEach }, { caller, commit }) =>
       await this.#save(scaled(this.#findAuthorised(caller, id), replicas, isEach), {
@@ -192,14 +175,71 @@ export class ServiceOperations {
       const service = this.#findAuthorised(caller, id);
       // Start at least one replica, because the service may have been stopped by scaling it to 0.
       const replicas = Math.max(1, service.replicas);
-      return await this.#save({ ...service, replicas, isStopped: false }, { caller, commit });
+      return await this.#save(
+        { ...service, replicas, isStopped: false, exits: [] },
+        { caller, commit },
+      );
     },
     remove: async ({ id }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
       await this.#deps.services.remove(service, commit);
-      return this.#view({ ...service, isStopped: true });
+      return this.#view({ ...service, isStopped: true, isAsleep: false });
     },
   };
+
+  /**
+   * Does the asynchronous part of a deploy. The returned function completes the validation and returns the
+   * record to store, so the caller must commit its result without awaiting anything first.
+   */
+  async prepare(request: DeployRequest, caller: AuthenticatedCaller, batch?: ProjectBatch) {
+    const { name, replicas, each_node: isEach, spec: requested, adopt = false } = request;
+    const project = batch?.project;
+    const find = () => {
+      const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
+      const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
+      if (found) this.#deps.tasks.checkNoDisclosure(caller, found, `the service ${name}`, other);
+      if (!adopt) checkServiceProject(found, project);
+      return found;
+    };
+    // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
+    const own = structuredClone(requested as TaskSpec);
+    const spec = await this.#checked(caller, name, own, find(), batch);
+    const image = batch?.isPlanOnly ? null : await this.#deps.imageByDigest(spec.image);
+    return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
+      const known = find();
+      // A secret can change owner during the registry request.
+      this.#checkReferences(caller, spec, known, batch);
+      if (!known) this.#deps.tasks.checkLinksToNewService(caller, name);
+      const next = known
+        ? this.#withSpec(known, spec, image)
+        : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
+      const routed = { ...withGatewaySettings(next, request), isAsleep: false };
+      const { member: _, ...service } = inProject(scaled(routed, replicas, isEach), project);
+      if (!adopt) checkVolumeProjects(this.#deps, service, project, batch?.externalVolumes);
+      this.#checkRecord(caller, service, batch);
+      const { volumes } = this.#deps;
+      const owned = volumeNamesOf(service).filter(
+        (volume) =>
+          !batch?.externalVolumes.has(volume) &&
+          (adopt || isSameProject(project, volumes.find(volume)?.project)),
+      );
+      return { service, related: volumes.assign(owned, project) };
+    };
+  }
+
+  /** Throws unless the caller may start the service, whose checks were skipped while it was stopped. */
+  checkStart(caller: AuthenticatedCaller, service: ServiceRecord): void {
+    this.#checkRecord(caller, { ...service, isStopped: false });
+  }
+
+  /** Builds the views of services, each with its replicas. */
+  async detailedViews(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
+    const views = await this.#viewsWithPorts(services);
+    return services.map((service, at) => ({
+      ...(views[at] ?? this.#view(service)),
+      tasks: this.#replicas(service),
+    }));
+  }
 
   /**
    * Validates and authorises a spec, and returns it as a service spec.
@@ -210,14 +250,16 @@ export class ServiceOperations {
     name: string,
     requested: TaskSpec,
     known: ServiceRecord | undefined,
+    batch?: ProjectBatch,
   ): Promise<TaskSpec> {
     const spec: TaskSpec = { ...requested, name, lifetime: 'service' };
-    await this.#deps.tasks.check(spec);
-    this.#checkReferences(caller, spec, known);
+    if (!batch?.isPlanOnly) await this.#deps.tasks.check(spec);
+    this.#checkReferences(caller, spec, known, batch);
     const alreadyPublished =
-      known === undefined ? [] : publishedPortsOf(known.spec).map(({ port }) => port);
+      known === undefined ? [] : publishedPortsOf(known.spec).map(publishedPortKey);
     const privileged = publishedPortsOf(spec).find(
-      ({ port }) => port < firstUnprivilegedPort && !alreadyPublished.includes(port),
+      (one) =>
+        one.port < firstUnprivilegedPort && !alreadyPublished.includes(publishedPortKey(one)),
     );
     if (privileged !== undefined && !hasRole(caller.principal.role, 'operator')) {
       throw privilegedPort(privileged.port);
@@ -249,9 +291,14 @@ export class ServiceOperations {
     caller: AuthenticatedCaller,
     spec: TaskSpec,
     service: ServiceRecord | undefined,
+    batch?: ProjectBatch,
   ): void {
     const known = service && this.#deps.services.find(service.name);
-    this.#deps.tasks.checkSpecAccess(caller, spec, service, (kind, name) => {
+    const existing = Object.entries(spec.secrets ?? {}).filter(
+      ([name]) => !batch?.isNewSecret(name),
+    );
+    const checked = { ...spec, secrets: Object.fromEntries(existing) };
+    this.#deps.tasks.checkSpecAccess(caller, checked, service, (kind, name) => {
       return known !== undefined && servicesUse[kind](known, name);
     });
   }
@@ -290,7 +337,10 @@ export class ServiceOperations {
     const { services, queue, clock } = this.#deps;
     checkOwnerQuota('services', services.all, owner, gatewayLimits.servicesMax);
     if (queue.nodes().some((node) => node.name === name)) throw namedLikeNode(name);
-    const why = reservedNames.get(name);
+    const why =
+      name === this.#deps.stableName()
+        ? `${name}.local resolves to the cluster's leader`
+        : reservedNames.get(name);
     if (why !== undefined) throw reservedName(name, why);
     queue.checkSatisfiable(version.spec, owner);
     const about = { id: services.newId(), name, owner, createdAt: clock.wallNow(), replicas: 1 };
@@ -299,55 +349,48 @@ export class ServiceOperations {
   }
 
   /** Stores a change that leaves the service in its current Compose project. */
-  async #save(service: ServiceRecord, call: Pick<Call, 'caller' | 'commit'>): Promise<ServiceView> {
-    checkVolumeProjects(this.#deps, service, service.project);
-    return await this.#store(service, call);
-  }
-
-  async #store(
+  async #save(
     service: ServiceRecord,
     { caller, commit }: Pick<Call, 'caller' | 'commit'>,
-    related: readonly Step[] = [],
   ): Promise<ServiceView> {
+    checkVolumeProjects(this.#deps, service, service.project);
+    this.#checkRecord(caller, service);
+    const awake = { ...service, isAsleep: false };
+    await this.#deps.services.save(awake, commit);
+    return this.#view(awake);
+  }
+
+  /** The checks that every change to a service must pass. */
+  #checkRecord(caller: AuthenticatedCaller, service: ServiceRecord, batch?: ProjectBatch): void {
     rejectEachNodeVolumes(service);
+    if (!service.isStopped && service.replicas > 0) checkPrivilegedAccess(caller, service.spec);
     if (!service.isStopped && service.replicas > 0)
       this.#deps.tasks.checkLinks(caller, service.spec);
     if (service.spec.volumes !== undefined && !service.isStopped) {
       for (let number = 2; number <= service.replicas; number++)
-        this.#checkReferences(caller, specForReplicaNumber(service.spec, number), service);
+        this.#checkReferences(caller, specForReplicaNumber(service.spec, number), service, batch);
     }
-    this.#checkPublishedPorts(service);
-    await this.#deps.services.save(service, commit, related);
-    return this.#view(service);
+    const others = batch?.otherServices() ?? this.#deps.services.all;
+    this.#checkPublishedPorts(service, others);
+    const stored = this.#deps.services.find(service.name);
+    checkGatewaySettings(caller, service, batch && stored ? [stored, ...others] : others);
   }
 
-  /**
-   * Throws if a published port is already in use, or if the cluster has too many published ports.
-   */
-  #checkPublishedPorts({ name, spec }: ServiceRecord): void {
-    const own = publishedPortsOf(spec).map(({ port }) => port);
-    if (own.length === 0) return;
-    const others = this.#deps.services.all.filter((other) => other.name !== name);
-    const taken = others.flatMap((other) =>
-      publishedPortsOf(other.spec).map(({ port }) => ({ port, by: other.name })),
+  /** Throws if the service's published ports or project address conflict with those of another service. */
+  #checkPublishedPorts(service: ServiceRecord, all: readonly ServiceRecord[]): void {
+    const { services, queue } = this.#deps;
+    const others = all.filter((other) => other.name !== service.name);
+    checkPublishedPorts(service.spec, others);
+    checkProjectAddress(service, others);
+    const known = services.find(service.name);
+    if (known?.spec === service.spec) return;
+    const interfaces = [...queue.dispatcher.nodes()].flatMap(
+      ({ registration }) => registration?.hardware_specs.network_interfaces ?? [],
     );
-    const duplicate = own.find((port, at) => own.indexOf(port) !== at);
-    const conflict = taken.find(({ port }) => own.includes(port));
-    if (conflict !== undefined || duplicate !== undefined) {
-      throw new MusterError(
-        'CONFLICT',
-        `port ${conflict?.port ?? duplicate} is already published`,
-        {
-          details: `the port forwards to ${conflict?.by ?? 'another port of this service'}`,
-          suggestion: 'publish a different port',
-        },
-      );
-    }
-    if (own.length + taken.length > gatewayLimits.publishedPortsMax) {
-      throw new MusterError('RESOURCE_EXHAUSTED', 'too many published ports', {
-        details: `the limit is ${gatewayLimits.publishedPortsMax}`,
-      });
-    }
+    checkPublishAddresses(
+      service.spec,
+      interfaces.map(({ address }) => address),
+    );
   }
 
   /**
@@ -356,11 +399,11 @@ export class ServiceOperations {
    */
   async #viewsWithPorts(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
     const isPublished = services.some(({ spec }) => publishedPortsOf(spec).length > 0);
-    const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<number, string>();
+    const taken = isPublished ? await this.#deps.gateways.takenPorts() : new Map<string, string>();
     return services.map((service) => {
       const view = this.#view(service);
       const [problem = null] = publishedPortsOf(service.spec).flatMap(
-        ({ port }) => taken.get(port) ?? [],
+        (port) => taken.get(portText(port)) ?? [],
       );
       return { ...view, reason: view.reason ?? problem };
     });
@@ -370,13 +413,25 @@ export class ServiceOperations {
     const { dispatcher } = this.#deps.queue;
     const { failure, spec } = service;
     const replicas = desiredReplicaCount(service, dispatcher);
+    const { hosts, acme } = this.#deps;
+    const settings = gatewaySettingsOf(service);
+    const named = publicPortNames(spec).length > 0 ? { name: service.name, ...settings } : null;
+    const problems = named
+      ? hosts.publicNames(named).flatMap((it) => acme.problemOf(it) ?? [])
+      : [];
+    const status = stateOf({ ...service, replicas }, this.#members(service));
+    const isPending = status.state === 'starting' || status.state === 'updating';
+    const waitReason = isPending
+      ? this.#deps.services.waitReason(service, dispatcher, this.#now())
+      : null;
     return {
       name: service.name,
-      ...stateOf({ ...service, replicas }, this.#members(service)),
+      ...status,
+      reason: waitReason ?? status.reason ?? problems[0] ?? null,
       replicas,
       each_node: service.isEach ?? false,
-      sticky: service.isSticky ?? false,
-      url: urlOf(service, dispatcher),
+      ...settings,
+      url: named && hosts.urlOf(named),
       private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
         port.private ? String(port.number ?? name) : [],
       ),
@@ -396,7 +451,16 @@ export class ServiceOperations {
 
   #replicas(service: ServiceRecord): NonNullable<ServiceView['tasks']> {
     const { dispatcher } = this.#deps.queue;
-    return this.#members(service).map((member) => ({
+    const exited = (service.exits ?? []).map(({ taskId, nodeId, problem }) => ({
+      id: taskId,
+      version: service.generation,
+      state: problem === null ? ('completed' as const) : ('failed' as const),
+      is_ready: false,
+      node: dispatcher.node(nodeId ?? '')?.name ?? null,
+      restarts: 0,
+      reason: problem,
+    }));
+    const active = this.#members(service).map((member) => ({
       id: member.taskId,
       version: member.generation,
       state: member.state,
@@ -405,15 +469,20 @@ export class ServiceOperations {
       restarts: member.failures,
       reason: member.reason,
     }));
+    return [...active, ...exited];
+  }
+
+  #now() {
+    const { clock } = this.#deps;
+    return { nowMs: clock.now(), wallMs: clock.wallNow() };
   }
 
   /**
    * The service's replicas. For a queued replica, `reason` explains why it has not been scheduled.
    */
   #members({ id }: ServiceRecord): readonly GroupMember[] {
-    const { queue, clock } = this.#deps;
-    const { dispatcher } = queue;
-    const moment = { nowMs: clock.now(), wallMs: clock.wallNow() };
+    const { dispatcher } = this.#deps.queue;
+    const moment = this.#now();
     return membersOf(dispatcher, id, moment).map((member) => {
       const task = member.state === 'queued' ? dispatcher.task(member.taskId) : undefined;
       return task === undefined
@@ -428,7 +497,7 @@ export class ServiceOperations {
  */
 function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
   const tables = [
-    ...(['env', 'secrets', 'volumes', 'resources', 'requirements', 'limits', 'health'] as const),
+    ...(['env', 'secrets', 'resources', 'requirements', 'limits', 'health', 'container'] as const),
   ];
   // HTTP and command health checks are mutually exclusive, so setting either one clears the other.
   const replacesProbe = change.health?.http !== undefined || change.health?.command !== undefined;
@@ -436,27 +505,17 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
   if (replacesProbe) {
     delete health.http;
     delete health.command;
+    delete health.disable;
   }
   const known = { ...spec, health };
   const merged = tables.flatMap((name) => {
     const value = change[name];
     return value === undefined ? [] : [[name, { ...known[name], ...value }] as const];
   });
-  return { ...spec, ...change, ...Object.fromEntries(merged) };
-}
-
-/**
- * The service's public URL, with the lowest gateway port in the cluster (normally 443). Null if the
- * service has no public port or no node runs a gateway.
- */
-function urlOf({ name, spec }: ServiceRecord, tasks: DispatcherView): string | null {
-  if (publicPortNames(spec).length === 0) return null;
-  const ports = [...tasks.nodes()]
-    .filter(({ isUntrusted }) => !isUntrusted)
-    .flatMap(({ registration }) => registration?.gateway_port ?? []);
-  if (ports.length === 0) return null;
-  const port = Math.min(...ports);
-  return `https://${name}.local${port === 443 ? '' : `:${port}`}`;
+  const changedNames = mountedVolumesOf(change);
+  const kept = volumesOf(spec).filter(({ name }) => !changedNames.includes(name));
+  const volumes = change.volumes && { volumes: [...kept, ...volumesOf(change)] };
+  return { ...spec, ...change, ...Object.fromEntries(merged), ...volumes };
 }
 
 /**
@@ -471,11 +530,11 @@ function scaled(service: ServiceRecord, replicas?: number, eachNode?: boolean): 
   const { spec, image = null } = service;
   const next = isEach === wasEach ? service : withNewVersion(service, spec, image);
   const count = isEach ? Math.max(1, service.replicas) : (replicas ?? service.replicas);
-  return { ...next, replicas: count, isEach, isStopped: false };
+  return { ...next, replicas: count, isEach, isStopped: false, exits: [] };
 }
 
 function rejectEachNodeVolumes({ spec, isEach }: ServiceRecord): void {
-  const [name] = Object.keys(spec.volumes ?? {});
+  const [name] = mountedVolumesOf(spec);
   if (name === undefined || !isEach) return;
   throw new MusterError('INVALID_ARGUMENT', 'a service that runs on each node cannot use volumes', {
     details: `the volume ${name} is stored on a single node`,

@@ -29,19 +29,38 @@ import type {
 } from '../../tasks/controller/reconciler.ts';
 import { describeExit } from '../../tasks/model/outcome.ts';
 import { place } from '../../tasks/model/placement/place.ts';
+import { freeMemory } from '../../tasks/model/placement/rules.ts';
 import { pinned, pinOf } from '../../tasks/model/placement/selector.ts';
 import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
-import { isPrivatePort, linkedPortName, publicPortNames } from '../../tasks/model/port-spec.ts';
+import {
+  isPrivatePort,
+  linkedPortName,
+  publicPortNames,
+  reportsReadiness,
+} from '../../tasks/model/port-spec.ts';
+import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.ts';
 import { mayRunElsewhere } from '../../tasks/model/scheduler/after-attempt.ts';
 import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { blobsOf, hostMountsOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
+import {
+  coordinate,
+  isTiedToNode,
+  mayRollBack,
+  unmetDependency,
+} from '../compose/model/coordination.ts';
+import type { ProjectRecord } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
+import { IdleTimers } from '../model/idle-timers.ts';
+import { isRoutedPort, publishedPortsOf } from '../model/published-ports.ts';
 import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
 import {
+  dataNodeOf,
   type GroupMember,
+  gatewaySettingsOf,
   type ReplicaSlots,
   reconcile,
   reconcileEach,
@@ -53,6 +72,7 @@ import {
   type ServiceRecord,
   specForReplicaNumber,
 } from '../model/service.ts';
+import { projectRoutesOf, replicaEquivalents } from './project-routes.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */
 const queueFullRetryMs = 10_000;
@@ -76,12 +96,16 @@ export interface ServicesDeps {
 export class Services implements Reconciler {
   readonly #deps: ServicesDeps;
   readonly #services = new Collection<ServiceRecord>('services');
+  readonly #projects = new Collection<ProjectRecord>('projects');
   /**
    * When to reconcile each service even if its tasks have not changed: monotonic ms by group id.
    */
   readonly #due = new Map<string, number>();
   /** By group id. */
   readonly #rebalancers = new Map<string, Rebalancer>();
+  readonly #idleTimers = new IdleTimers();
+  /** Entries for `#due` that are added at the end of the current iteration. */
+  readonly #again = new Map<string, number>();
   #routes: ServiceRoutes | null = null;
   #startedMs = 0;
 
@@ -92,6 +116,7 @@ export class Services implements Reconciler {
   async start(): Promise<void> {
     this.#startedMs = this.#deps.clock.now();
     await this.#services.load(this.#deps.store);
+    await this.#projects.load(this.#deps.store);
     for (const service of this.all) this.#due.set(service.id, 0);
   }
 
@@ -101,6 +126,59 @@ export class Services implements Reconciler {
 
   find(name: string): ServiceRecord | undefined {
     return this.#services.get(name);
+  }
+
+  /** The services that have a gateway route, with their gateway settings. */
+  get routed() {
+    return this.all
+      .filter(({ spec }) => publicPortNames(spec).length > 0)
+      .map((service) => ({ id: service.id, name: service.name, ...gatewaySettingsOf(service) }));
+  }
+
+  /** Restarts the idle timeout of a service, and wakes it if it sleeps. */
+  markUsed(name: string): void {
+    const service = this.find(name);
+    if (service === undefined || gatewaySettingsOf(service).idle_ms === null) return;
+    this.#idleTimers.markUsed(service.id, this.#deps.clock.now());
+    this.#scheduleReconcile(service);
+  }
+
+  get projects(): readonly ProjectRecord[] {
+    return this.#projects.all().map(([, project]) => project);
+  }
+
+  findProject(name: string): ProjectRecord | undefined {
+    return this.#projects.get(name);
+  }
+
+  /** The services of a project, oldest first. */
+  inProject(name: string): readonly ServiceRecord[] {
+    return this.all.filter(({ project }) => project?.name === name);
+  }
+
+  /**
+   * Stores a project and changes to its services in one transaction.
+   * @param project Null removes the project.
+   */
+  async saveProject(
+    name: string,
+    project: ProjectRecord | null,
+    changes: {
+      readonly saved?: readonly ServiceRecord[];
+      readonly removed?: readonly ServiceRecord[];
+      readonly related?: readonly Step[];
+    },
+    commit: AuditedCommit,
+  ): Promise<void> {
+    const { saved = [], removed = [], related = [] } = changes;
+    const steps = [
+      project === null ? this.#projects.delete(name) : this.#projects.put(name, project),
+      ...removed.map((service) => this.#services.delete(service.name)),
+      ...saved.map((service) => this.#services.put(service.name, service)),
+      ...related,
+    ];
+    await commit.commit(this.#deps.store, [], steps);
+    for (const service of [...removed, ...saved]) this.#scheduleReconcile(service);
   }
 
   /** The routes to send to a node when it connects. Null until the first reconciliation. */
@@ -116,7 +194,7 @@ export class Services implements Reconciler {
       // quota.
       ...service.earlier.slice(0, versionsWithFiles),
     ]);
-    return versions.flatMap(({ spec }) => (spec.inputs ?? []).map(({ sha256 }) => sha256));
+    return versions.flatMap(({ spec }) => blobsOf(spec).map(({ sha256 }) => sha256));
   }
 
   /**
@@ -157,7 +235,25 @@ export class Services implements Reconciler {
     if (due.size === 0 && changedGroups.size === 0 && !isFleetChanged) return noChanges;
     const result: ReconcileResult = { start: [], stop: [], steps: [] };
     const byId = new Map(this.all.map((service) => [service.id, service]));
-    const groupIds = isFleetChanged ? byId.keys() : new Set([...due, ...changedGroups]);
+    const groupIds = new Set([...(isFleetChanged ? byId.keys() : []), ...due, ...changedGroups]);
+    // The services of a project wait for each other, so a change to one concerns them all.
+    const projects = new Set([...groupIds].flatMap((id) => byId.get(id)?.project?.name ?? []));
+    for (const { id, project } of byId.values())
+      if (projects.has(project?.name ?? '')) groupIds.add(id);
+    const hasPolicy = (id: string) => {
+      const service = byId.get(id);
+      return service !== undefined && (service.spec.restart ?? 'always') !== 'always';
+    };
+    for (const task of [...groupIds].some(hasPolicy) ? tasks.justEnded() : []) {
+      const service = byId.get(task.group?.id ?? '');
+      const next = service && withExit(service, task);
+      if (next === undefined) continue;
+      byId.set(next.id, next);
+      result.steps.push(this.#services.put(next.name, next));
+      // Dependants see the stored record, so they proceed in the next iteration.
+      this.#again.set(next.id, 0);
+    }
+    for (const name of projects) this.#moveIfStranded(at, tasks, name, result);
     for (const id of groupIds) {
       // Skip job arrays. Only services have ids of 16 hex digits.
       if (!/^[0-9a-f]{16}$/.test(id)) continue;
@@ -166,8 +262,67 @@ export class Services implements Reconciler {
       if (service) this.#reconcileOne(at, tasks, service, places, result);
       else this.#stopReplicas(tasks, id, result);
     }
+    for (const [id, atMs] of this.#again)
+      this.#due.set(id, Math.min(atMs, this.#due.get(id) ?? atMs));
+    this.#again.clear();
     this.#route(at, tasks);
     return result;
+  }
+
+  /** Moves a project to another node if its own node is unavailable and holds none of its data. */
+  #moveIfStranded(at: Moment, tasks: Dispatcher, name: string, out: ReconcileResult): void {
+    const project = this.findProject(name);
+    const together = this.inProject(name).filter(({ member }) => member?.isColocated);
+    const [first] = together;
+    if (!project?.nodeId || first === undefined || together.some(({ spec }) => isTiedToNode(spec)))
+      return;
+    const home = tasks.node(project.nodeId);
+    const replicas = together
+      .flatMap(({ id }) => tasks.membersOf(id))
+      .filter(({ isPlaced }) => isPlaced);
+    const isLeaving =
+      home === undefined || home.removed || home.draining || home.closedReason !== null;
+    if (!isLeaving) {
+      if (home.online && !replicas.some(({ isUnreachable }) => isUnreachable)) return;
+      const graceEndMs = this.#startedMs + defaultTiming.reconnectMs;
+      // After a restart of the controller, give the node time to connect.
+      if (replicas.length === 0 && at.nowMs < graceEndMs)
+        return void this.#again.set(first.id, graceEndMs);
+      if (!replicas.every(({ isUnreachable }) => isUnreachable)) return;
+    }
+    const eligible = together.map(({ spec, owner }) => openNodesFor(spec, owner, tasks));
+    const [next] = (eligible[0] ?? [])
+      .filter((node) => node !== home && eligible.every((nodes) => nodes.includes(node)))
+      .toSorted((a, b) => freeMemory(b) - freeMemory(a));
+    if (next === undefined) return;
+    out.steps.push(this.#projects.put(name, { ...project, nodeId: next.id }));
+    this.#again.set(first.id, 0);
+  }
+
+  /** Why the service may not start a replica yet, or null if it may. */
+  waitReason(service: ServiceRecord, tasks: DispatcherView, at: Moment): string | null {
+    return unmetDependency(service, (name) => {
+      const other = this.find(name);
+      if (other === undefined || other.project?.name !== service.project?.name) return undefined;
+      return { service: other, members: this.#membersOf(other, tasks, at) };
+    });
+  }
+
+  /** The node of the service's project, or null if the service may run anywhere. */
+  #homeOf({ member, project }: ServiceRecord): string | null {
+    return (member?.isColocated && this.findProject(project?.name ?? '')?.nodeId) || null;
+  }
+
+  #membersOf(service: ServiceRecord, tasks: DispatcherView, at: Moment): readonly GroupMember[] {
+    const home = this.#homeOf(service);
+    const members = membersOf(tasks, service.id, at);
+    // The replicas of a project move only together.
+    return home === null
+      ? members
+      : members.map((member) => {
+          const pin = pinOf(tasks.task(member.taskId)?.spec ?? service.spec);
+          return { ...member, mustMove: pin !== home };
+        });
   }
 
   #reconcileOne(
@@ -182,11 +337,29 @@ export class Services implements Reconciler {
       this.#due.set(id, this.#startedMs + defaultTiming.reconnectMs);
       return;
     }
-    const isUpdating = !isProven && earlier.length > 0;
-    const isExclusive = service.spec.volumes !== undefined;
-    const shape = { ...service, replicas: isStopped ? 0 : replicas, isUpdating, isExclusive };
-    const members = membersOf(tasks, id, at).map((member) => {
-      if (service.isEach || !isExclusive) return member;
+    const hasReady = tasks.membersOf(id).some((task) => isUsable(task, at.wallMs));
+    const { isAsleep, checkAfterMs } = this.#idleTimers.decide(service, hasReady, at.nowMs);
+    if (isAsleep !== (service.isAsleep ?? false)) {
+      const next = { ...service, isAsleep };
+      out.steps.push(this.#services.put(next.name, next));
+      return this.#reconcileOne(at, tasks, next, inQueue, out);
+    }
+    const observed = this.#membersOf(service, tasks, at);
+    const isUpdating = !isProven && earlier.length > 0 && mayRollBack(service, observed);
+    const hasVolumes = writtenVolumesOf(service.spec).length > 0;
+    // The only writer of a shared directory must stop before its replacement starts.
+    const isWriter = hostMountsOf(service.spec).some(({ writable }) => writable);
+    const isExclusive = hasVolumes || (isWriter && (replicas <= 1 || service.isEach === true));
+    const shape = {
+      ...service,
+      replicas: isStopped || isAsleep ? 0 : replicas,
+      isUpdating,
+      isExclusive,
+    };
+    const { exits = [] } = service;
+    const crash = exits.find(({ problem }) => problem !== null)?.problem ?? null;
+    const members = observed.map((member) => {
+      if (service.isEach || !hasVolumes) return member;
       const spec = tasks.task(member.taskId)?.spec ?? service.spec;
       const number = replicaNumberOf(service, spec);
       const hasEligibleNode =
@@ -196,28 +369,58 @@ export class Services implements Reconciler {
     const places = service.isEach
       ? placesOf(service, tasks)
       : { here: Array.from({ length: shape.replicas }, (_, index) => String(index + 1)), away: [] };
-    const each = service.isEach || isExclusive ? reconcileEach(shape, places, members) : null;
+    const each = service.isEach || hasVolumes ? reconcileEach(shape, places, members) : null;
     const spread = each ? null : this.#rebalance(at, tasks, service, members);
     const steps = each ?? { ...reconcile(shape, spread?.members ?? members), startOn: null };
-    if (steps.failure !== null) {
-      const old = rolledBack(service, steps.failure, at.wallMs);
+    const failure = steps.failure ?? (isUpdating ? crash : null);
+    if (failure !== null) {
+      const old = rolledBack(service, failure, at.wallMs);
       out.steps.push(this.#services.put(old.name, old));
       return this.#reconcileOne(at, tasks, old, inQueue, out);
     }
     const reconcileAfterMs = Math.min(
       steps.reconcileAfterMs,
+      checkAfterMs,
       spread?.checkAfterMs ?? Infinity,
       nextReadyInMs(tasks, id, at),
     );
     if (Number.isFinite(reconcileAfterMs)) this.#due.set(id, at.nowMs + reconcileAfterMs);
-    if (steps.isSettled && !isProven && shape.replicas > 0) {
+    const running = members.find((member) => member.state === 'running');
+    const placedOn = running && tasks.task(running.taskId)?.nodeId;
+    const projectNode = this.#homeOf(service);
+    const dataNode = projectNode === null ? dataNodeOf(service, placedOn ?? undefined) : undefined;
+    const isNewlyProven = steps.isSettled && !isProven && shape.replicas > 0;
+    if (isNewlyProven || dataNode !== service.dataNode) {
+      const { dataNode: _earlier, ...rest } = service;
+      const proof = isNewlyProven && { isProven: true, provenAt: at.wallMs };
       out.steps.push(
-        this.#services.put(service.name, { ...service, isProven: true, provenAt: at.wallMs }),
+        this.#services.put(service.name, { ...rest, ...proof, ...(dataNode && { dataNode }) }),
       );
     }
     const group = { id, generation: service.generation };
-    const homes = steps.startOn ?? Array.from({ length: steps.start }, () => undefined);
-    const spec = replicaSpec(service);
+    const open =
+      steps.startOn !== null
+        ? steps.startOn.filter((slot) => !exits.some((exit) => exit.slot === slot))
+        : Array.from({ length: Math.max(0, steps.start - exits.length) }, () => undefined);
+    const { mayStart, stop } = service.member
+      ? coordinate(service, members, steps.stop, {
+          isWaiting: this.waitReason(service, tasks, at) !== null,
+          wasLost: (taskId) => (tasks.task(taskId)?.losses ?? 0) > 0,
+          hasStoppingDependants: () =>
+            this.inProject(service.project?.name ?? '').some(
+              (other) =>
+                other.isStopped &&
+                other.member?.dependsOn.some(({ name }) => name === service.name) &&
+                tasks.membersOf(other.id).some(({ isUnreachable }) => !isUnreachable),
+            ),
+        })
+      : { mayStart: true, stop: steps.stop };
+    const homes = mayStart ? open : [];
+    const unpinned = replicaSpec(service);
+    const spec =
+      projectNode === null
+        ? unpinned
+        : { ...unpinned, requirements: pinned(unpinned, projectNode) };
     // Replicas may fill the task queue to twice its normal limits, so that a queue full of
     // submitted tasks does not block them. A service's first replica is always admitted.
     const admitted = inQueue.take(owner, spec, homes.length, 2);
@@ -227,12 +430,17 @@ export class Services implements Reconciler {
       const pin = service.isEach && home !== undefined && { requirements: pinned(spec, home) };
       const wanted = service.isEach
         ? { ...spec, ...pin }
-        : specForReplicaNumber(spec, Number(home ?? 1));
+        : {
+            ...specForReplicaNumber(spec, Number(home ?? 1)),
+            ...(dataNode && { requirements: pinned(spec, dataNode.nodeId) }),
+          };
       out.start.push({ owner, spec: wanted, group });
     }
     const reason =
-      shape.replicas === 0 ? 'the service was stopped' : 'the replica is no longer needed';
-    for (const taskId of steps.stop) out.stop.push({ taskId, reason });
+      shape.replicas > 0
+        ? 'the replica is no longer needed'
+        : `the service was ${isAsleep ? 'idle' : 'stopped'}`;
+    for (const taskId of stop) out.stop.push({ taskId, reason });
   }
 
   /** Marks a replica that should move to an emptier node. Returns null if the service is not spread. */
@@ -243,7 +451,8 @@ export class Services implements Reconciler {
     members: readonly GroupMember[],
   ) {
     const { id, spec, isProven, isStopped, replicas } = service;
-    if (!isProven || isStopped || replicas < 2 || spec.placement === 'pack') {
+    const isTogether = spec.placement === 'pack' || service.member?.isColocated === true;
+    if (!isProven || isStopped || service.isAsleep || replicas < 2 || isTogether) {
       this.#rebalancers.delete(id);
       return null;
     }
@@ -263,13 +472,14 @@ export class Services implements Reconciler {
       if (needsSubstitute(tasks, task)) return true;
       const { record, isPlaced, readiness } = task;
       const isRegistered = tasks.node(record.nodeId ?? '')?.registration != null;
-      const needsReadiness = record.state === 'running' && record.spec.ports !== undefined;
+      const needsReadiness = record.state === 'running' && reportsReadiness(record.spec);
       return !isPlaced || (isRegistered && (!needsReadiness || readiness !== null));
     });
   }
 
   #stopReplicas(tasks: Dispatcher, groupId: string, { stop }: ReconcileResult): void {
     this.#rebalancers.delete(groupId);
+    this.#idleTimers.forget(groupId);
     for (const { record } of tasks.membersOf(groupId)) {
       if (record.cancelReason !== null) continue;
       stop.push({ taskId: record.id, reason: 'the service was removed' });
@@ -279,13 +489,21 @@ export class Services implements Reconciler {
   /** Rebuilds the routing table and publishes it if it has changed. */
   #route(at: Moment, tasks: Dispatcher): void {
     const services = this.all.filter(({ spec }) => spec.ports !== undefined);
-    const pending = services.flatMap(({ id, name }) =>
+    const routed = this.all.filter(
+      ({ spec }) => (spec.ports ?? spec.project_network) !== undefined,
+    );
+    const pending = routed.flatMap(({ id, name }) =>
       this.#hasReplicaReports(at, tasks, id) ? [] : [name],
     );
-    let left: number = serviceLimits.routedReplicasMax;
+    const projects = projectRoutesOf(this.all, tasks, (nodeId) => this.#gatewayOf(tasks, nodeId));
+    const settings = services.flatMap(({ gateway }) => gateway ?? []);
+    let left = serviceLimits.routedReplicasMax - replicaEquivalents([...projects, ...settings]);
+    const idle: NonNullable<ServiceRoutes['idle']> = [];
     const routes: ServiceRoute[] = [];
     const links: LinkRoute[] = [];
-    for (const { id, name, spec, isStopped, isSticky, replicas: wanted } of services) {
+    for (const service of services) {
+      const { id, name, spec, isStopped, replicas: wanted } = service;
+      const { sticky, auth, domains, idle_ms: idleMs } = gatewaySettingsOf(service);
       const serving = routableReplicas(tasks, id);
       // Look up the port name in each replica's own spec. During a rolling update, that spec can
       // differ from the current spec of the service.
@@ -297,20 +515,40 @@ export class Services implements Reconciler {
         return replicas;
       };
       const stopped = (isStopped || wanted === 0) && { is_stopped: true };
+      if (idleMs !== null && !stopped) idle.push({ name, timeout_ms: idleMs });
       if (publicPortNames(spec).length > 0) {
         const replicas = replicasAt((replica) => gatewayPortName(spec, replica));
-        routes.push({ name, replicas, ...stopped, ...(isSticky && { is_sticky: true }) });
+        routes.push({
+          name,
+          replicas,
+          ...stopped,
+          ...(sticky && { is_sticky: true }),
+          ...(auth && { auth: { service_id: id, rule: auth } }),
+          ...(domains.length > 0 && { domains }),
+        });
       }
-      for (const { name: portName, port } of publishedPortsOf(spec)) {
-        const replicas = replicasAt((it) => (isPrivatePort(it, portName) ? undefined : portName));
-        routes.push({ name, port, replicas, ...stopped });
+      for (const { name: portName, ...published } of publishedPortsOf(spec)) {
+        // An automatic rollback can restore a published port that would bypass the sign-in.
+        if (auth && isRoutedPort(spec, portName)) continue;
+        const replicas = replicasAt((it) =>
+          isPrivatePort(it, portName) ||
+          (it.ports?.[portName]?.protocol ?? 'tcp') !== (published.protocol ?? 'tcp')
+            ? undefined
+            : portName,
+        );
+        routes.push({ name, ...published, replicas, ...stopped });
       }
       const specs = [spec, ...serving.map(({ record }) => record.spec)];
-      if (specs.some(({ ports = {} }) => Object.values(ports).some((port) => port.private))) {
+      if (
+        specs.some(({ ports = {} }) =>
+          Object.values(ports).some((port) => port.private || port.publish_address),
+        )
+      ) {
         links.push({ name, replicas: replicasAt(linkedPortName) });
       }
-      for (const { number: port } of Object.values(spec.ports ?? {}).slice(1)) {
-        if (port === undefined || serving.length === 0 || left === 0) continue;
+      for (const { number: port, protocol } of Object.values(spec.ports ?? {}).slice(1)) {
+        if (port === undefined || protocol === 'udp' || serving.length === 0 || left === 0)
+          continue;
         // The routing table must fit in one message, so its number of replicas is limited. This
         // extra route takes space too, so count it as one replica.
         left -= 1;
@@ -320,7 +558,9 @@ export class Services implements Reconciler {
     const next = {
       services: routes,
       ...(links.length > 0 && { links }),
+      ...(projects.length > 0 && { projects }),
       ...(pending.length > 0 && { pending }),
+      ...(idle.length > 0 && { idle }),
     };
     if (isDeepStrictEqual(next, this.#routes)) return;
     this.#routes = next;
@@ -340,11 +580,15 @@ export class Services implements Reconciler {
     const port = portName === undefined ? undefined : task.readiness?.ports[portName];
     if (port === undefined || nodeId === null || cancelReason !== null) return [];
     if (!isTrustedFor(tasks.node(nodeId) ?? {}, task.record.spec)) return [];
+    const gateway = this.#gatewayOf(tasks, nodeId);
+    return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway }];
+  }
+
+  #gatewayOf(tasks: Dispatcher, nodeId: string): { readonly gateway?: string } {
     const host = this.#deps.addressOf(nodeId);
     const gatewayPort = tasks.node(nodeId)?.registration?.gateway_port;
     const isReached = host !== undefined && gatewayPort !== undefined;
-    const gateway = isReached ? { gateway: addressText({ host, port: gatewayPort }) } : {};
-    return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway }];
+    return isReached ? { gateway: addressText({ host, port: gatewayPort }) } : {};
   }
 
   newId(): string {
@@ -365,18 +609,17 @@ function gatewayPortName(service: TaskSpec, replica: TaskSpec): string | undefin
   );
 }
 
-interface PublishedPort {
-  readonly name: string;
-  readonly port: number;
-}
-
-/**
- * The gateway ports that a spec publishes, each with the name of the task port that it forwards to.
- */
-export function publishedPortsOf({ ports = {} }: TaskSpec): readonly PublishedPort[] {
-  return Object.entries(ports).flatMap(([name, { publish: port }]) =>
-    port === undefined ? [] : [{ name, port }],
-  );
+/** Records the exit of a replica that is not restarted. Returns undefined for any other task. */
+function withExit(service: ServiceRecord, task: TaskRecord): ServiceRecord | undefined {
+  const { id: taskId, nodeId, state, outcome } = task;
+  const { exits = [] } = service;
+  const isNew = !exits.some((exit) => exit.taskId === taskId);
+  if (!isNew || state === 'cancelled' || task.group?.generation !== service.generation)
+    return undefined;
+  const slot = service.isEach ? nodeId : String(replicaNumberOf(service, task.spec) ?? 1);
+  const problem =
+    state === 'completed' ? null : (task.reason ?? (outcome && describeExit(outcome)) ?? state);
+  return { ...service, exits: [...exits, { taskId, nodeId, slot, problem }] };
 }
 
 /**
@@ -418,7 +661,7 @@ function openNodesFor(spec: TaskSpec, owner: string, tasks: DispatcherView) {
 
 /** The desired number of replicas. */
 export function desiredReplicaCount(service: ServiceRecord, tasks: DispatcherView): number {
-  if (service.isStopped || service.replicas === 0) return 0;
+  if (service.isStopped || service.isAsleep || service.replicas === 0) return 0;
   // Report at least 1 when no node matches, so that the service does not appear stopped.
   return service.isEach ? Math.max(1, placesOf(service, tasks).here.length) : service.replicas;
 }
@@ -453,6 +696,7 @@ export function membersOf(
       generation: record.group?.generation ?? 0,
       state: record.state,
       isReady,
+      isUnhealthy: record.state === 'running' && task.readiness?.is_unhealthy === true,
       isStopping: record.cancelReason !== null,
       isUnreachable: task.isUnreachable,
       needsSubstitute: needsSubstitute(tasks, task),
@@ -502,7 +746,9 @@ export function serviceCounts(
 ): readonly ServiceCount[] {
   return services.all.map((service) => {
     const ready = tasks.membersOf(service.id).filter((task) => isUsable(task, wallMs)).length;
-    return { name: service.name, ready, replicas: desiredReplicaCount(service, tasks) };
+    const completed = service.exits?.filter(({ problem }) => problem === null).length ?? 0;
+    const replicas = Math.max(0, desiredReplicaCount(service, tasks) - completed);
+    return { name: service.name, ready, replicas };
   });
 }
 

@@ -1,7 +1,9 @@
 /** Tests for service versions, replica volumes and the reconciler. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
+import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import {
   earlierVersions,
   type GroupMember,
@@ -41,10 +43,7 @@ test('each replica has its own volumes, whose names identify it', () => {
     assert.equal(new Set(Object.values(spec.volumes ?? {})).size, 2);
     assert.equal(replicaNumberOf(service, spec), number);
   }
-  assert.deepEqual(Object.keys(specForReplicaNumber(service.spec, 2).volumes ?? {}), [
-    'db.2.2',
-    'log.2',
-  ]);
+  assert.deepEqual(mountedVolumesOf(specForReplicaNumber(service.spec, 2)), ['db.2.2', 'log.2']);
   // Volume names from the previous version also identify a replica.
   assert.equal(replicaNumberOf(service, { command: [], volumes: { 'old.3': '/data' } }), 3);
   assert.equal(replicaNumberOf(service, { command: [], volumes: { other: '/data' } }), undefined);

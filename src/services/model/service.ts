@@ -1,19 +1,28 @@
 /**
  * The service model: stored records, version history, and the pure reconciler for rolling updates.
  *
- * A service's state is derived from its replicas by `stateOf`: stopped, failing, updating, running
- * or starting.
+ * A service's state is derived from its replicas by `stateOf`: stopped, sleeping, completed, failed,
+ * failing, updating, running or starting.
  *
  * Invariants: every version in `earlier` was once fully ready. An update adds at most one extra
  * replica. It stops a ready replica only after the replacement is ready, unless the replacement
  * cannot be scheduled while the old replica runs.
  */
 
+import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
 import { taskLimits } from '../../tasks/limits.ts';
+import { reportsReadiness } from '../../tasks/model/port-spec.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
-import type { ComposeProject } from '../compose/model/project.ts';
+import {
+  hostMountsOf,
+  mountedVolumesOf,
+  volumesOf,
+  writesToShare,
+  writtenVolumesOf,
+} from '../../tasks/model/storage-spec.ts';
+import type { ComposeProject, ProjectMember } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 
 /** One version of a service's configuration. */
@@ -31,6 +40,16 @@ export interface ServiceVersion {
   readonly provenAt?: number;
 }
 
+/** The end of a replica that is not replaced. */
+export interface ReplicaExit {
+  readonly taskId: string;
+  readonly nodeId: string | null;
+  /** See `GroupMember.slot`. */
+  readonly slot: string | null;
+  /** Null if the exit status was 0. */
+  readonly problem: string | null;
+}
+
 /** A stored service. Times are wall-clock milliseconds since 1970. */
 export interface ServiceRecord extends ServiceVersion {
   /**
@@ -42,11 +61,19 @@ export interface ServiceRecord extends ServiceVersion {
   readonly owner: string;
   /** Absent if the service was not deployed from a Compose file. */
   readonly project?: ComposeProject;
+  /** The service's place in its project. */
+  readonly member?: ProjectMember;
+  /** The replicas of the current version that have exited and that `spec.restart` does not restart. */
+  readonly exits?: readonly ReplicaExit[];
   readonly createdAt: number;
   readonly replicas: number;
   readonly isStopped: boolean;
-  /** Whether the gateway keeps each client on one replica. Absent means false. */
-  readonly isSticky?: boolean;
+  /** The node that has the host directories to which the replicas write. See `dataNodeOf`. */
+  readonly dataNode?: { readonly nodeId: string; readonly sources: readonly string[] };
+  /** Use `gatewaySettingsOf`, which supplies the defaults. */
+  readonly gateway?: GatewaySettings;
+  /** The service has reached its idle timeout, and runs no replicas until a client arrives. */
+  readonly isAsleep?: boolean;
   /** Whether this version is stable: all of its replicas have been ready at the same time. */
   readonly isProven: boolean;
   /**
@@ -67,22 +94,49 @@ export interface ServiceRecord extends ServiceVersion {
   } | null;
 }
 
-/** The spec that replicas run. The image is pinned, so all replicas match even if its tag moves. */
+export function gatewaySettingsOf({ gateway }: ServiceRecord): GatewaySettings {
+  return gateway ?? defaultGatewaySettings;
+}
+
+/**
+ * The spec that replicas run. The image is pinned, so all replicas match even if its tag moves. A replica
+ * that writes to a shared file system needs a lease, so that it never runs beside its replacement.
+ */
 export function replicaSpec({ spec, image }: ServiceVersion): TaskSpec {
-  return image ? { ...spec, image } : spec;
+  const fenced: TaskSpec = writesToShare(spec, 'named')
+    ? { ...spec, on_disconnect: 'exclusive' }
+    : spec;
+  return image ? { ...fenced, image } : fenced;
 }
 
 /**
  * The spec for the replica with this 1-based number. Each replica gets its own volumes, because two
  * processes would corrupt shared files. The first uses the declared name, such as `data`; the
- * second uses `data.2`.
+ * second uses `data.2`. A volume that is mounted only read-only is the same for all replicas.
  */
 export function specForReplicaNumber(spec: TaskSpec, number: number): TaskSpec {
   if (number === 1 || spec.volumes === undefined) return spec;
-  const volumes = Object.entries(spec.volumes).map(([name, path]) => {
-    return [`${name}.${number}`, path] as const;
-  });
-  return { ...spec, volumes: Object.fromEntries(volumes) };
+  const written = writtenVolumesOf(spec);
+  const volumes = volumesOf(spec).map((mount) =>
+    written.includes(mount.name) ? { ...mount, name: `${mount.name}.${number}` } : mount,
+  );
+  return { ...spec, volumes };
+}
+
+/**
+ * Returns the node on which a service's replicas must run, because they have written to its directories.
+ * Another node may share the same paths, but has different files.
+ * @param placedOn The node of a running replica, which becomes the data node if there is none yet.
+ */
+export function dataNodeOf(service: ServiceRecord, placedOn?: string): ServiceRecord['dataNode'] {
+  const { spec, isEach, dataNode } = service;
+  const written = hostMountsOf(spec).filter(
+    ({ source, writable }) => writable && source.startsWith('/'),
+  );
+  const sources = written.map(({ source }) => source);
+  if (isEach || sources.length === 0 || spec.requirements?.node !== undefined) return undefined;
+  if (dataNode?.sources.some((source) => sources.includes(source))) return dataNode;
+  return placedOn === undefined ? undefined : { nodeId: placedOn, sources };
 }
 
 /**
@@ -106,16 +160,16 @@ export function replicaNumberOf(
   { spec, earlier }: ServiceRecord,
   task: TaskSpec,
 ): number | undefined {
-  const names = Object.keys({ ...earlier[0]?.spec.volumes, ...spec.volumes });
-  const numbers = Object.keys(task.volumes ?? {}).flatMap((name) =>
+  const names = mountedVolumesOf(earlier[0]?.spec, spec);
+  const numbers = mountedVolumesOf(task).flatMap((name) =>
     names.flatMap((volume) => numberOf(volume, name) ?? []),
   );
-  return numbers[0];
+  return numbers.length === 0 ? undefined : Math.max(...numbers);
 }
 
 /** Whether any replica uses the volume, in the current or the previous version. */
 export function usesVolume({ spec, earlier, replicas }: ServiceRecord, name: string): boolean {
-  const names = Object.keys({ ...earlier[0]?.spec.volumes, ...spec.volumes });
+  const names = mountedVolumesOf(earlier[0]?.spec, spec);
   return names.some((volume) => (numberOf(volume, name) ?? Infinity) <= Math.max(1, replicas));
 }
 
@@ -153,6 +207,7 @@ export function withNewVersion(
     earlier: service.isProven ? withVersion(service) : service.earlier,
     isProven: false,
     isStopped: false,
+    exits: [],
     failure: null,
   };
 }
@@ -170,6 +225,7 @@ export function rolledBack(service: ServiceRecord, reason: string, at: number): 
     ...before,
     earlier,
     isProven: true,
+    exits: [],
     failure: { generation, reason, at },
   };
 }
@@ -221,7 +277,7 @@ export function remainingMinReadyMs(
 ): number {
   const ranMs = startedAt === null ? 0 : wallMs - startedAt;
   // A negative run time means that the clock was set back. Do not wait for it to catch up.
-  if (spec.ports !== undefined || ranMs < 0) return 0;
+  if ((reportsReadiness(spec) && !spec.health?.disable) || ranMs < 0) return 0;
   return Math.max(0, Math.min(minReadyMsMax, minReadyMs * 2 ** Math.min(retries, 10)) - ranMs);
 }
 
@@ -232,7 +288,16 @@ export interface ServiceCount {
   readonly ready: number;
 }
 
-export const serviceStates = ['running', 'starting', 'updating', 'failing', 'stopped'] as const;
+export const serviceStates = [
+  'running',
+  'starting',
+  'updating',
+  'failing',
+  'sleeping',
+  'stopped',
+  'completed',
+  'failed',
+] as const;
 export type ServiceState = (typeof serviceStates)[number];
 
 /** Derives a service's state, the reason for it and the ready count from its replicas. */
@@ -241,19 +306,24 @@ export function stateOf(
   members: readonly GroupMember[],
 ): { readonly state: ServiceState; readonly reason: string | null; readonly ready: number } {
   const ready = members.filter(({ isReady }) => isReady).length;
+  if (service.isAsleep) return { state: 'sleeping', reason: 'the next client starts it', ready };
   const stopped = service.isStopped || service.replicas === 0;
   if (stopped) {
     const ending =
       members.length === 0 ? null : `waiting for ${members.length} of the replicas to stop`;
     return { state: 'stopped', reason: ending, ready };
   }
+  const { exits = [] } = service;
+  const problem = exits.find((exit) => exit.problem !== null)?.problem;
+  if (problem) return { state: 'failed', reason: problem, ready };
+  if (exits.length >= service.replicas) return { state: 'completed', reason: null, ready };
   const present = members.filter(({ generation }) => generation === service.generation);
   const failing = present.find(isFailing);
   if (failing) return { state: 'failing', reason: failing.reason, ready };
   if (members.length > present.length && !service.isProven) {
     return { state: 'updating', reason: 'the replicas are being replaced', ready };
   }
-  if (ready >= service.replicas) return { state: 'running', reason: null, ready };
+  if (ready + exits.length >= service.replicas) return { state: 'running', reason: null, ready };
   const waiting = present.find(({ isReady, reason }) => !isReady && reason !== null);
   return { state: 'starting', reason: waiting?.reason ?? null, ready };
 }
@@ -279,6 +349,8 @@ export interface GroupMember {
   readonly state: TaskState;
   /** The replica can serve requests. */
   readonly isReady: boolean;
+  /** The replica keeps running although its health check fails. */
+  readonly isUnhealthy?: boolean;
   /** The replica has been cancelled and is stopping. */
   readonly isStopping: boolean;
   /** The replica's node is not responding. The replica is not ready, but may still be running. */
@@ -438,8 +510,13 @@ export function reconcileEach(
   };
 }
 
-function isFailing({ isReady, isUnreachable, failures }: GroupMember): boolean {
-  return !isReady && !isUnreachable && failures > 0;
+function isFailing({
+  isReady,
+  isUnreachable,
+  isUnhealthy = false,
+  failures,
+}: GroupMember): boolean {
+  return !isReady && !isUnreachable && (failures > 0 || isUnhealthy);
 }
 
 const noSteps: Steps = {

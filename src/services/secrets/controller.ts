@@ -7,6 +7,7 @@ import {
   type AuditedCommit,
   Collection,
   checkOwnerQuota,
+  type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
@@ -57,18 +58,35 @@ export class Secrets {
   }
 
   async set(
-    { name, owner }: Pick<SecretRecord, 'name' | 'owner'>,
+    about: Pick<SecretRecord, 'name' | 'owner'>,
     value: string,
     commit: AuditedCommit,
   ): Promise<SecretRecord> {
-    const { store, clock, box } = this.#deps;
+    const { secret, step } = this.prepare(about, value);
+    await commit.commit(this.#deps.store, [], [step]);
+    return secret;
+  }
+
+  /** Whether the secret exists with this value. */
+  holds(name: string, value: string): boolean {
+    const secret = this.find(name);
+    return secret !== undefined && this.#deps.box.open(name, secret.sealed) === value;
+  }
+
+  /** The step that deletes a secret. The caller must know that nothing will use it afterwards. */
+  deletion(name: string): Step {
+    return this.#secrets.delete(name);
+  }
+
+  /** Returns the step that stores a value, for the caller to commit. */
+  prepare({ name, owner }: Pick<SecretRecord, 'name' | 'owner'>, value: string) {
+    const { clock, box } = this.#deps;
     const known = this.find(name);
     if (known === undefined) checkOwnerQuota('secrets', this.all, owner, serviceLimits.secretsMax);
     const changedAt = clock.wallNow();
     const { createdAt } = known ?? { createdAt: changedAt };
     const secret = { name, owner, createdAt, changedAt, sealed: box.seal(name, value) };
-    await commit.commit(store, [], [this.#secrets.put(name, secret)]);
-    return secret;
+    return { secret, step: this.#secrets.put(name, secret) };
   }
 
   async remove({ name }: SecretRecord, commit: AuditedCommit): Promise<void> {
@@ -94,11 +112,12 @@ export class Secrets {
     }
     const names = Object.keys(task.spec.secrets ?? {});
     return Object.fromEntries(
-      names.map((name) => [name, Buffer.from(this.#open(name)).toString('base64')]),
+      names.map((name) => [name, Buffer.from(this.open(name)).toString('base64')]),
     );
   }
 
-  #open(name: string): string {
+  /** Returns the value. The caller must have checked that it may be used. */
+  open(name: string): string {
     const secret = this.find(name);
     if (secret === undefined) throw noSuchSecret(name);
     const value = this.#deps.box.open(name, secret.sealed);

@@ -1,5 +1,5 @@
 /** Encrypts secrets at rest with AES-256-GCM. The secret's name is the associated data. */
-import { randomBytes } from 'node:crypto';
+import { hkdfSync, randomBytes } from 'node:crypto';
 import { mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { makeAesGcmKey } from '../../cluster/gossip/cipher.ts';
@@ -21,8 +21,11 @@ export async function openSecretBox(directory: string): Promise<SecretBox> {
     await writePrivateFile(path, text);
     await syncPath(directory);
   }
-  const key = makeAesGcmKey(Buffer.from(text, 'base64'));
+  const rawKey = Buffer.from(text, 'base64');
+  const key = makeAesGcmKey(rawKey);
   return {
+    deriveKey: (purpose) =>
+      Buffer.from(hkdfSync('sha256', rawKey, '', purpose, keyBytes)).toString('base64url'),
     seal(name, plain) {
       const nonce = randomBytes(nonceBytes);
       const sealed = key.seal(nonce, Buffer.from(plain), Buffer.from(name));

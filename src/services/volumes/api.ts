@@ -1,5 +1,6 @@
 /** API schema and endpoints for volumes and caches. */
-import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
+
+import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
   endpoint,
@@ -7,6 +8,30 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { SecretName, VolumeName } from '../../tasks/model/spec.ts';
+import { backupStates } from './model/backup.ts';
+
+export const VolumeOperation = namedObject('VolumeOperation', {
+  id: Type.String(),
+  kind: Type.Enum(['export', 'import', 'move', 'backup', 'restore']),
+  volume: Type.String(),
+  state: Type.Enum(['running', 'succeeded', 'failed']),
+  error: nullable(Type.String()),
+  started_at: Time,
+});
+export type VolumeOperationView = Wire<typeof VolumeOperation>;
+
+const Snapshot = namedObject('VolumeSnapshot', { id: Type.String(), created_at: Time });
+export type SnapshotView = Wire<typeof Snapshot>;
+
+const Backup = Type.Object({
+  to: Type.String({ description: 'the repository' }),
+  schedule: nullable(Type.String({ description: 'cron expression' })),
+  state: Type.Enum([...backupStates]),
+  error: nullable(Type.String()),
+  succeeded_at: nullable(Time),
+  next_at: nullable(Time),
+});
 
 export const Volume = namedObject('Volume', {
   name: Type.String({
@@ -26,9 +51,70 @@ export const Volume = namedObject('Volume', {
   used_by: Type.Array(Type.String(), {
     description: 'services and active tasks that use the volume; at most 10',
   }),
+  size_bytes: nullable(
+    Type.Integer({ description: 'disk space at the last measurement; null for a cache' }),
+  ),
+  backup: nullable(Backup),
+  operation: nullable(
+    Type.Object(VolumeOperation.properties, { description: 'the running or the last operation' }),
+  ),
   created_at: Time,
 });
 export type VolumeView = Wire<typeof Volume>;
+
+const text = (description: string, maxLength = 4096) =>
+  Type.String({ minLength: 1, maxLength, pattern: '^[^\\u0000]*$', description });
+const repository = text('`/DIRECTORY` on the volume’s node, `NODE`, `NODE:/DIRECTORY` or `s3:URL`');
+const stop = Type.Boolean({
+  description: 'stop the services that use the volume for the duration',
+});
+
+const repositoryOptions = optional({
+  password_secret: { ...SecretName, description: 'default: `RESTIC_PASSWORD`' },
+  s3_key_id_secret: { ...SecretName, description: 'default: `AWS_ACCESS_KEY_ID`' },
+  s3_key_secret: { ...SecretName, description: 'default: `AWS_SECRET_ACCESS_KEY`' },
+  s3_region: text('region of the bucket', 64),
+});
+const RepositoryOptions = Type.Object(repositoryOptions);
+export type RepositoryOptions = Wire<typeof RepositoryOptions>;
+
+export const replaceOptions = optional({
+  node: text('node for the volume; default: its current node, or the only worker', 256),
+  replace: Type.Boolean({ description: 'overwrite the files of an existing volume' }),
+  stop,
+});
+
+const BackupRequest = Type.Object({
+  id: VolumeName,
+  ...repositoryOptions,
+  ...optional({
+    to: repository,
+    schedule: text('cron expression', 256),
+    time_zone: text('time zone of the schedule; default: UTC', 64),
+    keep: Type.Integer({
+      minimum: 1,
+      maximum: 10_000,
+      description: 'snapshots to keep; default 30',
+    }),
+    pre_command: text('shell command to run in the service before each backup'),
+    service: text('service for `pre_command`, if several use the volume', 256),
+    stop,
+  }),
+});
+export type BackupRequest = Wire<typeof BackupRequest>;
+
+const sourceOptions = { id: VolumeName, from: Type.Optional(repository), ...repositoryOptions };
+const RestoreRequest = Type.Object({
+  ...sourceOptions,
+  ...replaceOptions,
+  ...optional({
+    snapshot: text('snapshot id; default: the latest', 64),
+    into: { ...VolumeName, description: 'volume to restore to; default: the same name' },
+  }),
+});
+export type RestoreRequest = Wire<typeof RestoreRequest>;
+
+const polled = 'Returns at once. Poll `GET /volume-operations/{id}` for the result.';
 
 export const volumes = defineEndpoints('services', {
   list: endpoint({
@@ -45,5 +131,63 @@ export const volumes = defineEndpoints('services', {
     input: { id: Id },
     output: refTo(Volume),
     audit: ({ id }) => ({ action: 'volume.remove', subject: id }),
+  }),
+  move: endpoint({
+    route: 'POST /volumes/:id/move',
+    summary: 'Move a volume to another node',
+    description: polled,
+    role: 'owner',
+    input: {
+      id: VolumeName,
+      node: text('name or id of the new node', 256),
+      stop: Type.Optional(stop),
+    },
+    output: refTo(VolumeOperation),
+    audit: ({ id, node }) => ({ action: 'volume.move', subject: id, details: node }),
+  }),
+  backUp: endpoint({
+    route: 'POST /volumes/:id/backup',
+    summary: 'Back up a volume, and save its backup settings',
+    description: `With \`to\`, replaces the saved settings. Without it, uses them. S3 requires the operator role. ${polled}`,
+    role: 'owner',
+    input: BackupRequest.properties,
+    output: refTo(VolumeOperation),
+    audit: ({ id, to }) => ({
+      action: 'volume.backup',
+      subject: id,
+      details: to?.replace(/\/\/.*@/, '//') ?? '',
+    }),
+  }),
+  forgetBackup: endpoint({
+    route: 'DELETE /volumes/:id/backup',
+    summary: 'Delete the backup settings of a volume',
+    description: 'The repository and its snapshots are kept.',
+    role: 'owner',
+    input: { id: VolumeName },
+    output: Type.Object({}),
+    audit: ({ id }) => ({ action: 'volume.backup.off', subject: id }),
+  }),
+  snapshots: endpoint({
+    route: 'GET /volumes/:id/snapshots',
+    summary: 'List the snapshots of a volume, oldest first',
+    role: 'owner',
+    input: sourceOptions,
+    output: Type.Array(refTo(Snapshot)),
+  }),
+  restore: endpoint({
+    route: 'POST /volumes/:id/restore',
+    summary: 'Restore a volume from a snapshot',
+    description: polled,
+    role: 'owner',
+    input: RestoreRequest.properties,
+    output: refTo(VolumeOperation),
+    audit: ({ id, into = id }) => ({ action: 'volume.restore', subject: into }),
+  }),
+  operation: endpoint({
+    route: 'GET /volume-operations/:id',
+    summary: 'Show an operation on a volume',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(VolumeOperation),
   }),
 });

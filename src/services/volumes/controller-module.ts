@@ -1,5 +1,6 @@
 /** Controller module for volumes and caches. */
-import type { Call } from '../../accounts/controller/audit.ts';
+
+import type { Audit, Call } from '../../accounts/controller/audit.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
@@ -8,6 +9,7 @@ import { requireRole } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
+import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import {
   listedUserIds,
@@ -19,16 +21,17 @@ import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { Services } from '../controller/services.ts';
+import type { Secrets } from '../secrets/controller.ts';
 import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
+import { VolumeBackups } from './controller/backups.ts';
+import { NodeJobs } from './controller/node-jobs.ts';
+import { VolumeSizes } from './controller/sizes.ts';
+import { VolumeTransfers } from './controller/transfers.ts';
 import { type CacheRecord, type VolumeRecord, Volumes } from './controller.ts';
 
 interface VolumesDeps {
   readonly accountOf: AccountOf;
-  later(): TaskCreators & {
-    readonly services: Services;
-    readonly queue: Queue;
-    readonly tasks: TaskOperations;
-  };
+  later(): { readonly services: Services };
 }
 
 export function volumesModule(
@@ -38,17 +41,43 @@ export function volumesModule(
   const projectOf = (groupId: string) =>
     later().services.all.find(({ id }) => id === groupId)?.project;
   const volumes = new Volumes(store, clock, accountOf, projectOf);
+  const module: ControllerModule = { start: () => volumes.start() };
+  return { ...module, volumes };
+}
+
+interface TransfersModuleDeps extends TaskCreators {
+  readonly volumes: Volumes;
+  readonly queue: Queue;
+  readonly tasks: TaskOperations;
+  readonly logs: Logs;
+  readonly secrets: Secrets;
+  readonly audit: Audit;
+}
+
+/** The endpoints of volumes, and their transfers and backups. They need the queue, which needs `Volumes`. */
+export function volumeTransfersModule(context: ControllerContext, given: TransfersModuleDeps) {
+  const { store, clock, log, cluster } = context;
+  const stopped = new AbortController();
+  const jobs = new NodeJobs(given.logs, clock);
+  const deps = { ...given, store, clock, log, jobs, stopping: stopped.signal };
+  const transfers = new VolumeTransfers(deps);
+  const backups = new VolumeBackups({ ...deps, transfers, clusterId: cluster.id });
+  const sizes = new VolumeSizes(jobs, clock);
   const module: ControllerModule = {
-    start: () => volumes.start(),
+    start: () => backups.start(),
+    async stop() {
+      backups.stop();
+      stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
+    },
     addEndpoints(endpoints) {
-      const deps = later();
+      const { links } = given.queue;
       endpoints.add(
         volumeEndpoints,
-        volumeOperations({ ...deps, volumes, links: deps.queue.links }),
+        volumeOperations({ ...deps, links, transfers, backups, sizes }),
       );
     },
   };
-  return { ...module, volumes };
+  return { ...module, transfers, backups, jobs, audit: given.audit };
 }
 
 interface VolumeDeps extends TaskCreators {
@@ -56,11 +85,15 @@ interface VolumeDeps extends TaskCreators {
   readonly queue: Pick<Queue, 'dispatcher' | 'nodes'>;
   readonly links: Pick<Links, 'request'>;
   readonly tasks: TaskOperations;
+  readonly transfers: VolumeTransfers;
+  readonly backups: VolumeBackups;
+  readonly sizes: VolumeSizes;
+  readonly stopping: AbortSignal;
 }
 
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
-  const { volumes, queue, links, tasks } = deps;
+  const { volumes, queue, links, tasks, transfers, backups, sizes } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => queue.nodes().find(({ id }) => id === nodeId);
@@ -73,13 +106,30 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       node: node?.name ?? null,
       is_reachable: node?.state === 'online',
       used_by: usersOf(volume.name),
+      size_bytes: sizes.of(volume),
+      backup: backups.viewOf(volume),
+      operation: transfers.latest(volume.name),
       created_at: isoTime(volume.createdAt),
     };
   };
   const caches = cacheOperations(deps);
   return {
-    list: () =>
-      [...volumes.all.map(view), ...caches.list()].toSorted((a, b) => compareNames(a.name, b.name)),
+    async list() {
+      const isReachable = (volume: VolumeRecord) => nodeOf(volume)?.state === 'online';
+      await sizes.refresh(volumes.all.filter(isReachable), deps.stopping);
+      const all = [...volumes.all.map(view), ...caches.list()];
+      return all.toSorted((a, b) => compareNames(a.name, b.name));
+    },
+    move: ({ id, node, stop }, { caller }) => transfers.move(caller, id, node, stop).view,
+    backUp: async (request, { caller, commit }) =>
+      (await backups.backUp(request, caller, commit)).view,
+    async forgetBackup({ id }, { caller, commit }) {
+      await backups.forget(id, caller, commit);
+      return {};
+    },
+    snapshots: (request, { caller }) => backups.snapshots(caller, request),
+    restore: async (request, { caller }) => (await backups.restore(caller, request)).view,
+    operation: ({ id }) => transfers.operation(id),
     remove: async ({ id: name }, call) => {
       const { caller, commit } = call;
       const volume = volumes.find(name);
@@ -87,6 +137,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       if (!tasks.isOwner(caller, volume)) requireRole(caller, 'operator');
       const [user] = usersOf(name);
       if (user !== undefined) throw inUse('volume', name, user);
+      transfers.assertNotBusy(name);
       const removed = view(volume);
       // Delete the files first, so that the next user of the name cannot read them.
       if (nodeOf(volume)) await links.request(volume.nodeId, 'volume_deleted', { name });
@@ -111,6 +162,9 @@ function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
       node: node.name,
       is_reachable: node.state === 'online',
       used_by: users.slice(0, listedUsersMax),
+      size_bytes: null,
+      backup: null,
+      operation: null,
       created_at: isoTime(cache.createdAt),
     };
   };

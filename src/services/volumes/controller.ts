@@ -1,15 +1,18 @@
 /** The controller's records of volumes and caches. */
+
 import { driverLimits } from '../../drivers/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   type AuditedCommit,
   Collection,
+  commitWith,
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { VolumeLocations } from '../../tasks/model/placement/volume-locations.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
+import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 
@@ -120,7 +123,7 @@ export class Volumes {
   #volumesOf(tasks: readonly TaskRecord[]): readonly Step[] {
     return tasks.flatMap(({ spec, state, nodeId, owner, group }) => {
       if (spec.volumes === undefined || state !== 'assigned' || nodeId === null) return [];
-      const fresh = Object.keys(spec.volumes).filter((name) => this.find(name) === undefined);
+      const fresh = mountedVolumesOf(spec).filter((name) => this.find(name) === undefined);
       const createdAt = this.#clock.wallNow();
       const project = group === null ? undefined : this.#projectOf(group.id);
       const about = { nodeId, owner, createdAt, isUnused: true, ...(project && { project }) };
@@ -134,7 +137,7 @@ export class Volumes {
       // A short attempt can start and end between two commits. Only a driver reports an isolation level.
       const hasStarted = state === 'running' || outcome?.isolation_level !== undefined;
       if (spec.volumes === undefined || !hasStarted) return [];
-      return Object.keys(spec.volumes).flatMap((name) => {
+      return mountedVolumesOf(spec).flatMap((name) => {
         const volume = this.find(name);
         if (!volume?.isUnused || volume.nodeId !== nodeId) return [];
         this.locations.markCreated(name);
@@ -152,6 +155,34 @@ export class Volumes {
       const volume = this.find(name);
       return volume === undefined ? [] : this.#volumes.put(name, inProject(volume, project));
     });
+  }
+
+  /**
+   * Records a new volume while `create` writes its files, so that no other user can claim the name and
+   * then store data in it. Removes the record if `create` rejects.
+   */
+  async reserve(volume: VolumeRecord, create: () => Promise<void>): Promise<void> {
+    const { name } = volume;
+    const commit = (step: Step) => commitWith().commit(this.#store, [], [step]);
+    await commit(this.#volumes.put(name, { ...volume, isUnused: true }));
+    try {
+      await create();
+    } catch (error) {
+      await commit(this.#volumes.delete(name));
+      throw error;
+    }
+  }
+
+  /** Records that the volume's files are now on `volume.nodeId`. No task may be using it. */
+  async place(volume: VolumeRecord): Promise<void> {
+    const { name, nodeId } = volume;
+    await commitWith().commit(
+      this.#store,
+      [],
+      [this.#volumes.put(name, { ...volume, isUnused: false })],
+    );
+    this.locations.put(name, nodeId);
+    this.locations.markCreated(name);
   }
 
   async remove({ name }: VolumeRecord, commit: AuditedCommit): Promise<void> {

@@ -84,19 +84,20 @@ export async function fetchOutputs(
   },
 ): Promise<void> {
   if (files.length === 0) return;
-  const { saveOutput, saveOutputs } = await import('../../client/files.ts');
+  const { retryTransfer, saveOutput, saveOutputs } = await import('../../client/files.ts');
   const total = files.reduce((sum, file) => sum + file.size_bytes, 0);
   const bar = showTransfer(cli, 'downloading', total);
   try {
     for (const file of files) {
       const open = () => client.readOutput(taskId, file.path);
       const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
-      const options = { onBytes: bar.add, isWanted };
-      await withInterruptCleanup<unknown>(cli.remoteCaller, (signal) =>
-        file.packed_files === undefined
-          ? saveOutput(open, file, directory, { ...options, signal })
-          : saveOutputs(open, file, directory, { ...options, signal }),
-      );
+      await withInterruptCleanup(cli.remoteCaller, (signal) => {
+        const save = file.packed_files === undefined ? saveOutput : saveOutputs;
+        return retryTransfer<unknown>(
+          (onBytes) => save(open, file, directory, { onBytes, isWanted, signal }),
+          bar.add,
+        );
+      });
     }
   } catch (error) {
     throw withFetchHint(error, taskId);

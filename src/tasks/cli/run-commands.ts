@@ -233,8 +233,14 @@ export function defineInputs(command: MusterCommand): void {
       'pass a secret as an environment variable (NAME or NAME=VAR) or file (NAME=/run/secrets/FILE)',
     )
     .repeated('--link <name:port>', 'make a service reachable by name, e.g. db:5432')
-    .repeated('--volume <name:path>', 'mount a persistent volume, e.g. data:/data')
-    .repeated('--mount <directory[:path]>', 'mount a shared directory read-only; see muster shares')
+    .repeated(
+      '--volume <name:path[:ro]>',
+      'mount a persistent volume, e.g. data:/data or data/logs:/logs:ro',
+    )
+    .repeated(
+      '--mount <source[:path][:rw]>',
+      'mount a shared directory or file, by default read-only; see muster shares',
+    )
     .repeated('--cache <name>', 'keep ~/.cache/NAME for your later tasks, e.g. pip')
     .option('--workdir <path>', 'directory to start in (default: the task’s work directory)')
     .repeated(
@@ -248,7 +254,7 @@ export function defineResources(command: MusterCommand): void {
   command
     .optionsGroup('Resources and isolation:')
     .option('--image <image>', 'container image: a reference or a file such as ./site.tar')
-    .option('--entrypoint <program>', 'override the image’s entrypoint')
+    .option('--entrypoint <program>', 'override the image’s entrypoint; an empty string removes it')
     .number('--cpus <n>', 'CPU reservation and limit', { min: 0.01, max: 4096, fractions: true })
     .size('--memory <size>', 'memory reservation and limit, e.g. 1g')
     .size('--disk <size>', 'disk space that must be free; also limits disk usage, e.g. 10g')
@@ -266,5 +272,39 @@ export function defineResources(command: MusterCommand): void {
     .repeated(
       '-p, --port <port>',
       'port to listen on: a number, or a name to get a free port in $PORT',
+    );
+  defineContainerFlags(command);
+}
+
+/** Adds the flags for `spec.container`, which container-flags.ts parses. */
+function defineContainerFlags(command: MusterCommand): void {
+  command
+    .optionsGroup('Container (with --image, as in Docker):')
+    .option('-u, --user <user[:group]>', 'user to run as, by name or id')
+    .repeated('--group-add <group>', 'additional group')
+    .option('--hostname <name>', 'host name inside the container')
+    .option('--read-only', 'mount the root file system read-only')
+    .option('--init', 'run an init process that forwards signals and reaps processes')
+    .option('--stop-signal <signal>', 'signal that stops the container, e.g. SIGINT')
+    .size('--shm-size <size>', 'size of /dev/shm (default: 64m)')
+    .repeated('--tmpfs <path[:options]>', 'mount an in-memory file system, e.g. /run:size=64m')
+    .repeated('--cap-drop <capability>', 'remove a capability, or ALL')
+    .repeated('--ulimit <name=soft[:hard]>', 'resource limit, e.g. nofile=1024:4096')
+    .repeated('--sysctl <name=value>', 'network or IPC kernel parameter')
+    .repeated('--dns <address>', 'DNS server')
+    .repeated('--dns-search <domain>', 'DNS search domain')
+    .repeated('--dns-option <option>', 'resolver option, e.g. ndots:2')
+    .repeated('--add-host <name:address>', 'entry in /etc/hosts; host-gateway is the node')
+    .optionsGroup('Privileged containers (admins, on nodes whose owner allows them):')
+    .option('--allow-privileged', 'allow settings that give power over the node')
+    .option('--privileged', 'all capabilities and devices')
+    .repeated('--cap-add <capability>', 'add a capability, e.g. NET_ADMIN')
+    .repeated('--device <host[:path][:rwm]>', 'pass a device, e.g. /dev/ttyUSB0')
+    .repeated('--security-opt <option>', 'security option, e.g. seccomp=unconfined')
+    .choice('--pid <host>', "share the node's PID namespace", ['host'])
+    .choice('--ipc <host>', "share the node's IPC namespace", ['host'])
+    .repeated(
+      '--host-path <source[:path][:ro]>',
+      'mount any path of the node, e.g. the Docker socket',
     );
 }

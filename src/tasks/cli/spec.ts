@@ -1,8 +1,10 @@
 /** Converts the flags of `muster run` to a task spec. */
+
 import { basename } from 'node:path';
 import { parseEnv } from 'node:util';
 import { invalidFlagValue } from '../../cli/command.ts';
 import type { Environment } from '../../cli/environment.ts';
+import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { parseHandle } from '../../memory/model/frames.ts';
 import type {
@@ -13,10 +15,12 @@ import type {
   TaskSpec,
 } from '../model/spec.ts';
 import type { ScheduleView } from '../schedules/api.ts';
+import { type ContainerFlags, containerOptionsOf } from './container-flags.ts';
+import { parseMount, parseVolume } from './mount-flags.ts';
 import { normalizeGlob } from './outputs.ts';
 
 /** The parsed flags of `muster run`. */
-export interface RunOptions {
+export interface RunOptions extends ContainerFlags {
   readonly node?: string;
   readonly tag?: readonly string[];
   readonly platform?: string;
@@ -141,12 +145,13 @@ export function taskEnvironment(
     const equals = flag.indexOf('=');
     const name = equals < 0 ? flag : flag.slice(0, equals);
     const value = equals < 0 ? callerEnv[name] : flag.slice(equals + 1);
-    if (!/^[A-Za-z_][A-Za-z0-9_]*$/.test(name)) {
+    // The server applies stricter rules to a task without an image.
+    if (!imageVariableName.test(name)) {
       throw new MusterError(
         'INVALID_ARGUMENT',
         `--env: invalid environment variable name '${name}'`,
         {
-          details: 'a name consists of letters, digits and _, and must not start with a digit',
+          details: 'a name must not be empty or contain spaces',
           suggestion: 'use --env NAME=VALUE, or --env NAME to pass on your own value',
         },
       );
@@ -187,30 +192,6 @@ function afterOf(flags: readonly string[]): NonNullable<TaskSpec['after']> {
     const [, id = flag, end = 'ok'] = /^(.+):(ok|any|failed)$/.exec(flag) ?? [];
     // The pattern matches only the values of `DependencyCondition`.
     return [id, end as DependencyCondition];
-  });
-}
-
-function volumesOf(flags: readonly string[]): Record<string, string> {
-  return recordOf(flags, (flag) => {
-    const [, name, path] = /^([^:/]+):(\/.*)$/s.exec(flag) ?? [];
-    if (name !== undefined && path !== undefined) return [name, path];
-    throw invalidFlagValue('--volume', flag, {
-      details:
-        'expected a volume name and an absolute mount path; for a host directory, use --mount',
-      suggestion: 'use the form --volume data:/data',
-    });
-  });
-}
-
-/** Parses `/mnt/models`, or `/mnt/models:/models` with a different path inside the task. */
-function mountsOf(flags: readonly string[]): Record<string, string> {
-  return recordOf(flags, (flag) => {
-    const [, path, target = path] = /^(\/[^:]*?)\/*(?::(\/.*))?$/s.exec(flag) ?? [];
-    if (path !== undefined && target !== undefined) return [path, target];
-    throw invalidFlagValue('--mount', flag, {
-      details: 'expected the absolute path of a shared directory; see: muster shares',
-      suggestion: 'use --mount /mnt/models or --mount /mnt/models:/models',
-    });
   });
 }
 
@@ -258,8 +239,8 @@ export function taskSpec(
     name: options.name,
     env: definedFields(deps.env),
     secrets: options.secret && secretsOf(options.secret),
-    volumes: options.volume && volumesOf(options.volume),
-    mounts: options.mount && mountsOf(options.mount),
+    volumes: options.volume?.map(parseVolume),
+    mounts: options.mount?.map(parseMount),
     caches: options.cache && [...options.cache],
     workdir: options.workdir,
     notify: options.notify && [...options.notify],
@@ -290,7 +271,9 @@ export function taskSpec(
       tags: options.tag && [...options.tag],
     }),
     image: options.image,
-    entrypoint: options.entrypoint === undefined ? undefined : [options.entrypoint],
+    entrypoint: options.entrypoint === undefined ? undefined : [options.entrypoint].filter(Boolean),
+    container: containerOptionsOf(options),
+    allow_privileged: options.allowPrivileged,
     isolation: options.isolation,
     network: options.network,
     host_network: options.hostNetwork,

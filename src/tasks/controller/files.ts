@@ -20,9 +20,11 @@ import type { files as endpoints } from '../api/files.ts';
 import type { RetainedFileList } from '../model/outcome.ts';
 import { isTrustedFor } from '../model/placement/trust.ts';
 import type { TaskRecord } from '../model/records.ts';
+import { blobsOf } from '../model/storage-spec.ts';
 import type { BlobContent, BlobStored, Blobs } from '../ports/blobs.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
+import { checkPrivilegedAccess } from './privileged-access.ts';
 import type { DispatcherView } from './reconciler.ts';
 import { type Retention, sizeOfFiles } from './retention.ts';
 import type { StdinSpool } from './stdin-spool.ts';
@@ -106,7 +108,7 @@ export class FileOperations {
       .flatMap((id) => dispatcher.task(id)?.spec ?? [])
       .some(
         (spec) =>
-          isTrustedFor(principal, spec) && spec.inputs?.some((input) => input.sha256 === sha256),
+          isTrustedFor(principal, spec) && blobsOf(spec).some((input) => input.sha256 === sha256),
       );
   }
 
@@ -208,6 +210,7 @@ export class FileOperations {
     content: Readable,
   ): Promise<number> {
     const task = await this.#deps.tasks.findAuthorised(caller, taskId);
+    checkPrivilegedAccess(caller, task.spec);
     if (task.spec.stdin !== 'stream') {
       throw new MusterError('CONFLICT', 'this task does not accept streamed stdin', {
         suggestion: 'submit the task with "stdin": "stream"',

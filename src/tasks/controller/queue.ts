@@ -51,6 +51,7 @@ import type { Orphan } from '../model/scheduler/orphans.ts';
 import type { Batch, Send } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
+import { blobsOf } from '../model/storage-spec.ts';
 import type { Moment, Timing } from '../model/timing.ts';
 import { nodeStatus } from './node-status.ts';
 import type { DispatcherView, NewMember, Reconciler } from './reconciler.ts';
@@ -281,7 +282,7 @@ export class Queue {
   neededFiles(): ReadonlySet<string> {
     const needed = new Set<string>();
     for (const { spec } of this.#dispatcher.activeTasks()) {
-      for (const { sha256 } of spec.inputs ?? []) needed.add(sha256);
+      for (const { sha256 } of blobsOf(spec)) needed.add(sha256);
     }
     return needed;
   }
@@ -496,6 +497,11 @@ export class Queue {
   onGossipMembers(members: readonly Member[], ownName: string): void {
     const nameOf = (nodeId: string) => this.#members.get(nodeId)?.name;
     this.#input({ type: 'gossip', verdicts: gossipVerdicts(members, ownName, nameOf) });
+  }
+
+  /** Retries the placement of tasks, after a volume has been unlocked or moved. */
+  volumesChanged(): void {
+    this.#input({ type: 'volumes' });
   }
 
   /** Replaces the per-account limits that admins have set. */

@@ -2,6 +2,7 @@
  * Retention: prunes task history and the audit log, and garbage-collects task files in the blob
  * store.
  */
+
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -11,6 +12,7 @@ import { type Config, textOf } from '../../platform/config/model/config.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
+import { blobsOf } from '../model/storage-spec.ts';
 import type { BlobInfo, Blobs } from '../ports/blobs.ts';
 import type { Uploads } from './uploads.ts';
 
@@ -188,7 +190,7 @@ export class Retention {
       const page = { offset: 0, limit: pageSize, ...(after !== undefined && { after }) };
       const { items } = await this.#deps.store.tasks({}, page);
       for (const { spec, outcome } of items) {
-        for (const { sha256 } of spec.inputs ?? [])
+        for (const { sha256 } of blobsOf(spec))
           if (!referenced.has(sha256)) referenced.set(sha256, 'input');
         for (const { sha256 } of outcome?.outputs ?? []) referenced.set(sha256, 'output');
       }
@@ -288,7 +290,7 @@ export function sizeOfFiles(files: readonly BlobInfo[]): { files: number; bytes:
 
 /** Hashes of a task's inputs and outputs. */
 export function filesOf({ spec, outcome }: TaskRecord): readonly string[] {
-  return [...(spec.inputs ?? []), ...(outcome?.outputs ?? [])].map(({ sha256 }) => sha256);
+  return [...blobsOf(spec), ...(outcome?.outputs ?? [])].map(({ sha256 }) => sha256);
 }
 
 /**

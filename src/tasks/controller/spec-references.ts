@@ -1,8 +1,10 @@
 /** Finds the services, job arrays, schedules and tasks that reference a secret, volume or link. */
+
 import type { Services } from '../../services/controller/services.ts';
 import { usesLink, usesSecret, usesVolume } from '../../services/model/service.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
 import type { TaskSpec } from '../model/spec.ts';
+import { mountedVolumesOf } from '../model/storage-spec.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { DispatcherView } from './reconciler.ts';
 
@@ -42,7 +44,10 @@ export function* specUsers(
   kind: keyof typeof servicesUse,
   name: string,
 ): Generator<SpecUser> {
-  const uses = (spec: TaskSpec | undefined) => Object.hasOwn(spec?.[kind] ?? {}, name);
+  const uses = (spec: TaskSpec | undefined) =>
+    kind === 'volumes'
+      ? mountedVolumesOf(spec).includes(name)
+      : Object.hasOwn(spec?.[kind] ?? {}, name);
   const yielded = new Set<string>();
   for (const service of services.all) {
     const { name: id, owner, createdAt } = service;

@@ -68,6 +68,7 @@ export interface StdinDeps {
   readonly disk: SpoolDisk;
   readonly store: Pick<Store, 'documents' | 'commit'>;
   readonly blobs: Pick<Blobs, 'put' | 'get'>;
+  hasSeveralControllers(): boolean;
   /** Called with the blob of a task that has finished. */
   releaseFile(sha256: string): void;
 }
@@ -87,11 +88,13 @@ export class StdinSpool {
   }
 
   /**
-   * Restores spools after a restart or a failover. A partly received stream cannot be completed, so
-   * its task is cancelled. A stream that had not started is awaited again.
+   * Restores spools after a restart or a failover. A stream that had not started is awaited again.
+   * With several controllers, so is a partly received one, because clients send it again after a
+   * failover. Otherwise its task is cancelled.
    */
   async start(): Promise<void> {
     const { directory, store } = this.#deps;
+    const partial = this.#deps.hasSeveralControllers() ? 'awaited' : 'broken';
     this.#isStopped = false;
     await mkdir(directory, { recursive: true, mode: 0o700 });
     const files = await readdir(directory);
@@ -103,7 +106,7 @@ export class StdinSpool {
       const spool = await this.#spool(id);
       Object.assign(spool, { sha256, isRecorded: true });
       if (spool.phase === 'ended') await this.#discard(spool);
-      else spool.phase = sha256 === null ? 'broken' : 'complete';
+      else spool.phase = sha256 === null ? partial : 'complete';
       if (spool.phase === 'broken') await this.#cancel(spool, 'the controller restarted');
     }
   }

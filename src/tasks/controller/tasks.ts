@@ -1,6 +1,7 @@
 /**
  * Handlers for the task endpoints, the ownership checks on task specs, and idempotent submission.
  */
+
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
@@ -41,8 +42,11 @@ import {
   taskStates,
   taskTransitions,
 } from '../model/states.ts';
+import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
 import { findTask } from './find-task.ts';
 import type { TaskNotifications } from './notifications.ts';
+import { checkPrivilegedAccess } from './privileged-access.ts';
+import { checkProjectAccess } from './project-access.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
 import { type servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
@@ -328,7 +332,7 @@ export class TaskOperations {
     const specError = checkSpec(spec, where);
     if (specError !== undefined) throw specError;
     this.#deps.notifications.checkChannels(spec);
-    for (const input of spec.inputs ?? []) await this.#checkInput(input, where, sizes);
+    for (const input of blobsOf(spec)) await this.#checkInput(input, where, sizes);
   }
 
   /**
@@ -342,10 +346,19 @@ export class TaskOperations {
    */
   checkSpecAccess(
     caller: AuthenticatedCaller,
-    { secrets = {}, volumes = {}, links = {}, lifetime, isolation, host_network: isHost }: TaskSpec,
+    spec: TaskSpec,
     holder?: Owned,
     has: (kind: keyof typeof servicesUse, name: string) => boolean = () => false,
   ): void {
+    const {
+      secrets = {},
+      volumes = {},
+      links = {},
+      lifetime,
+      isolation,
+      host_network: isHost,
+    } = spec;
+    checkPrivilegedAccess(caller, spec);
     checkIsolationRole(caller, isolation);
     if (isHost) this.#checkHostNetwork(caller, holder);
     const { queue, identities } = this.#deps;
@@ -363,7 +376,7 @@ export class TaskOperations {
           `remove the secret ${name} from the spec`,
         );
     }
-    for (const name of Object.keys(volumes)) {
+    for (const name of mountedVolumesOf({ volumes })) {
       // A volume that does not exist yet is reserved by the first task or service that refers to
       // it.
       const users = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
@@ -378,6 +391,8 @@ export class TaskOperations {
       if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
         this.checkNoDisclosure(caller, first, `the volume ${name}`, 'choose another name');
     }
+    if (spec.project_network)
+      this.#checkProjectAccess(caller, spec.project_network.project, holder);
     this.checkLinks(caller, { links });
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
@@ -424,6 +439,20 @@ export class TaskOperations {
         suggestion: 'link to a service of your own, or ask an operator to run this work',
       });
     }
+  }
+
+  #checkProjectAccess(caller: AuthenticatedCaller, project: string, holder?: Owned): void {
+    const access = {
+      isOperator: hasRole(caller.principal.role, 'operator'),
+      owns: (thing: Owned) => this.isOwner(caller, thing),
+      trusts: (thing: Owned) => this.#mayShareWith(caller, thing),
+    };
+    checkProjectAccess(
+      { ...this.#deps, tasks: this.#deps.queue.dispatcher },
+      project,
+      access,
+      holder,
+    );
   }
 
   /**

@@ -71,7 +71,15 @@ test('a volume needs a unique mount point outside the system directories', () =>
   for (const path of ['/usr/share/nginx/html', '/etc/nginx/conf.d', '/opt/x', '/etcetera']) {
     assert.equal(checkSpec({ command: [], image, volumes: { data: path } }), undefined, path);
   }
-  for (const path of ['/', '/etc', '/etc/ld.so.preload', '/tmp', '/run/x', '/proc', '/work']) {
+  for (const path of [
+    '/',
+    '/etc',
+    '/etc/ld.so.preload',
+    '/run',
+    '/run/secrets/x',
+    '/proc',
+    '/work',
+  ]) {
     assert.ok(checkSpec({ command: [], image, volumes: { data: path } }), path);
   }
   for (const path of ['/', '/etc', '/usr/x', '/work', '/a/../etc', '/a//b', '/a/']) {

@@ -1,11 +1,18 @@
 /** Validates the rules of a task spec that its JSON schema cannot express. */
+
+import { shareNameOf, shareNamePattern } from '../../cluster/lending/model/shares.ts';
+import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
+import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
+import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
-import { checkMountPoints } from './mount-points.ts';
+import { checkPortOptions, checkProjectNetwork } from './check-network.ts';
+import { checkMountPoints, syntaxProblem } from './mount-points.ts';
 import { needsSandbox } from './placement/demand.ts';
 import { parseNodeSelector } from './placement/selector.ts';
 import { inputOfImage, type TaskSpec } from './spec.ts';
+import { hostMountsOf, volumesOf, writesToShare } from './storage-spec.ts';
 
 /** Excludes `__proto__`, which is unsafe as an object key. */
 const environmentName = /^(?!__proto__$)[A-Za-z_][A-Za-z0-9_]*$/;
@@ -33,10 +40,16 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkCommand,
   checkNodeSelector,
   checkImage,
+  checkContainer,
   checkTerminal,
   checkHealth,
+  checkRestart,
+  checkBuild,
+  checkLimits,
   checkPublished,
   checkPrivatePorts,
+  checkPortOptions,
+  checkProjectNetwork,
   checkLinks,
   checkHostNetwork,
   checkEnvironment,
@@ -65,6 +78,11 @@ function checkCommand(spec: TaskSpec): Violation | undefined {
   if (spec.command.length === 0 && spec.image === undefined) {
     return violation('command', 'a command is required unless an image is set');
   }
+  if (spec.entrypoint?.[0] === '')
+    return violation(
+      'entrypoint/0',
+      'the program name is empty; an empty list removes the entrypoint',
+    );
   return spec.command[0] === '' ? violation('command/0', 'the program name is empty') : undefined;
 }
 
@@ -111,7 +129,10 @@ function checkPublished({ lifetime, ports }: TaskSpec): Violation | undefined {
 
 function checkPrivatePorts({ ports = {} }: TaskSpec): Violation | undefined {
   const entries = Object.entries(ports);
-  for (const [index, [name, { number, publish, private: isPrivate }]] of entries.entries()) {
+  for (const [
+    index,
+    [name, { number, publish, protocol = 'tcp', private: isPrivate }],
+  ] of entries.entries()) {
     if (!isPrivate) continue;
     const field = `ports/${name}`;
     if (publish !== undefined) {
@@ -123,7 +144,12 @@ function checkPrivatePorts({ ports = {} }: TaskSpec): Violation | undefined {
         `this port needs a number so that links can select it, such as ${name}=9000`,
       );
     }
-    if (number !== undefined && entries.some(([, it]) => it.number === number && !it.private)) {
+    if (
+      number !== undefined &&
+      entries.some(
+        ([, it]) => it.number === number && (it.protocol ?? 'tcp') === protocol && !it.private,
+      )
+    ) {
       return violation(field, `port ${number} is both public and private; list it only once`);
     }
   }
@@ -142,8 +168,43 @@ function checkHealth({ health, ports = {} }: TaskSpec): Violation | undefined {
   if (health === undefined) return undefined;
   if (health.http !== undefined && health.command !== undefined)
     return violation('health', 'set either http or command, not both');
+  if (health.command !== undefined || health.disable) return undefined;
   if (Object.keys(ports).length > 0) return undefined;
   return violation('health', 'a health check uses the first port of the task; add one to ports');
+}
+
+function checkRestart({ restart, lifetime }: TaskSpec): Violation | undefined {
+  if (restart === undefined || lifetime === 'service') return undefined;
+  return violation('restart', 'only a service has a restart policy; use max_retries for a task');
+}
+
+function checkBuild(spec: TaskSpec): Violation | undefined {
+  const { build, image = '', isolation } = spec;
+  if (build === undefined) return undefined;
+  if (!spec.allow_privileged) {
+    return violation('build', 'a build gives power over the node and needs --allow-privileged');
+  }
+  if (inputOfImage(image) === null) {
+    return violation('build', 'image must name the input that holds the build context');
+  }
+  if (
+    !isPlainPath(build.dockerfile ?? 'Dockerfile') ||
+    /(^|\/)\.\.(\/|$)/.test(build.dockerfile ?? '')
+  ) {
+    return violation('build/dockerfile', 'the Dockerfile must be inside the build context');
+  }
+  if (isolation === 'container') return undefined;
+  return violation('build', 'a build needs Docker or Podman: set isolation to container');
+}
+
+function checkLimits({ limits = {}, resources = {} }: TaskSpec): Violation | undefined {
+  const field = (['cpus', 'memory_bytes'] as const).find(
+    (name) => (limits[name] ?? Infinity) < (resources[name] ?? 0),
+  );
+  return (
+    field &&
+    violation(`limits/${field}`, `the limit is below the reservation of ${resources[field]}`)
+  );
 }
 
 function checkImage({
@@ -174,10 +235,34 @@ function checkImage({
   return violation('image', `there is no input ${quote(path)}`);
 }
 
+function checkContainer(spec: TaskSpec): Violation | undefined {
+  const { container, host_network: isHostNetwork = false } = spec;
+  if (container === undefined) return undefined;
+  if (spec.image === undefined)
+    return violation('container', 'container settings require an image; add --image');
+  const problem = checkContainerOptions(container, { isHostNetwork });
+  if (problem) return violation(`container/${problem.field}`, problem.details);
+  if (container.tty && (spec.terminal || spec.stdin === 'stream'))
+    return violation('container/tty', 'it cannot be combined with a terminal or streamed stdin');
+  const reasons = privilegedReasons(spec);
+  if (reasons.length === 0 || spec.allow_privileged) return undefined;
+  return violation(
+    'container',
+    `these settings give power over the node and need --allow-privileged: ${reasons.join(', ')}`,
+  );
+}
+
 function checkEnvironment(spec: TaskSpec): Violation | undefined {
   if (spec.env === undefined) return undefined;
   for (const name of Object.keys(spec.env)) {
     if (environmentName.test(name)) continue;
+    if (spec.image !== undefined) {
+      if (imageVariableName.test(name) && name.length <= 256) continue;
+      return violation(
+        'env',
+        `${quote(name)} is not a valid environment variable name: remove spaces and =`,
+      );
+    }
     return violation(
       'env',
       `${quote(name)} is not a valid environment variable name: use letters, digits and _, and do not start with a digit`,
@@ -200,11 +285,35 @@ function checkSecrets({ secrets, env = {} }: TaskSpec): Violation | undefined {
   return undefined;
 }
 
-function checkVolumes({ volumes, mounts, image }: TaskSpec): Violation | undefined {
-  if (volumes === undefined && mounts === undefined) return undefined;
+function checkVolumes(spec: TaskSpec): Violation | undefined {
+  const { volumes, mounts, files = [], image } = spec;
+  if (volumes === undefined && mounts === undefined && files.length === 0) return undefined;
+  for (const { subpath, seed = [] } of volumesOf(spec)) {
+    if (subpath !== undefined && !isPlainPath(subpath))
+      return violation('volumes', `the subpath ${quote(subpath)} ${plainPath}`);
+    const problem = checkFiles({ command: [], inputs: seed })?.details;
+    if (problem !== undefined) return violation('volumes', `in the seed, ${problem}`);
+  }
+  for (const { source } of hostMountsOf(spec)) {
+    const name = shareNameOf(source);
+    if (name !== undefined && !new RegExp(shareNamePattern).test(name))
+      return violation('mounts', `${quote(source)} is neither an absolute path nor a share name`);
+    const problem = syntaxProblem(name === undefined ? source : `/${source}`);
+    if (problem !== undefined) return violation('mounts', `${quote(source)} ${problem}`);
+  }
+  const isFenced = spec.lifetime === 'service' && writesToShare(spec, 'named');
+  if (
+    isFenced &&
+    (spec.replace_after_ms !== undefined || (spec.on_disconnect ?? 'exclusive') !== 'exclusive')
+  )
+    return violation(
+      'on_disconnect',
+      'a service that writes to a shared file system is always exclusive',
+    );
   return checkMountPoints({
-    volumes: Object.values(volumes ?? {}),
-    mounts: Object.values(mounts ?? {}),
+    volumes: volumesOf(spec).map(({ target }) => target),
+    mounts: hostMountsOf(spec).map(({ target }) => target),
+    files: files.map(({ target }) => target),
     hasImage: image !== undefined,
   });
 }

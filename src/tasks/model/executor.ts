@@ -41,6 +41,7 @@ import { lossCountResetMs } from './scheduler/active-tasks.ts';
 import { serviceBackOffMs } from './scheduler/after-attempt.ts';
 import type { Signal } from './scheduler/outbox.ts';
 import type { TaskSpec } from './spec.ts';
+import { accessConflicts } from './storage-spec.ts';
 import { defaultTiming, type Timing } from './timing.ts';
 
 type Phase = 'starting' | 'running' | 'exited' | 'ended';
@@ -419,7 +420,7 @@ export class Executor {
     if (gpus.length < (demand.gpus?.count ?? 0)) return 'too few GPUs were assigned';
     if (this.#gpus.conflictsWith(gpuReservation(assignment, demand)))
       return 'the assigned GPUs are in use';
-    const busyVolume = demand.volumes.find((name) => this.#isVolumeInUse(name));
+    const busyVolume = demand.volumes.find((name) => this.#isVolumeInUse(name, demand));
     if (busyVolume !== undefined) return `volume ${busyVolume} is still in use on the node`;
     if (!drivers.has(driver)) return `driver ${driver} is not available`;
     if (isolationLevels.size === 0) return 'the node cannot run commands at the moment';
@@ -433,8 +434,15 @@ export class Executor {
   }
 
   /** The controller does not track the volumes of orphans, or of superseded attempts that are stopping. */
-  #isVolumeInUse(name: string): boolean {
-    return this.#tracked.values().some((one) => mayRun(one) && one.demand.volumes.includes(name));
+  #isVolumeInUse(name: string, { volumeAccess }: Demand): boolean {
+    return this.#tracked
+      .values()
+      .some(
+        (one) =>
+          mayRun(one) &&
+          one.demand.volumes.includes(name) &&
+          accessConflicts(one.demand.volumeAccess, volumeAccess),
+      );
   }
 
   /**

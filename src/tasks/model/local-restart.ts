@@ -11,13 +11,15 @@ export const offlineMsMin = 5000;
 export const blockedRetryMs = 2000;
 
 /**
- * Whether a node may restart this work without the controller. Exclusive work needs a lease. Streamed
- * input, memory regions and output files are transferred through the controller.
+ * Whether a node may restart this work without the controller. Exclusive work needs a lease. The
+ * controller applies any restart policy other than `always`. Streamed input,
+ * memory regions and output files are transferred through the controller.
  */
 export function canRestartLocally(spec: TaskSpec): boolean {
   const transfers = [spec.memory_inputs, spec.memory_outputs, spec.outputs];
   return (
     spec.lifetime === 'service' &&
+    (spec.restart ?? 'always') === 'always' &&
     spec.on_disconnect !== 'exclusive' &&
     spec.stdin !== 'stream' &&
     transfers.every((transfer) => Object.keys(transfer ?? {}).length === 0)

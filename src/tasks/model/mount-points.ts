@@ -6,6 +6,9 @@
  * see drivers/process/check-mounts.ts.
  */
 
+/** The directory in `work/` where a node places mounted files and seeds. The driver moves it away. */
+export const uploadsDirectory = '.muster-uploads';
+
 /** Directories that a sandbox takes from the host or creates itself. */
 const systemDirectory =
   /^\/(?:(?:bin|dev|etc|gnu|lib|lib32|lib64|libx32|nix|opt|proc|run|sbin|sys|usr)(?:\/|$)|(?:tmp|work)?$)/;
@@ -16,26 +19,28 @@ const systemDirectory =
  * directories. /etc/ld.so* is reserved because a file there could inject code into the programs
  * that enter the sandbox.
  */
-const imageSystemDirectory = /^\/(?:(?:dev|proc|run|sys)(?:\/|$)|etc(?:\/ld\.so|$)|(?:tmp|work)?$)/;
+const imageSystemDirectory =
+  /^\/(?:(?:dev|proc|sys|run\/secrets)(?:\/|$)|run\/muster|etc(?:\/ld\.so|$)|(?:run|work)?$)/;
 
 export interface MountPoints {
   readonly volumes: readonly string[];
   /** Mount points of shared directories. */
   readonly mounts: readonly string[];
+  readonly files?: readonly string[];
   /** Mount points of caches. The node chooses them, below /work. */
   readonly caches?: readonly string[];
   readonly hasImage: boolean;
 }
 
 export interface MountPointFault {
-  readonly field: 'volumes' | 'mounts' | 'caches';
+  readonly field: 'volumes' | 'mounts' | 'files' | 'caches';
   readonly details: string;
 }
 
 /** Returns the first violation, or undefined if all mount points are valid. */
 export function checkMountPoints(points: MountPoints): MountPointFault | undefined {
   const reserved = points.hasImage ? imageSystemDirectory : systemDirectory;
-  const all = (['volumes', 'mounts', 'caches'] as const).flatMap((field) =>
+  const all = (['volumes', 'mounts', 'files', 'caches'] as const).flatMap((field) =>
     (points[field] ?? []).map((path) => ({ field, path })),
   );
   for (const point of all) {
@@ -63,7 +68,7 @@ export function resolveVarTmp(path: string): string {
 }
 
 /** Paths are compared as strings, so each directory must have only one spelling. */
-function syntaxProblem(path: string): string | undefined {
+export function syntaxProblem(path: string): string | undefined {
   // Reject unpaired surrogates: they all encode to the same bytes, so different strings would name
   // the same directory.
   if (!path.isWellFormed() || path.includes('\0')) return 'must be valid Unicode without NUL bytes';

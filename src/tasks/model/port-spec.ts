@@ -1,11 +1,42 @@
 /** Rules that select the port of a service that receives a connection. */
+import { canonicalAddress } from '../../lib/ip-address.ts';
 import type { TaskSpec } from './spec.ts';
 
 type WithPorts = { readonly ports?: Readonly<NonNullable<TaskSpec['ports']>> };
 
-/** Names of the ports that are not private, in order. The gateway routes to the first one. */
+/**
+ * Names of the ports that the gateway may serve over HTTPS, in order. It routes to the first one. A port
+ * that is published on one address is excluded, because a route would expose it on all of them.
+ */
 export function publicPortNames({ ports = {} }: WithPorts): readonly string[] {
-  return Object.keys(ports).filter((name) => !isPrivatePort({ ports }, name));
+  return tcpPortNames({ ports }).filter(
+    (name) => !isPrivatePort({ ports }, name) && publishAddressOf(ports[name]) === undefined,
+  );
+}
+
+function tcpPortNames({ ports = {} }: WithPorts): readonly string[] {
+  return Object.keys(ports).filter((name) => ports[name]?.protocol !== 'udp');
+}
+
+/** Name of the port that the default and HTTP health checks use. */
+export function firstTcpPortName(spec: WithPorts): string | undefined {
+  return tcpPortNames(spec)[0];
+}
+
+/** The canonical `publish_address` of a port. Undefined if it is absent or stands for all addresses. */
+export function publishAddressOf(
+  port: { readonly publish_address?: string } | undefined,
+): string | undefined {
+  const address = canonicalAddress(port?.publish_address ?? '');
+  return address === '0.0.0.0' || address === '::' ? undefined : address;
+}
+
+/** Whether the node reports the readiness of the task. Any other task is ready as soon as it runs. */
+export function reportsReadiness({
+  ports,
+  health,
+}: WithPorts & { readonly health?: { readonly command?: readonly string[] } }): boolean {
+  return ports !== undefined || health?.command !== undefined;
 }
 
 export function isPrivatePort({ ports }: WithPorts, name: string): boolean {
@@ -14,9 +45,9 @@ export function isPrivatePort({ ports }: WithPorts, name: string): boolean {
 
 /**
  * Name of the port that a link from another task connects to. This is the port whose number the
- * link requests or, if there is no such port, the first port.
+ * link requests or, if there is no such port, the first TCP port.
  */
 export function linkedPortName({ ports = {} }: WithPorts, number?: number): string | undefined {
-  const names = Object.keys(ports);
+  const names = tcpPortNames({ ports });
   return names.find((name) => number !== undefined && ports[name]?.number === number) ?? names[0];
 }

@@ -3,6 +3,9 @@
  * inputs resolved, the payload of `task_assign`. Fields are in snake case because the same object
  * is used in the API, the store and the control link.
  */
+import { BuildOptions } from '../../drivers/container/model/build-options.ts';
+import { ContainerOptions } from '../../drivers/container/model/container-options.ts';
+import { ProjectNetwork } from '../../drivers/network/projects/model/project-network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { memoryLimits } from '../../memory/limits.ts';
 import { taskLimits } from '../limits.ts';
@@ -67,6 +70,58 @@ export const FileRef = Type.Object(
 );
 export type FileRef = Static<typeof FileRef>;
 
+const mountPoint = Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' });
+
+export const VolumeMount = Type.Object(
+  {
+    name: VolumeName,
+    target: mountPoint,
+    ...optional({
+      read_only: Type.Boolean(),
+      subpath: relativePath('directory or file in the volume to mount instead of its root'),
+      no_copy: Type.Boolean({
+        description: 'do not copy the image’s files at the mount point into an empty volume',
+      }),
+      seed: Type.Array(FileRef, {
+        maxItems: taskLimits.filesPerTaskMax,
+        description: 'uploaded files with which an empty volume is filled',
+      }),
+    }),
+  },
+  closed,
+);
+export type VolumeMount = Static<typeof VolumeMount>;
+
+export const HostMount = Type.Object(
+  {
+    source: text(
+      taskLimits.pathLengthMax,
+      'absolute path of a directory or file in a shared directory, or `NAME` or `NAME/PATH` for a shared file system',
+    ),
+    target: mountPoint,
+    ...optional({
+      writable: Type.Boolean({ description: 'requires a directory that is shared with --write' }),
+      create: Type.Boolean({
+        description:
+          'create a missing source directory; requires a directory that is shared with --write',
+      }),
+    }),
+  },
+  closed,
+);
+export type HostMount = Static<typeof HostMount>;
+
+export const FileMount = Type.Object(
+  {
+    target: mountPoint,
+    sha256: Sha256,
+    size_bytes: FileRef.properties.size_bytes,
+    mode: FileRef.properties.mode,
+  },
+  closed,
+);
+export type FileMount = Static<typeof FileMount>;
+
 /** A file that a task produced. */
 export const OutputFile = Type.Object(
   {
@@ -119,11 +174,17 @@ export const TaskSpec = Type.Object(
       entrypoint: Type.Array(
         Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
         {
-          minItems: 1,
           maxItems: 1024,
-          description: 'overrides the image’s entrypoint, which precedes the command',
+          description:
+            'overrides the image’s entrypoint, which precedes the command; an empty list removes it',
         },
       ),
+      build: BuildOptions,
+      container: ContainerOptions,
+      allow_privileged: Type.Boolean({
+        description:
+          'allow the privileged settings in `container`; requires the admin role and the consent of the node’s owner',
+      }),
       env: Type.Record(
         Type.String({ pattern: '^[A-Za-z_][A-Za-z0-9_]*$', maxLength: 256 }),
         Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
@@ -142,24 +203,30 @@ export const TaskSpec = Type.Object(
             'maps a secret name to the environment variable, or the file under /run/secrets, that receives its value',
         },
       ),
-      volumes: Type.Record(
-        VolumeName,
-        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
+      volumes: Type.Union(
+        [
+          Type.Array(VolumeMount, { maxItems: taskLimits.mountsPerTaskMax }),
+          Type.Record(VolumeName, mountPoint, { maxProperties: taskLimits.mountsPerTaskMax }),
+        ],
         {
-          maxProperties: taskLimits.volumesPerTaskMax,
           description:
-            'maps a volume name to its mount point; a volume outlives the task and stays on the node where it was created',
+            'volumes to mount, as a list or as a map from name to mount point; a volume outlives the task and stays on the node where it was created',
         },
       ),
-      mounts: Type.Record(
-        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
-        Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' }),
+      mounts: Type.Union(
+        [
+          Type.Array(HostMount, { maxItems: taskLimits.mountsPerTaskMax }),
+          Type.Record(mountPoint, mountPoint, { maxProperties: taskLimits.mountsPerTaskMax }),
+        ],
         {
-          maxProperties: taskLimits.volumesPerTaskMax,
           description:
-            'maps a directory that nodes share to a read-only mount point; the task runs on a node that shares it',
+            'shared host directories to mount, as a list or as a map from host path to read-only mount point; the task runs on a node that shares them',
         },
       ),
+      files: Type.Array(FileMount, {
+        maxItems: taskLimits.mountsPerTaskMax,
+        description: 'uploaded files, each mounted read-only at its target',
+      }),
       notify: Type.Array(Type.Enum([...taskNotificationChannels]), {
         maxItems: 4,
         description:
@@ -176,7 +243,11 @@ export const TaskSpec = Type.Object(
       ),
       lifetime: Type.Enum(['task', 'service'], {
         description:
-          'a `service` is restarted whenever it exits, regardless of exit status; default: `task`',
+          'a `service` is restarted whenever it exits, unless `restart` is set; default: `task`',
+      }),
+      restart: Type.Enum(['always', 'on-failure', 'no'], {
+        description:
+          'services only: when a replica that exits is restarted; `max_retries` limits `on-failure`; default: `always`',
       }),
       ports: Type.Record(
         Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: taskLimits.portNameLengthMax }),
@@ -191,8 +262,14 @@ export const TaskSpec = Type.Object(
               publish: Type.Integer({
                 minimum: 1,
                 maximum: 65_535,
-                description: 'services only: TCP port on every gateway that forwards to this port',
+                description: 'services only: port on every gateway that forwards to this port',
               }),
+              publish_address: Type.String({
+                maxLength: 45,
+                description:
+                  'IP address on which gateways publish the port, such as 127.0.0.1; default: the gateway’s address',
+              }),
+              protocol: Type.Enum(['tcp', 'udp'], { description: 'default: tcp' }),
               private: Type.Boolean({
                 description:
                   'true: the port has no gateway route and is reachable only through a link',
@@ -216,6 +293,7 @@ export const TaskSpec = Type.Object(
             'services that the task can reach by name, each on the given port: { db: 5432 }',
         },
       ),
+      project_network: ProjectNetwork,
       health: Type.Object(
         {
           ...optional({
@@ -242,8 +320,30 @@ export const TaskSpec = Type.Object(
             start_ms: Type.Integer({
               minimum: 1000,
               maximum: taskLimits.timeoutMsMax,
-              description: 'time allowed for the first successful check; default 120000',
+              description:
+                'time allowed for the first successful check; default 120000; not used with `start_period_ms`',
             }),
+            start_period_ms: Type.Integer({
+              minimum: 0,
+              maximum: taskLimits.timeoutMsMax,
+              description:
+                'selects Docker’s schedule: the first check runs after one interval, and failures do not count during this period',
+            }),
+            start_interval_ms: Type.Integer({
+              minimum: 100,
+              maximum: 3_600_000,
+              description: 'interval during `start_period_ms`; default 5000',
+            }),
+            retries: Type.Integer({
+              minimum: 1,
+              maximum: 100_000,
+              description: 'consecutive failed checks after which the task is unhealthy; default 3',
+            }),
+            on_unhealthy: Type.Enum(['restart', 'unready'], {
+              description:
+                '`unready` keeps an unhealthy task running, without requests, until a check passes; default `restart`',
+            }),
+            disable: Type.Boolean({ description: 'true: the task is ready as soon as it runs' }),
           }),
         },
         {
@@ -336,6 +436,20 @@ export const TaskSpec = Type.Object(
       ),
       limits: Type.Object(
         {
+          cpus: Type.Optional(
+            Type.Number({
+              exclusiveMinimum: 0,
+              maximum: 4096,
+              description: 'CPU limit that reserves nothing; default: `resources.cpus`',
+            }),
+          ),
+          memory_bytes: Type.Optional(
+            Type.Integer({
+              minimum: 1 << 20,
+              maximum: 2 ** 50,
+              description: 'memory limit that reserves nothing; default: `resources.memory_bytes`',
+            }),
+          ),
           pids: Type.Optional(Type.Integer({ minimum: 1, maximum: 4_194_304 })),
           file_size_bytes: Type.Optional(Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1 })),
           output_bytes: Type.Optional(

@@ -1,16 +1,23 @@
 /**
  * Health checks and progress polling for running attempts.
  *
- * An attempt starts unready and becomes ready at its first successful probe. It fails if it is not
- * ready within `start_ms`, or if three consecutive probes fail after it was ready. At most one
- * probe runs at a time.
+ * `../model/health.ts` decides when to probe and what a result means. At most one probe runs at a time.
  */
+
 import type { Driver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { Assignment } from '../model/assignment.ts';
+import {
+  applyProbe,
+  awaitingProbe,
+  firstProbeMs,
+  type Health,
+  healthSettings,
+  unknownHealth,
+} from '../model/health.ts';
 import type { Readiness } from '../model/outcome.ts';
-import type { TaskSpec } from '../model/spec.ts';
+import { firstTcpPortName } from '../model/port-spec.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 
 interface HealthWatchDeps {
@@ -38,20 +45,34 @@ export class HealthWatch {
   #cancelProbe: () => void = () => {};
   #isStopped = false;
 
-  constructor(deps: HealthWatchDeps, assignment: Assignment) {
+  /** @param ageMs How long the attempt has already run. */
+  constructor(deps: HealthWatchDeps, assignment: Assignment, ageMs = 0) {
     this.#deps = deps;
     this.#assignment = assignment;
     this.#startedMs = deps.clock.now();
-    void this.#probe();
+    const delayMs = firstProbeMs(healthSettings(assignment.spec)) - ageMs;
+    if (delayMs <= 0) void this.#probe();
+    else {
+      this.#health = awaitingProbe;
+      this.#cancelProbe = deps.clock.after(delayMs, () => void this.#probe());
+      // The caller stores this watch before the first report.
+      queueMicrotask(() => this.#report());
+    }
+  }
+
+  #report(): void {
+    const { readiness } = this;
+    if (readiness && !this.#isStopped) this.#deps.changed(readiness);
   }
 
   /** Null until the first probe completes. */
   get readiness(): Readiness | null {
     if (this.#health === unknownHealth) return null;
-    const { isReady, problem } = this.#health;
+    const { isReady, isUnhealthy, problem } = this.#health;
     const { ports = {} } = this.#assignment;
     return {
       is_ready: isReady,
+      ...(isUnhealthy && { is_unhealthy: true }),
       ports: { ...ports },
       ...(problem !== null && { reason: problem.slice(0, 1000) }),
     };
@@ -66,25 +87,29 @@ export class HealthWatch {
   async #probe(): Promise<void> {
     const { taskId, attempt, spec, ports = {} } = this.#assignment;
     const settings = healthSettings(spec);
-    const [[name, port] = ['', 0]] = Object.entries(ports);
+    const name = firstTcpPortName(spec) ?? '';
+    const port = ports[name] ?? 0;
     const { ports: ownPorts, driver, directory } = this.#deps;
     const { command, http, timeout_ms: timeoutMs } = settings;
+    const check = () =>
+      command
+        ? driver.check({ taskId, attempt }, command, timeoutMs)
+        : ownPorts.probe(port, timeoutMs, http);
     const found =
       (await ownPorts.findPortConflict(Object.values(ports), directory)) ??
-      (command
-        ? await driver.check({ taskId, attempt }, command, timeoutMs)
-        : await ownPorts.probe(port, timeoutMs, http));
+      (settings.disable || (!command && port === 0) ? null : await check());
     // Report the port number that the program listens on, not the mapped host port.
     const programPort = spec.ports?.[name]?.number ?? port;
     const problem = found?.replace(`port ${port}`, `port ${programPort}`) ?? null;
     if (this.#isStopped) return;
-    const { clock, changed, failed } = this.#deps;
+    const { clock, failed } = this.#deps;
     const before = this.#health;
     const verdict = applyProbe(before, problem, clock.now() - this.#startedMs, settings);
     this.#health = verdict;
-    const isNew = before === unknownHealth || verdict.isReady !== before.isReady;
-    const { readiness } = this;
-    if (readiness && (isNew || verdict.problem !== before.problem)) changed(readiness);
+    const isNew = (['isReady', 'isUnhealthy', 'problem'] as const).some(
+      (field) => verdict[field] !== before[field],
+    );
+    if (isNew) this.#report();
     if (verdict.stopReason !== null) return failed(verdict.stopReason);
     this.#cancelProbe = clock.after(verdict.nextProbeMs, () => void this.#probe());
   }
@@ -136,68 +161,4 @@ export class ProgressWatch {
     }
     this.#schedulePoll();
   }
-}
-
-/** The health of an attempt after the probes so far. */
-interface Health {
-  readonly isReady: boolean;
-  /** Number of consecutive failed probes. */
-  readonly failures: number;
-  /** Why the last probe failed, or null if it succeeded. */
-  readonly problem: string | null;
-}
-
-/** The new health and the action that follow from a probe result. */
-export interface Verdict extends Health {
-  /** Why the attempt must be stopped, or null if it may continue. */
-  readonly stopReason: string | null;
-  /** Delay before the next probe. */
-  readonly nextProbeMs: number;
-}
-
-const unknownHealth: Health = { isReady: false, failures: 0, problem: null };
-
-const defaults = { interval_ms: 5000, timeout_ms: 5000, start_ms: 120_000 } as const;
-
-/** Consecutive failed probes after which a ready attempt becomes unready and is restarted. */
-const failuresMax = 3;
-/** The minimum probe interval during startup. */
-const startupProbeMsMin = 100;
-
-function healthSettings({ health }: TaskSpec) {
-  return { ...defaults, ...health };
-}
-
-/**
- * Applies a probe result.
- * @param problem Why the probe failed, or null if it succeeded.
- * @param ageMs How long the attempt has been running.
- */
-function applyProbe(
-  before: Health,
-  problem: string | null,
-  ageMs: number,
-  settings: ReturnType<typeof healthSettings>,
-): Verdict {
-  const { interval_ms: intervalMs, start_ms: startMs } = settings;
-  if (problem === null) {
-    return { isReady: true, failures: 0, problem, stopReason: null, nextProbeMs: intervalMs };
-  }
-  const failures = before.failures + 1;
-  const isReady = before.isReady && failures < failuresMax;
-  const isLate = !before.isReady && ageMs >= startMs;
-  const becameUnhealthy = before.isReady && !isReady;
-  const stopReason = becameUnhealthy
-    ? `health check failed: ${problem}`
-    : `health check did not pass within ${startMs / 1000} s: ${problem}`;
-  return {
-    isReady,
-    failures,
-    problem,
-    stopReason: becameUnhealthy || isLate ? stopReason : null,
-    // During startup, probe often at first and back off in proportion to the attempt's age.
-    nextProbeMs: before.isReady
-      ? intervalMs
-      : Math.min(intervalMs, Math.max(startupProbeMsMin, ageMs / 4)),
-  };
 }

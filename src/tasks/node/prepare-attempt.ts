@@ -6,6 +6,7 @@
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { Readable } from 'node:stream';
+import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
@@ -14,6 +15,7 @@ import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
 import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
 import { feedStdin } from './feed-stdin.ts';
+import { mountsOf, uploadsOf } from './launch-mounts.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 export interface Preparation {
@@ -37,7 +39,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   const { assignment, directory, abort, fetched } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
   let archive: ImageSource['archive'];
-  for (const input of inputs) {
+  for (const input of [...inputs, ...uploadsOf(assignment)]) {
     throwIfAborted(abort);
     const fetch = () => files.fetchBlob(input.sha256, input.size_bytes);
     if (imageName !== undefined && input.path === inputOfImage(imageName)) {
@@ -84,7 +86,8 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       return errorText(error);
     }
   };
-  const origin = archive ? { archive } : { fetchFromPeerNode };
+  const { build } = assignment.spec;
+  const origin = archive ? { archive, ...(build && { build }) } : { fetchFromPeerNode };
   const { account = '' } = assignment;
   const source = { name: imageName ?? '', isolationLevel, abort, account, ...origin };
   const image =
@@ -93,12 +96,12 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       : (fetched.image ?? (await unlessAborted(abort, driver.pullImage(source, reportProgress))));
   const secrets = fetched.secrets ?? (await secretsOf(deps, assignment));
   throwIfAborted(abort);
-  const mounts = await mountsOf(deps, preparation);
+  const mounts = await mountsOf(deps, assignment, isolationLevel);
   const launch = {
     ...launchOf(deps, preparation, image),
     ...(account !== '' && { account }),
     ...(secrets && { secrets }),
-    ...(mounts && { mounts }),
+    ...mounts,
   };
   await driver.launch(launch);
   // If the attempt was stopped during the launch, signal it again: the first signal may have
@@ -148,20 +151,6 @@ function cachesOf({ account = '', spec }: Assignment): Readonly<Record<string, s
   );
 }
 
-/** Resolves mounts at launch time, so that the node owner's current sharing settings apply. */
-async function mountsOf(
-  { sharedDirectory }: WorkerDeps,
-  { assignment, isolationLevel }: Preparation,
-): Promise<Launch['mounts']> {
-  const { mounts } = assignment.spec;
-  if (mounts === undefined) return undefined;
-  const isContainer = isolationLevel >= isolationLevels.container;
-  const found = Object.entries(mounts).map(
-    async ([path, place]) => [place, await sharedDirectory(path, isContainer)] as const,
-  );
-  return Object.fromEntries(await Promise.all(found));
-}
-
 /**
  * Waits for `work`, but rejects as soon as the signal aborts, because a remote sender can prolong a
  * transfer indefinitely.
@@ -204,10 +193,10 @@ function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>
 /**
  * Environment variables that specify where to listen. They are also expanded in command arguments.
  */
-function portVariables(ports: readonly Port[]): Readonly<Record<string, string>> {
+function portVariables(ports: readonly Port[], host: string): Readonly<Record<string, string>> {
   const [first] = ports;
   if (first === undefined) return {};
-  const variables: Record<string, string> = { HOST: '127.0.0.1', PORT: String(first.container) };
+  const variables: Record<string, string> = { HOST: host, PORT: String(first.container) };
   for (const { name, container } of ports) {
     variables[`MUSTER_PORT_${name.toUpperCase()}`] = String(container);
   }
@@ -239,13 +228,6 @@ function withPorts(argument: string, ports: Readonly<Record<string, string>>): s
   );
 }
 
-/** Inverts the map to volume names by mount path, the form that drivers use. */
-function volumesByPath(
-  volumes: Readonly<Record<string, string>>,
-): Readonly<Record<string, string>> {
-  return Object.fromEntries(Object.entries(volumes).map(([name, path]) => [path, name]));
-}
-
 function launchOf(
   { baseEnv, nodeName, gpus }: WorkerDeps,
   preparation: Preparation,
@@ -258,12 +240,18 @@ function launchOf(
   const isContainer = isolationLevel >= isolationLevels.container;
   const ports = portsOf(preparation.assignment, hasOwnNetwork);
   // Programs listen on loopback. Only the gateway exposes them to the network.
-  const portNames = portVariables(ports);
+  // The members of a project also connect to each other. Those with fixed ports get no variables,
+  // because an image that reads `PORT` or `HOST` must behave as it does under Docker Compose.
+  const { project_network: project } = spec;
+  const isFixed = Object.values(spec.ports ?? {}).every(({ number }) => number !== undefined);
+  const portNames =
+    project && isFixed ? {} : portVariables(ports, project ? '0.0.0.0' : '127.0.0.1');
   const leaseMs = preparation.leaseLeftMs();
   if (leaseMs <= 0) {
     throw new MusterError('UNAVAILABLE', "the attempt's lease expired before its process started");
   }
-  const { memory_bytes: memoryBytes, cpus, disk_bytes: diskBytes } = spec.resources ?? {};
+  const { disk_bytes: diskBytes } = spec.resources ?? {};
+  const { memory_bytes: memoryBytes, cpus } = { ...spec.resources, ...spec.limits };
   const { pids, output_bytes: outputBytes } = spec.limits ?? {};
   // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
@@ -273,6 +261,9 @@ function launchOf(
     command: spec.command.map((argument) => withPorts(argument, portNames)),
     ...(image === undefined ? {} : { image }),
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
+    ...(spec.container && { container: spec.container }),
+    // Only the build of an image is privileged, not the container that runs it.
+    ...(privilegedReasons({ ...spec, build: undefined }).length > 0 && { privileged: true }),
     env: {
       // An image defines its own PATH.
       ...(image === undefined && baseEnv),
@@ -300,12 +291,12 @@ function launchOf(
     isolationLevel,
     network,
     devices: access.devices,
-    ...(spec.volumes && { volumes: volumesByPath(spec.volumes) }),
     ...(existingVolumes && { existingVolumes }),
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),
     ...(spec.workdir !== undefined && { workdir: posix.resolve('/work', spec.workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),
     ...(spec.links && { links: spec.links }),
+    ...(project && { project: { ...project, internal: network === 'none' } }),
     ...(isContainer && { gpus: reserved }),
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
     ...(cpus === undefined ? {} : { cpus }),

@@ -1,5 +1,5 @@
 /** The dependencies of the worker and of its steps for preparing and finishing attempts. */
-import type { GpuProbe } from '../../cluster/inventory/ports.ts';
+import type { GpuProbe, SharedPath, SharedPathRequest } from '../../cluster/inventory/ports.ts';
 import type { AttemptKey, DriverCapabilities, WorkerDriver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -31,7 +31,7 @@ export interface WorkerDeps {
    */
   secretsOf(key: AttemptKey): Promise<Readonly<Record<string, string>>>;
   /** Resolves a host directory that the node's owner shares; see `SharedDirectories.find`. */
-  sharedDirectory(path: string, isWhole: boolean): Promise<string>;
+  sharedDirectory(mount: SharedPathRequest, isWhole: boolean): Promise<SharedPath>;
   regionFiles(): Promise<RegionFiles>;
   /**
    * Requests access to an input region, or to a new region for an output. Rejects with UNAVAILABLE.

@@ -24,8 +24,10 @@ import type { AttemptOutcome, Readiness } from '../model/outcome.ts';
 import { noResources } from '../model/placement/candidate.ts';
 import { demandOf, levelsOf } from '../model/placement/demand.ts';
 import { chooseLevel, chooseNetwork, networkDemandOf } from '../model/placement/node-policy.ts';
+import { reportsReadiness } from '../model/port-spec.ts';
 import { taskTitle } from '../model/records.ts';
 import { inputOfImage } from '../model/spec.ts';
+import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
 import type {
   LogRange,
   LogStream,
@@ -41,7 +43,7 @@ import type { WorkerDeps } from './worker-deps.ts';
 /** The I/O state of an attempt, from its assignment until it is retired. */
 interface ActiveAttempt {
   assignment: Assignment;
-  /** The health checker of a running attempt that has ports. */
+  /** The health checker of a running attempt that has ports or a health command. */
   health: HealthWatch | null;
   progress: ProgressWatch | null;
   /** Whether gateways may send requests to the attempt's ports. */
@@ -241,7 +243,7 @@ export class Worker {
   needsInput(sha256: string): boolean {
     return this.#saved.all.some(({ assignment: { spec } }) => {
       const archive = spec.image === undefined ? undefined : inputOfImage(spec.image);
-      return spec.inputs?.some((input) => input.sha256 === sha256 && input.path !== archive);
+      return blobsOf(spec).some((input) => input.sha256 === sha256 && input.path !== archive);
     });
   }
 
@@ -400,7 +402,7 @@ export class Worker {
         leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
       });
       if (!activeAttempts.isRestartable) return;
-      const existingVolumes = Object.keys(spec.volumes ?? {});
+      const existingVolumes = mountedVolumesOf(spec);
       this.#saved.save({
         ...used,
         assignment: { ...assignment, existingVolumes },
@@ -485,7 +487,8 @@ export class Worker {
     const runningForMs = ranMs ?? Math.max(0, ageMs - totalMs);
     const isPaused = ranMs !== null;
     this.#handle({ type: 'started', taskId, attempt, startedAtWallMs, runningForMs, isPaused });
-    if (activeAttempts.assignment.ports) activeAttempts.health = this.#watchHealth(activeAttempts);
+    if (reportsReadiness(activeAttempts.assignment.spec))
+      activeAttempts.health = this.#watchHealth(activeAttempts, ageMs);
     else if (activeAttempts.directory !== null)
       activeAttempts.progress = this.#watchProgress(key, activeAttempts.directory);
   }
@@ -497,7 +500,7 @@ export class Worker {
     });
   }
 
-  #watchHealth(activeAttempts: ActiveAttempt): HealthWatch {
+  #watchHealth(activeAttempts: ActiveAttempt, ageMs: number): HealthWatch {
     const { assignment, directory } = activeAttempts;
     const { clock, ports, driver, send } = this.#deps;
     const { taskId, attempt } = assignment;
@@ -510,6 +513,7 @@ export class Worker {
     return new HealthWatch(
       { clock, ports, driver, directory: directory ?? '', changed, failed },
       assignment,
+      ageMs,
     );
   }
 

@@ -48,6 +48,8 @@ export interface ControllerClient extends ControllerFiles {
   openExecutable(platform: string): Promise<Readable>;
   /** Responds to a `backup_offer`. */
   openBackup(name: string): Promise<Readable>;
+  /** Streams the input of a `volume_job`. */
+  openVolumeInput(streamId: string): Promise<Readable>;
   /** Permanently removes this node from the cluster. */
   leave(): Promise<void>;
   /** Call when the control link has connected. Aborts the transfers with any other controller. */

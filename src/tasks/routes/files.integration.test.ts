@@ -35,7 +35,15 @@ await blobs.start();
 /** All spools share one store and its blobs, like successive leaders. */
 function newSpool(directory: string, overrides: Partial<StdinDeps> = {}): StdinSpool {
   const deps = { queue: cluster.queue, clock: createSystemClock(), releaseFile() {} };
-  return new StdinSpool({ ...deps, directory, disk, store, blobs, ...overrides });
+  return new StdinSpool({
+    hasSeveralControllers: () => false,
+    ...deps,
+    directory,
+    disk,
+    store,
+    blobs,
+    ...overrides,
+  });
 }
 
 async function submit(spec: object): Promise<string> {

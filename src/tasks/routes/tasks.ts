@@ -171,7 +171,7 @@ export function stdinRoutes(app: App, files: FileOperations): void {
             "Send a task's standard input",
             'owner',
             'For tasks with `"stdin": "stream"`. The end of the body closes stdin. If the upload is ' +
-              'interrupted after its first byte, the task is cancelled.',
+              'interrupted after its first byte, the task is cancelled. After a change of leader, send the input again from its start.',
           ),
           params: IdParams,
           body: uploadBody,

@@ -1,4 +1,5 @@
 /** The schedule reconciler, which starts recurring tasks. */
+
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
@@ -11,6 +12,7 @@ import type { ReconcileChanges, ReconcileResult, Reconciler } from '../controlle
 import type { Dispatcher } from '../model/scheduler/dispatcher.ts';
 import type { Batch } from '../model/scheduler/outbox.ts';
 import { isTerminal } from '../model/states.ts';
+import { blobsOf } from '../model/storage-spec.ts';
 import type { Moment } from '../model/timing.ts';
 import { dueRun, neverRun, type ScheduleProgress, type ScheduleRecord } from './model/schedule.ts';
 
@@ -60,7 +62,7 @@ export class Schedules implements Reconciler {
 
   /** Returns the hashes of the input files that the schedules need. */
   neededFiles(): readonly string[] {
-    return this.all.flatMap(({ spec }) => (spec.inputs ?? []).map(({ sha256 }) => sha256));
+    return this.all.flatMap(({ spec }) => blobsOf(spec).map(({ sha256 }) => sha256));
   }
 
   /** Assigns an id and stores the schedule. */

@@ -2,6 +2,7 @@
  * The controller's side of terminals and port forwarding: authorises each session, records it in
  * the audit log, and relays it between the client and the node.
  */
+
 import type { Audit } from '../../accounts/controller/audit.ts';
 import type { ApiRole } from '../../accounts/model/roles.ts';
 import { findNode } from '../../cluster/nodes/controller/operations.ts';
@@ -19,6 +20,7 @@ import type { AuditLine } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import { checkPrivilegedAccess } from '../controller/privileged-access.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskLimits } from '../limits.ts';
@@ -188,10 +190,11 @@ export class TerminalOperations {
     if (target.kind === 'node') {
       return { nodeId: findNode(this.#deps.queue, target.node).id, asked: common };
     }
-    const { id, attempt, nodeId, state } = await this.#deps.tasks.findAuthorised(
+    const { id, attempt, nodeId, state, spec } = await this.#deps.tasks.findAuthorised(
       caller,
       target.task,
     );
+    checkPrivilegedAccess(caller, spec);
     if (nodeId === null || state !== 'running') {
       throw new MusterError('CONFLICT', `cannot open a terminal: the task is ${state}`, {
         suggestion: isTerminal(state) ? `see: muster logs ${id}` : `see: muster why ${id}`,

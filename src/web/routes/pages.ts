@@ -75,7 +75,8 @@ details > div { padding: 0 12px 8px; }
   width: 100%; padding: 8px; font: inherit; color: var(--text); background: var(--surface);
   border: 1px solid var(--border); border-radius: 6px;
 }
-.signin button {
+.signin .button { display: block; box-sizing: border-box; text-align: center; text-decoration: none; }
+.signin button, .signin .button {
   width: 100%; padding: 8px; font: inherit; font-weight: 600; cursor: pointer;
   color: var(--bg); background: var(--accent); border: 0; border-radius: 6px;
 }

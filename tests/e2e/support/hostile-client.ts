@@ -40,6 +40,8 @@ interface UdpTarget {
   /** The start of a valid datagram. */
   readonly prefix: string;
   readonly bytesMax: number;
+  /** Also sends from at least this many ports, which a server sees as separate clients. */
+  readonly sourcePorts?: number;
 }
 
 /** More than the connection limit of the API server and of the gateway. */
@@ -159,8 +161,21 @@ async function floodWithDatagrams({ host: to, port, prefix, bytesMax }: UdpTarge
   await sustain(burst);
 }
 
+async function floodWithClients({ host: to, port, sourcePorts = 0 }: UdpTarget): Promise<void> {
+  const sendOne = async () => {
+    const socket = createSocket('udp4').on('error', () => {});
+    await once(socket.bind(0, `${network}.104`), 'listening');
+    await new Promise((sent) => socket.send('x', port, to, sent));
+    socket.close();
+  };
+  const burst = () => Promise.all(Array.from({ length: 20 }, sendOne));
+  for (let count = 0; count < sourcePorts; count += 20) await burst().then(() => delay(5));
+  if (sourcePorts > 0) await sustain(burst);
+}
+
 await Promise.all([
   ...udp.map(floodWithDatagrams),
+  ...udp.map(floodWithClients),
   ...(tcp
     ? [
         ...tcp.streams.map((stream) => pipelineWithoutReading(tcp, stream)),

@@ -14,8 +14,11 @@ table bridge faults {
 /** A switch and the machines connected to it. */
 export class Lan {
   readonly #switch: Machine;
-  /** Port number of each machine. It determines the address and is retained across power cycles. */
+  /** Port number of each machine. It is retained across power cycles. */
   readonly #ports = new Map<Machine, number>();
+  /** The last byte of each address that `renumber` has assigned. The default is the port number. */
+  readonly #hostNumbers = new Map<Machine, number>();
+  #nextHostNumber = 100;
 
   private constructor(machine: Machine) {
     this.#switch = machine;
@@ -31,7 +34,12 @@ export class Lan {
   }
 
   addressOf(machine: Machine): string {
-    return `10.77.0.${this.#portOf(machine)}`;
+    return `10.77.0.${this.#hostNumbers.get(machine) ?? this.#portOf(machine)}`;
+  }
+
+  /** Assigns an address that no machine has had. It applies when the machine is next plugged in. */
+  renumber(machine: Machine): void {
+    this.#hostNumbers.set(machine, this.#nextHostNumber++);
   }
 
   /** Connects a powered-on machine to the switch. A returning machine gets its previous address. */

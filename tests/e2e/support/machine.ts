@@ -1,11 +1,12 @@
 /** A virtual machine for tests, built from Linux namespaces. */
 import { type ChildProcess, spawn } from 'node:child_process';
-import { createHash } from 'node:crypto';
+import { createHash, randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { readdirSync, readFileSync, readlinkSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { until } from '../../support/until.ts';
+import type { Disk } from './disk.ts';
 import { type Ended, type ExecuteOptions, Running, userEnvironment } from './execute.ts';
 
 /** Init process of a machine. It adopts and reaps orphaned processes. */
@@ -13,6 +14,14 @@ const firstProcess = `
   ip link set lo up && echo "$1" >/proc/sys/kernel/hostname && mount --bind "$2" /etc/machine-id || exit 1
   echo booted
   while :; do sleep 1000 & wait; done`;
+
+/**
+ * Replaces the boot ID. A sandbox can mount /proc only while one proc file system is fully visible,
+ * so this first mounts a second one.
+ */
+const setBootId = `
+  mkdir -p "$1/proc" && mount -t proc proc "$1/proc" && echo "$2" >"$1/boot-id" &&
+  mount --bind "$1/boot-id" /proc/sys/kernel/random/boot_id`;
 
 interface Process {
   readonly pid: number;
@@ -24,17 +33,25 @@ interface Process {
  * A test machine with its own network, PIDs, host name and machine ID. It shares the file system
  * and cgroups with the host. Its namespaces are anonymous, and it always dies with the test
  * process.
+ *
+ * A machine with its own disk also gets a new boot ID whenever it is powered on.
  */
 export class Machine {
   readonly name: string;
   /** Directory that holds the machine's files. */
   readonly directory: string;
+  readonly disk: Disk | undefined;
   #unshareProcess: ChildProcess | undefined;
   #firstPid = 0;
+  /** Host PIDs of the processes that `freeze` has stopped. */
+  readonly #frozen = new Set<number>();
+  /** The `nsenter` parents of frozen processes. Each stops itself when its child stops. */
+  readonly #frozenParents = new Set<number>();
 
-  constructor(name: string, directory: string) {
+  constructor(name: string, directory: string, disk?: Disk) {
     this.name = name;
     this.directory = directory;
+    this.disk = disk;
   }
 
   /** Host PID of the machine's init process, which identifies its namespaces. */
@@ -73,9 +90,15 @@ export class Machine {
     if (String(line) !== 'booted\n') throw new Error(`${this.name} failed to boot: ${errorOutput}`);
     this.#unshareProcess = unshareProcess;
     this.#firstPid = childOf(unshareProcess);
+    if (!this.disk) return;
+    await this.disk.mount(this.#firstPid);
+    await this.expect('sh', '-c', setBootId, 'sh', this.directory, randomUUID());
   }
 
-  /** Simulates a power failure by killing all of the machine's processes at once. */
+  /**
+   * Kills all of the machine's processes at once. The kernel still closes their connections and
+   * writes their data; `TestBed.cutPower` prevents both.
+   */
   async powerOff(): Promise<void> {
     const unshareProcess = this.#unshareProcess;
     if (!unshareProcess) return;
@@ -83,7 +106,41 @@ export class Machine {
     process.kill(this.#firstPid, 'SIGKILL');
     this.#unshareProcess = undefined;
     this.#firstPid = 0;
-    await ended;
+    // The machine cannot die until each `nsenter` has reaped its child. Resume them repeatedly,
+    // because one may not have stopped itself yet.
+    const resuming = setInterval(() => resumeAll(this.#frozenParents), 20);
+    await ended.finally(() => clearInterval(resuming));
+    resumeAll(this.#frozenParents);
+    this.#frozen.clear();
+    this.#frozenParents.clear();
+    await this.disk?.untilDetached();
+  }
+
+  /**
+   * Stops every process on the machine, including those in sandboxes, until `thaw` is called. The
+   * kernel still acknowledges TCP segments.
+   */
+  freeze(): void {
+    const stop = (pid: number): void => {
+      if (this.#frozen.has(pid)) return;
+      signalIfAlive(pid, 'SIGSTOP');
+      this.#frozen.add(pid);
+    };
+    // Repeat until no process has forked in the meantime.
+    for (let count = -1; count < this.#frozen.size; ) {
+      count = this.#frozen.size;
+      for (const { pid, parentPid } of this.processes()) {
+        if (isNsenter(parentPid)) this.#frozenParents.add(parentPid);
+        stop(pid);
+      }
+      for (const pid of this.#frozen) childrenOf(pid).forEach(stop);
+    }
+  }
+
+  thaw(): void {
+    // Keep the parents, so that `powerOff` can still resume one that stops itself late.
+    resumeAll([...this.#frozen, ...this.#frozenParents]);
+    this.#frozen.clear();
   }
 
   /** Returns the `nsenter` command that runs a program on this machine. */
@@ -122,21 +179,62 @@ export class Machine {
   /** Returns the machine's processes with their host PIDs, excluding those in sandboxes. */
   processes(): readonly Process[] {
     const pidNamespace = readlinkSync(`/proc/${this.firstPid}/ns/pid`);
-    return readdirSync('/proc').flatMap((entry) => {
-      if (!/^\d+$/.test(entry)) return [];
+    return hostPids().flatMap((pid) => {
       try {
-        if (readlinkSync(`/proc/${entry}/ns/pid`) !== pidNamespace) return [];
-        const commandLine = readFileSync(`/proc/${entry}/cmdline`, 'utf8').replaceAll('\0', ' ');
-        const stat = readFileSync(`/proc/${entry}/stat`, 'utf8');
+        if (readlinkSync(`/proc/${pid}/ns/pid`) !== pidNamespace) return [];
+        const commandLine = readFileSync(`/proc/${pid}/cmdline`, 'utf8').replaceAll('\0', ' ');
+        const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
         // The command name may contain any character. State and parent PID are the first fields
         // after it.
         const parentPid = Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1]);
-        return [{ pid: Number(entry), parentPid, commandLine }];
+        return [{ pid, parentPid, commandLine }];
       } catch {
         // The process exited during the scan.
         return [];
       }
     });
+  }
+}
+
+function hostPids(): readonly number[] {
+  return readdirSync('/proc')
+    .filter((entry) => /^\d+$/.test(entry))
+    .map(Number);
+}
+
+/** Returns the children of all threads of a process, or none if it has exited. */
+function childrenOf(pid: number): readonly number[] {
+  const read = (thread: string) => {
+    try {
+      return readFileSync(`/proc/${pid}/task/${thread}/children`, 'utf8').match(/\d+/g) ?? [];
+    } catch {
+      return [];
+    }
+  };
+  try {
+    return readdirSync(`/proc/${pid}/task`).flatMap(read).map(Number);
+  } catch {
+    return [];
+  }
+}
+
+function isNsenter(pid: number): boolean {
+  try {
+    return readFileSync(`/proc/${pid}/comm`, 'utf8') === 'nsenter\n';
+  } catch {
+    return false;
+  }
+}
+
+function resumeAll(pids: Iterable<number>): void {
+  for (const pid of pids) signalIfAlive(pid, 'SIGCONT');
+}
+
+function signalIfAlive(pid: number, signal: NodeJS.Signals): void {
+  try {
+    process.kill(pid, signal);
+  } catch {
+    // The process has exited.
   }
 }
 

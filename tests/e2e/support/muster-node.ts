@@ -54,7 +54,7 @@ export class MusterNode {
 
   constructor(machine: Machine) {
     this.machine = machine;
-    this.home = join(machine.directory, 'home');
+    this.home = join(machine.disk?.directory ?? machine.directory, 'home');
   }
 
   get name(): string {
@@ -65,13 +65,14 @@ export class MusterNode {
     return this.#daemon?.exitCode === null && this.#daemon.signalCode === null;
   }
 
+  /** The log is never on a machine's own disk, where a power cut would discard its last lines. */
   get logPath(): string {
-    return join(this.home, 'logs', 'muster.log');
+    return join(this.machine.directory, 'home', 'logs', 'muster.log');
   }
 
   /** Starts the daemon without waiting until it is ready. */
   begin({ args = [], env = {}, join: target, uid }: StartOptions = {}): Start {
-    mkdirSync(join(this.home, 'logs'), { recursive: true });
+    mkdirSync(dirname(this.logPath), { recursive: true });
     const log = openSync(this.logPath, 'a');
     const joining = target === undefined ? [] : ['--join'];
     if (uid !== undefined)

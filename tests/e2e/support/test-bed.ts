@@ -6,9 +6,15 @@ import { after, afterEach, before } from 'node:test';
 import { findDaemonCgroups } from '../../../src/drivers/process/daemon-cgroups.ts';
 import { createSystemClock } from '../../../src/lib/system/clock.ts';
 import { until } from '../../support/until.ts';
+import { Disk } from './disk.ts';
 import { Lan } from './lan.ts';
 import { Machine } from './machine.ts';
 import { MusterNode, type StartOptions } from './muster-node.ts';
+
+export interface MachineOptions {
+  /** Gives the machine its own disk, for the data directory. See `testDiskSkipReason`. */
+  readonly hasDisk?: boolean;
+}
 
 /** A set of machines on one LAN, and the nodes that run on them. */
 export class TestBed {
@@ -30,8 +36,13 @@ export class TestBed {
   }
 
   /** Adds a machine without Muster to the LAN. */
-  async machine(name: string): Promise<Machine> {
-    const machine = new Machine(name, await createSubdirectory(this.directory, name));
+  async machine(name: string, { hasDisk = false }: MachineOptions = {}): Promise<Machine> {
+    const directory = await createSubdirectory(this.directory, name);
+    const machine = new Machine(
+      name,
+      directory,
+      hasDisk ? await Disk.create(directory) : undefined,
+    );
     this.#machines.push(machine);
     await machine.powerOn();
     await this.lan.plugIn(machine);
@@ -39,8 +50,8 @@ export class TestBed {
   }
 
   /** Adds a machine with a node that has not been started. */
-  async node(name: string): Promise<MusterNode> {
-    const node = new MusterNode(await this.machine(name));
+  async node(name: string, options: MachineOptions = {}): Promise<MusterNode> {
+    const node = new MusterNode(await this.machine(name, options));
     this.nodes.push(node);
     return node;
   }
@@ -51,12 +62,12 @@ export class TestBed {
    */
   async cluster<const Names extends readonly string[]>(
     names: Names,
-    options: StartOptions = {},
+    options: StartOptions & MachineOptions = {},
     prepare: (node: MusterNode) => Promise<void> = async () => {},
   ): Promise<{ -readonly [At in keyof Names]: MusterNode }> {
     const nodes: MusterNode[] = [];
     for (const name of names) {
-      const node = await this.node(name);
+      const node = await this.node(name, options);
       await prepare(node);
       const [first] = nodes;
       if (first) {
@@ -71,6 +82,20 @@ export class TestBed {
     if (first) await untilOnline(first, names.length);
     // The loop created exactly one node per name.
     return nodes as { -readonly [At in keyof Names]: MusterNode };
+  }
+
+  /**
+   * Cuts a machine's power. Its peers receive neither a FIN nor an RST, and its own disk loses all
+   * unsynced data.
+   */
+  async cutPower(node: MusterNode): Promise<void> {
+    const { machine } = node;
+    // Freeze first, so that no process acts on a missing link or a failing disk.
+    machine.freeze();
+    await this.lan.cut(machine);
+    await machine.disk?.discardUnsynced();
+    await node.powerOff();
+    await removeCgroups(node);
   }
 
   /** Powers a machine on again and reconnects it, without starting its node. */
@@ -93,10 +118,7 @@ export class TestBed {
   async destroy(): Promise<void> {
     await Promise.all(this.nodes.map((node) => node.powerOff()));
     await Promise.all(this.#machines.map((machine) => machine.powerOff()));
-    // A real power-off removes cgroups. Here each test run would leak hundreds of them.
-    for (const { home } of this.nodes) {
-      await (await findDaemonCgroups(join(home, 'attempts'), createSystemClock()))?.clean();
-    }
+    for (const node of this.nodes) await removeCgroups(node);
     await this.lan.destroy();
     await rm(this.directory, { recursive: true, force: true, maxRetries: 3 });
   }
@@ -126,6 +148,11 @@ export function useTestBed(prepare: (bed: TestBed) => Promise<void>): void {
     if ('passed' in context && !context.passed) bed?.showLogs();
   });
   after(() => bed?.destroy());
+}
+
+/** A real power-off removes cgroups. Here each test run would leak hundreds of them. */
+async function removeCgroups({ home }: MusterNode): Promise<void> {
+  await (await findDaemonCgroups(join(home, 'attempts'), createSystemClock()))?.clean();
 }
 
 async function createSubdirectory(directory: string, name: string): Promise<string> {

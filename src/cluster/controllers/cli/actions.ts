@@ -1,19 +1,15 @@
 /** Handlers for `muster controllers` and `muster promote`. */
 import { join, resolve } from 'node:path';
-import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
 import { requireConfirmation } from '../../../cli/prompt.ts';
 import { timeAndAge, viewOf, yesNo } from '../../../cli/render/column.ts';
-import { MusterError } from '../../../lib/errors.ts';
+import { transferLeadership as transferTo } from '../../../client/rolling-upgrade.ts';
 import { printable } from '../../../lib/printable.ts';
 import { readRecoveryKey } from '../../backups/cli/actions.ts';
 import { formerSettingsDirectory } from '../../backups/model/archives.ts';
 import type { ControllerStateView, ControllersView, PromotionView } from '../api.ts';
 
 type Arguments = readonly string[];
-
-const transferMsMax = 30_000;
-const transferCheckMs = 200;
 
 const controllerView = viewOf<ControllerStateView>('name', {
   name: {},
@@ -29,6 +25,8 @@ const controllerView = viewOf<ControllerStateView>('name', {
 async function show(cli: Cli, view: ControllersView): Promise<void> {
   await cli.showList(controllerView, view.controllers, 'no controllers');
   await cli.note(`Survives the loss of any one controller: ${yesNo(view.survives_failure)}`);
+  if (view.stable_name !== null)
+    await cli.note(`The leader is reachable as ${printable(view.stable_name)}`);
   for (const warning of view.warnings) await cli.note(printable(warning));
   if (view.controllers.length === 1)
     await cli.note('For automatic failover, add two nodes: muster controllers add NODE NODE');
@@ -52,16 +50,7 @@ export async function removeController(cli: Cli, [id = '']: Arguments): Promise<
 
 /** Waits until the controller has taken over. Rejects with TIMEOUT. */
 export async function transferLeadership(cli: Cli, [node = '']: Arguments): Promise<void> {
-  const { id, name } = await cli.request('POST /controllers/:id/transfer', { id: node });
-  for (const endMs = performance.now() + transferMsMax; performance.now() < endMs; ) {
-    const view = await cli.request('GET /controllers').catch(() => null);
-    if (view?.controllers.some((each) => each.id === id && each.leader))
-      return await cli.note(`${printable(name)} is the leader.`);
-    await delay(transferCheckMs);
-  }
-  throw new MusterError('TIMEOUT', `${name} did not take over`, {
-    suggestion: `see: muster controllers list, and muster logs on ${name}`,
-  });
+  await cli.note(`${printable(await transferTo(cli, node))} is the leader.`);
 }
 
 interface PromoteOptions {

@@ -27,11 +27,12 @@ const healthyFacts: Facts = {
     home: '/var/lib/muster',
     homeProblem: null,
     diskFreeBytes: 2 ** 40,
-    programs: { bwrap: true, slirp4netns: true, ip: true },
+    programs: { bwrap: true, slirp4netns: true, ip: true, nft: true },
     canOpenTun: true,
     engine: 'docker',
     engineProblem: null,
     sandboxProblem: null,
+    ociProblem: 'runc is not installed',
     sandboxSettings: [],
     hasCgroups: true,
     gpuDriver: null,
@@ -147,6 +148,8 @@ test('reports what is missing for tasks to get their own network', () => {
   );
   assert.match(text({ programs: { bwrap: true } }), /"warning".*dnf install slirp4netns/);
   assert.match(text({ programs: { bwrap: true, slirp4netns: true } }), /"warning".*iproute2/);
+  const withoutNft = { bwrap: true, slirp4netns: true, ip: true };
+  assert.match(text({ programs: withoutNft }), /"warning".*dnf install nftables/);
   assert.match(text({ canOpenTun: false }), /"warning".*chmod 666 \/dev\/net\/tun/);
 });
 
@@ -179,12 +182,17 @@ test('warns about a GPU without a driver', () => {
 
 test('a missing container prerequisite is a note with an install suggestion', () => {
   const none = findingFor('containers', { machine: { engine: null } });
-  assert.deepEqual([none.level, /dnf install podman/.test(none.suggestion ?? '')], ['note', true]);
+  assert.deepEqual([none.level, /dnf install runc/.test(none.suggestion ?? '')], ['note', true]);
   const machine = { hasNvidiaCard: true };
   assert.match(verdict(findingFor('containers', { machine })), /note: docker cannot pass GPUs/);
   const unresponsive = { engine: null, engineProblem: 'Is the docker daemon running?' };
   const { level, details } = findingFor('containers', { machine: unresponsive });
-  assert.deepEqual([level, details], ['note', ['Is the docker daemon running?']]);
+  assert.deepEqual(
+    [level, details?.slice(0, 2)],
+    ['note', ['Is the docker daemon running?', 'runc is not installed']],
+  );
+  const withRunc = findingFor('containers', { machine: { engine: null, ociProblem: null } });
+  assert.equal(verdict(withRunc), 'ok: images run in runc containers');
 });
 
 test('the clock check uses the NTP server with the shortest round trip', () => {
@@ -343,4 +351,17 @@ test('reports only the first problem with a peer', () => {
   const early = { https: { port: 7443, problem: null, clockAheadMs: -day } };
   assert.match(of({ servers: early }), /^blocker: the clock of nas .* behind the local clock/);
   assert.match(of({ canReachLocalPort: null }), /^ok: .* not tested/);
+});
+
+test('with several controllers, missing etcd is a blocker and an outage suggests a promotion', () => {
+  const etcdProblem = { message: 'etcd is not installed', suggestion: 'apt install etcd-server' };
+  const controllers = { etcdProblem, warnings: ['These settings differ'] };
+  const { findings } = diagnose({ ...healthyFacts, controllers, outage: [] });
+  const find = (name: string) => findings.find(({ check }) => check === name);
+  assert.deepEqual(
+    [find('etcd')?.level, find('etcd')?.suggestion],
+    ['blocker', etcdProblem.suggestion],
+  );
+  assert.deepEqual(find('controllers')?.details, controllers.warnings);
+  assert.match(find('controller')?.suggestion ?? '', /muster promote/);
 });

@@ -8,6 +8,7 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import { isValidAt } from '../../pki/model/certificates.ts';
 import {
   type ClockFacts,
+  type ControllerFacts,
   type Facts,
   type HostSigninFacts,
   type IdentityProblem,
@@ -18,15 +19,36 @@ import {
 } from './facts.ts';
 
 /** Evaluates the facts and returns the report. */
-export function diagnose({ machine, clock, network, outage }: Facts): DoctorReport {
+export function diagnose({ machine, clock, network, outage, controllers }: Facts): DoctorReport {
   const isOtherUser = machine.identityProblem?.isForbidden === true;
   const findings = [
     ...diagnoseMachine(machine),
     ...diagnoseClock(clock),
     ...diagnoseNetwork(network),
-    ...(outage ? [outageFinding(outage)] : []),
+    ...(controllers ? diagnoseControllers(controllers) : []),
+    ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
+}
+
+function diagnoseControllers({ etcdProblem: etcd, warnings }: ControllerFacts): readonly Finding[] {
+  const summary = 'the controllers need attention';
+  return [
+    ...(etcd === null ? [] : [issue('blocker', 'etcd', etcd.message, etcd.suggestion ?? null)]),
+    ...(warnings.length === 0
+      ? []
+      : [issue('warning', 'controllers', summary, 'see: muster controllers list', warnings)]),
+  ];
+}
+
+function noLeaderFinding(details: readonly string[]): Finding {
+  return issue(
+    'blocker',
+    'controller',
+    'no leader is reachable: this node keeps its replicas running, but gets no new work',
+    'start Muster on the controllers (muster up), or check the network; if most of them are permanently lost, run muster promote on a remaining one',
+    details,
+  );
 }
 
 function outageFinding(details: readonly string[]): Finding {
@@ -231,6 +253,10 @@ function taskNetworkFindings(machine: MachineFacts): readonly Finding[] {
       `run ${sudo}modprobe tun && ${sudo}chmod 666 /dev/net/tun; in a container, add --device /dev/net/tun`,
     );
   }
+  if (programs.nft !== true) {
+    const fix = `install it with ${installCommand} nftables, then restart the node`;
+    return [issue('warning', 'task network', 'Compose projects cannot run: nft is missing', fix)];
+  }
   return [
     ok(
       'task network',
@@ -255,6 +281,9 @@ function gpuFindings({ gpuDriver, gpuProblems, hasNvidiaCard }: MachineFacts): r
   return [issue('warning', 'gpu', summary, fix, gpuProblems.length === 1 ? [] : gpuProblems)];
 }
 
+const sandboxedImages =
+  'in a sandbox, an image is read-only, has one user and cannot have container settings such as --user';
+
 /** Reports whether images run in containers or in sandboxes. */
 function containerFinding(machine: MachineFacts): Finding {
   const { engine, engineProblem, isRoot, programs, hasNvidiaCard, installCommand } = machine;
@@ -262,17 +291,23 @@ function containerFinding(machine: MachineFacts): Finding {
     return ok(
       'containers',
       'images run in sandboxes: containers require the daemon to run as root',
+      [sandboxedImages],
     );
+  const { ociProblem } = machine;
+  const fallback = ociProblem === null ? 'with runc' : 'in sandboxes';
+  const ociDetails = ociProblem === null ? [] : [ociProblem, sandboxedImages];
   if (engineProblem !== null) {
     const fix =
       'start or repair the container engine; Docker is detected automatically, Podman when Muster restarts';
-    const summary = 'the container engine is not responding, so images run in sandboxes';
-    return issue('note', 'containers', summary, fix, [engineProblem]);
+    const summary = `the container engine is not responding, so images run ${fallback}`;
+    return issue('note', 'containers', summary, fix, [engineProblem, ...ociDetails]);
   }
+  if (engine === null && ociProblem === null)
+    return ok('containers', 'images run in runc containers');
   if (engine === null) {
-    const fix = `to use containers: ${installCommand} podman; then restart Muster`;
+    const fix = `to use containers: ${installCommand} ${programs.runc ? 'podman' : 'runc'}; then restart Muster`;
     const summary = 'no container engine was found, so images run in sandboxes';
-    return issue('note', 'containers', summary, fix);
+    return issue('note', 'containers', summary, fix, ociDetails);
   }
   if (hasNvidiaCard && programs['nvidia-ctk'] !== true) {
     const fix = 'install the NVIDIA Container Toolkit (nvidia-container-toolkit)';

@@ -8,6 +8,18 @@ export interface Facts {
   readonly network: NetworkFacts;
   /** Details of the outage if the running daemon cannot reach a controller. */
   readonly outage?: readonly string[] | null;
+  /** Absent unless the cluster has several controllers. */
+  readonly controllers?: ControllerFacts | undefined;
+}
+
+export interface ControllerFacts {
+  /** Why this machine cannot run etcd. Null if it can, or does not need to. */
+  readonly etcdProblem: {
+    readonly message: string;
+    readonly suggestion: string | undefined;
+  } | null;
+  /** The leader's warnings about the controllers, such as settings that differ. */
+  readonly warnings: readonly string[];
 }
 
 /** Executables that the drivers use to run tasks. Only `sh` is required. */
@@ -17,6 +29,8 @@ export const programNames = [
   'setpriv',
   'slirp4netns',
   'ip',
+  'nft',
+  'runc',
   'python3',
   'qemu-system-x86_64',
   'nvidia-ctk',
@@ -32,6 +46,8 @@ export interface MachineFacts {
   /** Why MUSTER_HOME is unusable, or null if it is usable. */
   readonly homeProblem: string | null;
   readonly diskFreeBytes: number | null;
+  /** Why images cannot run as OCI containers without an engine, or null if they can. */
+  readonly ociProblem: string | null;
   /** Whether each executable is installed. */
   readonly programs: Readonly<Partial<Record<ProgramName, boolean>>>;
   /** The container engine (Docker or Podman) that runs images, or null if there is none. */

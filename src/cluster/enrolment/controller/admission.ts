@@ -68,6 +68,8 @@ export interface EnrolmentDeps {
   mayInvite?(maker: Creator): boolean;
   /** Whether a service has this name, in which case no node may use it. Defaults to false. */
   isService?(name: string): boolean;
+  /** The name that resolves to the leader. No node may take it. Defaults to null. */
+  stableName?(): string | null;
   /**
    * Called when a joining node has revealed its nonce, after which an operator can compare the
    * verification digits.
@@ -191,10 +193,10 @@ export class Admission {
 
   /** Returns the requested name, with a numeric suffix if it is taken. */
   freeName(requestedName: string, nodeId: string): string {
-    const { isService = () => false } = this.#deps;
+    const { isService = () => false, stableName } = this.#deps;
     return uniqueNodeName(
       requestedName,
-      (name) => isService(name) || this.#registry.isKnown(name, nodeId),
+      (name) => isService(name) || name === stableName?.() || this.#registry.isKnown(name, nodeId),
     );
   }
 

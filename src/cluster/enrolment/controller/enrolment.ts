@@ -254,11 +254,29 @@ export class Enrolment {
     try {
       const found = find();
       // Verify the claims outside the mutex, so that network probes do not block other operations.
-      const named = found instanceof Promise ? await found : found;
+      const own = found instanceof Promise ? await found : found;
+      const isController = this.#registry.get(nodeId)?.roles.includes('controller');
+      const shared = isController && this.#deps.stableName?.();
+      const named = shared ? await this.#withStableName(own, shared) : own;
       return await this.#exclusive.run(() => this.#admission.renew(nodeId, request, named));
     } finally {
       this.#renewing.delete(nodeId);
     }
+  }
+
+  /** Adds the name that all controllers share, unless it resolves to a machine outside the cluster. */
+  async #withStableName(
+    own: CertificateAltNames,
+    stableName: string,
+  ): Promise<CertificateAltNames> {
+    const name = `${stableName}.local`;
+    const owners = (await this.#deps.lanProbe?.resolveName(name)) ?? [];
+    const members = new Set([
+      ...own.addresses,
+      ...this.#registry.active().flatMap(({ addresses }) => addresses),
+    ]);
+    const isFree = owners.every((owner) => members.has(owner));
+    return isFree ? { ...own, names: [...new Set([...own.names, name])] } : own;
   }
 
   /**
@@ -331,6 +349,12 @@ export class Enrolment {
           details:
             'a node name is used in DNS names, so it may contain only lower-case letters, digits and hyphens',
           suggestion: `try ${sanitised}`,
+        });
+      }
+      if (name !== node.name && name === this.#deps.stableName?.()) {
+        throw new MusterError('CONFLICT', 'the cluster already has this name', {
+          details: `${name}.local resolves to the leader`,
+          suggestion: 'choose a different name',
         });
       }
       const isNode = this.#registry.active().some((each) => each !== node && each.name === name);

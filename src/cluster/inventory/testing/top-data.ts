@@ -102,6 +102,7 @@ const status: StatusView = {
   cluster: { id: 'c', name: `home${hostile}` },
   node: { id: 'id-n0', name: 'n0', roles: [], version: '1' },
   nodes: { total: 3, joining: 0, online: 3, suspect: 0, offline: 0, left: 0 },
+  controllers: { total: 1, online: 1, survives_failure: false },
   orphans: 0,
   tasks: {
     pending: 1,

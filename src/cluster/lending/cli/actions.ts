@@ -1,4 +1,5 @@
 /** Handlers for `muster lend` and `muster shares`. */
+import { realpath } from 'node:fs/promises';
 import { resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf, columnsWithin, type View } from '../../../cli/render/column.ts';
@@ -7,8 +8,9 @@ import { MusterError } from '../../../lib/errors.ts';
 import { formatSize } from '../../../lib/size.ts';
 import type { LendingView } from '../../nodes/api.ts';
 import { lentText, nextChangeText } from '../../nodes/cli/views.ts';
-import type { OwnerChange } from '../model/approval.ts';
+import { changedShares, type OwnerChange } from '../model/approval.ts';
 import type { LendingChange, LendingRules } from '../model/rules.ts';
+import { type Shares, shareNamePattern } from '../model/shares.ts';
 
 type Arguments = readonly string[];
 interface NodeFlag {
@@ -53,6 +55,7 @@ interface RuleFlags extends NodeFlag {
   readonly cpus?: number | 'all';
   readonly memory?: number | 'all';
   readonly whenClosed?: LendingRules['when_closed'];
+  readonly privileged?: 'on' | 'off';
   readonly admins?: 'on' | 'off';
 }
 
@@ -67,6 +70,7 @@ export async function setLending(cli: Cli, _: Arguments, flags: RuleFlags): Prom
     ...(cpus !== undefined && { cpus: numberOf(cpus) }),
     ...(memory !== undefined && { memory_bytes: numberOf(memory) }),
     ...(whenClosed !== undefined && { when_closed: whenClosed }),
+    ...(flags.privileged !== undefined && { privileged: flags.privileged === 'on' }),
     ...(admins !== undefined && { admins: admins === 'on' }),
   };
   if (Object.keys(update).length === 0) {
@@ -82,38 +86,63 @@ function numberOf(value: number | string): number | null {
   return typeof value === 'number' ? value : null;
 }
 
-export async function share(cli: Cli, [directory]: Arguments): Promise<void> {
+interface ShareFlags {
+  readonly write?: boolean;
+  readonly readOnly?: boolean;
+  readonly as?: string;
+}
+
+export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags): Promise<void> {
+  const { write: isWritable = false, readOnly, as: name } = flags;
+  const invalid = (message: string, suggestion: string) =>
+    new MusterError('INVALID_ARGUMENT', message, { suggestion });
+  if (isWritable && readOnly)
+    throw invalid('--write contradicts --read-only', 'remove one of them');
+  if (name !== undefined && !new RegExp(shareNamePattern).test(name))
+    throw invalid(
+      `--as: invalid name ${JSON.stringify(name)}`,
+      'use letters, digits, ".", "_" and "-"',
+    );
+  if (directory === undefined && (isWritable || name !== undefined))
+    throw invalid('no directory specified', 'for example: muster share /srv/media --write');
   const client = await cli.localClient();
-  const { directories: before = [] } = (await client.request('GET /node/lending')).rules;
-  if (directory === undefined) return await showDirectories(cli, before);
-  const path = resolve(directory);
-  const { rules } = await changeLocally(cli, { share: path }, { directories: [...before, path] });
-  await showDirectories(cli, rules.directories ?? []);
+  const before = (await client.request('GET /node/lending')).rules;
+  if (directory === undefined) return await showShares(cli, before);
+  const path = await realpath(directory).catch(() => resolve(directory));
+  const change = { share: path, isWritable, name };
+  await showShares(cli, (await changeLocally(cli, change, changedShares(before, change))).rules);
 }
 
 export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
   const client = await cli.localClient();
-  const { directories: before = [] } = (await client.request('GET /node/lending')).rules;
-  const path = resolve(directory);
-  const directories = before.filter((one) => one !== path);
+  const before = (await client.request('GET /node/lending')).rules;
+  const change = { unshare: resolve(directory) };
   // Withdraw root's approval even if the daemon no longer lists the directory.
-  await changeLocally(cli, { unshare: path }, { directories });
-  if (!before.includes(path)) {
-    throw new MusterError('NOT_FOUND', `the directory ${path} is not shared`, {
-      details: `shared directories: ${before.join(', ') || 'none'}`,
+  const { rules } = await changeLocally(cli, change, changedShares(before, change));
+  if (!before.directories?.includes(change.unshare)) {
+    throw new MusterError('NOT_FOUND', `the directory ${change.unshare} is not shared`, {
+      details: `shared directories: ${before.directories?.join(', ') || 'none'}`,
     });
   }
-  await showDirectories(cli, directories);
+  await showShares(cli, rules);
 }
 
-async function showDirectories(cli: Cli, directories: readonly string[]): Promise<void> {
+async function showShares(cli: Cli, shares: Shares): Promise<void> {
+  const named = Object.entries(shares.named_directories ?? {});
   const view = {
     id: (path: string) => path,
-    columns: [{ key: 'directory', value: String }],
+    columns: [
+      { key: 'directory', value: String },
+      {
+        key: 'access',
+        value: (path: string) => (shares.writable_directories?.includes(path) ? 'write' : 'read'),
+      },
+      { key: 'name', value: (path: string) => named.find(([, it]) => it === path)?.[0] ?? '' },
+    ],
   };
   await cli.showList(
     view,
-    directories,
+    shares.directories ?? [],
     'no shared directories; share one with: muster shares create /mnt/models',
   );
 }
@@ -152,6 +181,10 @@ const ruleColumns = columnsOf<Rules>({
   battery_min: { title: 'battery', as: (min) => `at least ${min} %`, none: 'off' },
   temperature_max: { title: 'temperature', as: (max) => `at most ${max} °C`, none: 'off' },
   when_closed: {},
+  privileged: {
+    value: ({ privileged }) => privileged ?? false,
+    text: ({ privileged }) => onOff(privileged ?? false),
+  },
   admins: { as: onOff },
   directories: {
     title: 'shares',

@@ -66,11 +66,20 @@ function defineShares(program: MusterCommand, run: Run): void {
     leaf(
       parent,
       usage,
-      'give tasks read-only access to a directory on this machine',
-      [['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND']],
+      'give tasks access to a directory on this machine',
+      [
+        ['muster shares create /mnt/models', 'then: muster run --mount /mnt/models -- COMMAND'],
+        ['muster shares create /srv/photos --write', 'then: --mount /srv/photos:/photos:rw'],
+        [
+          'muster shares create /mnt/nfs/apps --as apps --write',
+          'on each node that has mounted it',
+        ],
+      ],
       options,
     )
-      .option('--read-only', 'no effect: shared directories are always read-only')
+      .option('--read-only', 'let tasks read the files that every user can read (default)')
+      .option('--write', 'let tasks read and write with the permissions of the directory’s owner')
+      .option('--as <name>', 'name of a file system that several nodes have mounted, such as NFS')
       .action(run(async () => (await actions()).share));
   const defineRemove = (parent: MusterCommand, usage: string, options?: LeafOptions) =>
     leaf(
@@ -83,7 +92,7 @@ function defineShares(program: MusterCommand, run: Run): void {
 
   defineCreate(shares, 'create <directory>');
   leaf(shares, 'list', 'list the shared directories', [
-    ['muster shares list', 'one path per line'],
+    ['muster shares list', 'includes the access and the name'],
   ]).action(run(async () => (await actions()).share));
   defineRemove(shares, 'remove <directory>');
   defineCreate(program, 'share [directory]', { isHidden: true });
@@ -125,6 +134,11 @@ function defineRules(lend: MusterCommand, run: Run): void {
       '--when-closed <policy>',
       'what running tasks do when lending stops: finish, pause, or return to the queue',
       closeActions,
+    )
+    .choice(
+      '--privileged <on|off>',
+      'allow cluster admins to run privileged containers, which gives them root here',
+      onOff,
     )
     .choice('--admins <on|off>', 'allow cluster admins to change these rules', onOff)
     .option(...nodeFlag)

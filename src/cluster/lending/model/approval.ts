@@ -2,18 +2,20 @@
  * Compares lending rules with those that root has approved. On a node that was started as root, the
  * rules in effect can be stricter than the approved ones, but never looser.
  */
+
 import { MusterError } from '../../../lib/errors.ts';
 import { Hours } from './hours.ts';
 import { withExpiredPause } from './lending-gate.ts';
 import { closeActions, type LendingChange, type LendingRules } from './rules.ts';
+import type { Shares } from './shares.ts';
 
 /**
  * A change that the machine's owner makes with the CLI. It names a single shared directory, because a list
  * of them would come from the daemon.
  */
 export type OwnerChange =
-  | { readonly rules: Omit<LendingChange, 'directories'> }
-  | { readonly share: string }
+  | { readonly rules: Omit<LendingChange, keyof Shares> }
+  | { readonly share: string; readonly isWritable?: boolean; readonly name?: string | undefined }
   | { readonly unshare: string };
 
 const isAtMost = (value: number | null, max: number | null) =>
@@ -77,12 +79,45 @@ const comparisons: readonly Comparison[] = [
     command: 'lend set --when-closed ACTION',
   },
   {
+    name: 'privileged',
+    isWithin: (rules, approved) => !rules.privileged || approved.privileged === true,
+    command: 'lend set --privileged on',
+  },
+  {
     name: 'directories',
     isWithin: ({ directories = [] }, approved) =>
       directories.every((path) => approved.directories?.includes(path)),
     command: 'shares create DIR',
   },
+  {
+    name: 'writable_directories',
+    isWithin: ({ writable_directories: writable = [] }, approved) =>
+      writable.every((path) => approved.writable_directories?.includes(path)),
+    command: 'shares create DIR --write',
+  },
 ];
+
+/** Returns the shares after a directory has been shared with exactly these settings, or unshared. */
+export function changedShares(
+  before: Shares,
+  change: Exclude<OwnerChange, { readonly rules: unknown }>,
+): Required<Shares> {
+  const path = 'share' in change ? change.share : change.unshare;
+  const { isWritable = false, name } = 'share' in change ? change : {};
+  const listWith = (paths: readonly string[] = [], isListed = false) =>
+    [...paths.filter((other) => other !== path), ...(isListed ? [path] : [])].toSorted();
+  const named = Object.entries(before.named_directories ?? {}).filter(
+    ([, other]) => other !== path,
+  );
+  return {
+    directories: listWith(before.directories, 'share' in change),
+    writable_directories: listWith(before.writable_directories, isWritable),
+    named_directories: {
+      ...Object.fromEntries(named),
+      ...(name !== undefined && { [name]: path }),
+    },
+  };
+}
 
 function looserRules(rules: LendingRules, approved: LendingRules, wallMs: number) {
   return comparisons.filter((each) => !each.isWithin(rules, withExpiredPause(approved, wallMs)));
@@ -95,7 +130,10 @@ export function corrections(
   wallMs: number,
 ): Partial<LendingRules> {
   const directories = rules.directories?.filter((path) => approved.directories?.includes(path));
-  const values = { ...approved, directories };
+  const writable_directories = rules.writable_directories?.filter((path) =>
+    approved.writable_directories?.includes(path),
+  );
+  const values = { privileged: false, ...approved, directories, writable_directories };
   const names = looserRules(rules, approved, wallMs).flatMap(({ name }) =>
     name === 'is_on' ? [name, 'off_until' as const] : [name],
   );

@@ -1,4 +1,5 @@
 /** Schemas of the lending rules and state, and validation of rule changes. */
+
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Static, type TSchema, Type } from '../../../lib/schema.ts';
@@ -8,6 +9,7 @@ import { taskLimits } from '../../../tasks/limits.ts';
 import type { Resources } from '../../../tasks/model/placement/resources.ts';
 import { clusterLimits } from '../../limits.ts';
 import { Hours } from './hours.ts';
+import { shareNamePattern } from './shares.ts';
 
 /** What happens to running tasks when lending stops, from the most lenient to the strictest. */
 export const closeActions = ['finish', 'pause', 'return'] as const;
@@ -20,6 +22,16 @@ function orNull<Schema extends TSchema & { readonly type: string }>(schema: Sche
 
 /** Bounds on the resources that any machine can lend. */
 export const lendable = { cpusMin: 0.1, cpusMax: 65_536, memoryBytesMin: 1 << 20 } as const;
+
+const HostPath = Type.String({
+  minLength: 1,
+  maxLength: taskLimits.pathLengthMax,
+  pattern: '^/[^\\u0000]*$',
+});
+const directoryList = (description: string) =>
+  Type.Unsafe<readonly string[]>(
+    Type.Array(HostPath, { maxItems: clusterLimits.sharedDirectoriesMax, description }),
+  );
 
 const fields = {
   is_on: Type.Boolean({ description: 'false turns lending off, regardless of the other rules' }),
@@ -63,15 +75,18 @@ const fields = {
     description:
       'running tasks either complete (`finish`), are suspended (`pause`) or are rescheduled (`return`)',
   }),
-  directories: Type.Unsafe<readonly string[]>(
-    Type.Array(
-      Type.String({ minLength: 1, maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]*$' }),
-      {
-        maxItems: clusterLimits.sharedDirectoriesMax,
-        description: 'directories that tasks may read; only the owner can change this',
-      },
-    ),
-  ),
+  directories: directoryList('directories that tasks may read; only the owner can change this'),
+  writable_directories: directoryList('those of `directories` that tasks may also write to'),
+  named_directories: Type.Record(Type.String({ pattern: shareNamePattern }), HostPath, {
+    additionalProperties: false,
+    maxProperties: clusterLimits.sharedDirectoriesMax,
+    description:
+      'maps the name of a file system that several nodes share to its entry in `directories`',
+  }),
+  privileged: Type.Boolean({
+    description:
+      'whether admins may run privileged containers, which gives them root on the machine; only the owner can change this',
+  }),
   admins: Type.Boolean({
     description:
       'whether cluster admins may also change these rules; only the owner can change this',
@@ -86,6 +101,10 @@ export const LendingRules = Type.Object({
   ...fields,
   /** Absent until the owner first shares a directory. */
   directories: Type.Optional(fields.directories),
+  writable_directories: Type.Optional(fields.writable_directories),
+  named_directories: Type.Optional(fields.named_directories),
+  /** Absent until the owner first sets it. */
+  privileged: Type.Optional(fields.privileged),
   /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
   off_until: orNull(WallMs),
 });
@@ -111,6 +130,9 @@ export const LendingChange = Type.Object(
     memory_bytes: Type.Optional(fields.memory_bytes),
     when_closed: Type.Optional(fields.when_closed),
     directories: Type.Optional(fields.directories),
+    writable_directories: Type.Optional(fields.writable_directories),
+    named_directories: Type.Optional(fields.named_directories),
+    privileged: Type.Optional(fields.privileged),
     admins: Type.Optional(fields.admins),
   },
   { additionalProperties: false },

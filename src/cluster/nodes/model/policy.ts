@@ -1,6 +1,8 @@
 /** A machine owner's rules for tasks, which a node reports when it registers. */
+
 import { apiRoles } from '../../../accounts/model/roles.ts';
 import { hostNetworkRules, networkFeatures } from '../../../drivers/network/model/network-mode.ts';
+import { ociFeatures } from '../../../drivers/oci/model/oci-features.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
 
 export const NodePolicy = Type.Object({
@@ -11,5 +13,9 @@ export const NodePolicy = Type.Object({
   network_features: Type.Array(Type.Enum([...networkFeatures]), {
     maxItems: networkFeatures.length,
   }),
+  /** What images get at the sandbox level. Absent: they run in bubblewrap. */
+  oci_features: Type.Optional(
+    Type.Array(Type.Enum([...ociFeatures]), { maxItems: ociFeatures.length }),
+  ),
 });
 export type NodePolicy = Static<typeof NodePolicy>;

@@ -7,6 +7,7 @@ import { hostNetworkRuleOf } from '../../../drivers/network/model/network-mode.t
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/version.ts';
 import { type Config, listOf, textOf, timingOf } from '../../../platform/config/model/config.ts';
+import { gatewayAuthFeature } from '../../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
@@ -66,9 +67,14 @@ export function registration(
     // Put configured tags first, so that they survive when the list is cut to the schema's limit.
     capabilities: [...new Set([...listOf(config, 'worker.tags'), ...tags])].slice(0, tagsMax),
     drivers: [runs.driver],
-    features: features.filter(
-      (name) => name !== 'links' || runs.policy.network_features.includes('ports'),
-    ),
+    features: [
+      ...features.filter(
+        (name) =>
+          (name !== 'links' || runs.policy.network_features.includes('ports')) &&
+          (name !== 'project_network' || runs.policy.network_features.includes('projects')),
+      ),
+      gatewayAuthFeature,
+    ],
     isolation_levels: [...runs.isolationLevels],
     policy: runs.policy,
     attempts: runs.attempts,
@@ -86,7 +92,11 @@ export function registration(
  */
 export function policyOf(
   config: Config,
-  { ownUid, networkFeatures = [] }: Pick<DriverCapabilities, 'ownUid' | 'networkFeatures'>,
+  {
+    ownUid,
+    networkFeatures = [],
+    ociFeatures,
+  }: Pick<DriverCapabilities, 'ownUid' | 'networkFeatures' | 'ociFeatures'>,
   roles: readonly string[],
 ): NodePolicy {
   const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
@@ -94,6 +104,7 @@ export function policyOf(
     min_role: apiRoles.find((role) => role === config['worker.min_role'].text) ?? defaultRole,
     host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
     network_features: [...networkFeatures],
+    ...(ociFeatures && { oci_features: [...ociFeatures] }),
   };
 }
 

@@ -1,4 +1,5 @@
 /** The confined process that parses and copies the files of an image. See ../README.md. */
+
 import { statfsSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -6,6 +7,7 @@ import { dispatchTo, type Handlers } from '../../../lib/rpc/operations.ts';
 import { serveConfined } from '../../../lib/system/confine.ts';
 import { loadTarParser } from '../../../lib/tar-reader.ts';
 import { ImageBounds } from '../image-bounds.ts';
+import { parseAccounts } from '../model/accounts.ts';
 import {
   checkPlatform,
   defaultImageUser,
@@ -13,18 +15,27 @@ import {
   parseDocument,
   userOf,
 } from '../model/documents.ts';
+import { encodeAttributes } from '../model/file-attributes.ts';
 import {
   directoriesToCopy,
   imageMountPoints,
   imageNetworkFiles,
   writableCopiesDirectory,
 } from '../model/image-paths.ts';
-import { imageOperations, outputDirectory, rootDirectory } from '../protocol.ts';
+import {
+  attributesFile,
+  type ImageParts,
+  imageOperations,
+  outputDirectory,
+  rootDirectory,
+} from '../protocol.ts';
 import { readDecompressed } from './decompress.ts';
 import { readArchive } from './image-archive.ts';
 import { ImageRoot } from './image-root.ts';
 import { verifyArchive, verifyManifests } from './verify-image.ts';
 import { copyDirectory, copyWritableDirectories } from './writable-directories.ts';
+
+const volumesMax = 100;
 
 process.umask(0o022);
 await loadTarParser();
@@ -32,24 +43,45 @@ serveConfined((directory) => dispatchTo(imageOperations, handlersFor(directory))
 
 function handlersFor(directory: string): Handlers<typeof imageOperations> {
   const bounds = new ImageBounds(() => statfsSync(directory));
+  async function extract(parts: ImageParts) {
+    const config = parseDocument(ImageConfig, parts.config);
+    checkPlatform(config, process.arch);
+    const path = join(directory, outputDirectory, rootDirectory);
+    await mkdir(path);
+    const root = new ImageRoot(path, bounds);
+    for (const { file, start, size } of parts.layers)
+      await root.apply(await readDecompressed(join(directory, file), { start, end: start + size }));
+    for (const mountPoint of imageMountPoints) root.ensure(mountPoint, 'directory');
+    for (const file of imageNetworkFiles) root.ensure(file, 'file');
+    root.enter(config.config?.WorkingDir ?? '/');
+    return { root, path, config };
+  }
   return {
     readArchive: ({ digest }) =>
       digest === undefined ? readArchive(directory, bounds) : verifyArchive(directory, digest),
     verifyManifests: ({ digest, image }) => verifyManifests(digest, image),
     async unpack(parts) {
-      const config = parseDocument(ImageConfig, parts.config);
-      checkPlatform(config, process.arch);
-      const path = join(directory, outputDirectory, rootDirectory);
-      await mkdir(path);
-      const root = new ImageRoot(path, bounds);
-      for (const { file, start, size } of parts.layers)
-        await root.apply(
-          await readDecompressed(join(directory, file), { start, end: start + size }),
-        );
-      for (const mountPoint of imageMountPoints) root.ensure(mountPoint, 'directory');
-      for (const file of imageNetworkFiles) root.ensure(file, 'file');
-      root.enter(config.config?.WorkingDir ?? '/');
+      const { root, path } = await extract(parts);
       return { passwd: await addDefaultUser(root, path) };
+    },
+    async unpackForContainer(parts) {
+      const { root, config } = await extract(parts);
+      const accounts = parseAccounts(root.text('/etc/passwd'), root.text('/etc/group'));
+      root.ensure('/etc/hostname', 'file');
+      await writeFile(
+        join(directory, outputDirectory, attributesFile),
+        encodeAttributes(root.attributes),
+      );
+      const { User = '', Volumes } = config.config ?? {};
+      const volumes = Object.keys(Volumes ?? {})
+        .slice(0, volumesMax)
+        .map((path) => [path, {}] as const);
+      const settings = {
+        ...commandSettingsOf(config).config,
+        User,
+        Volumes: Object.fromEntries(volumes),
+      };
+      return { config: { config: settings }, accounts };
     },
     prepareAttempt({ passwd, staging, mountPaths, volumes, ...request }) {
       const config = parseDocument(ImageConfig, request.config);

@@ -1,4 +1,5 @@
 /** Extracts image layers into a root directory without letting any path escape it. */
+
 import {
   chmodSync,
   closeSync,
@@ -19,6 +20,7 @@ import {
 } from 'node:fs';
 import { readTar, type TarEntry } from '../../../lib/tar-reader.ts';
 import type { ImageBounds } from '../image-bounds.ts';
+import type { AttributeTable, FileAttributes } from '../model/file-attributes.ts';
 import { checkPathBytes, ImagePath, isAbsolutePath, isDotDot, splitPath } from './image-path.ts';
 
 /**
@@ -44,12 +46,14 @@ const textBytesMax = 1 << 20;
  * these checks are the only protection against a path that escapes.
  *
  * All files are world-readable and writable only by their owner, because each attempt runs under a
- * single uid and shares the image with other attempts.
+ * single uid and shares the image with other attempts. The owners and modes that a container needs
+ * are collected in `attributes`.
  *
  * Public methods take Unicode paths and encode them as UTF-8. All file access goes through
  * `ImagePath`.
  */
 export class ImageRoot {
+  readonly attributes: AttributeTable = new Map();
   readonly #root: string;
   readonly #bounds: Pick<ImageBounds, 'count'>;
   readonly #pathBytesMax: number;
@@ -108,6 +112,7 @@ export class ImageRoot {
       if (found) this.#remove(at);
       if (isDirectory) this.#makeDirectory(at);
       else closeSync(this.#create(at, 0o644));
+      if (name.toString() === 'tmp') this.#record(at, { uid: 0, gid: 0, mode: 0o1777 });
     }
   }
 
@@ -144,7 +149,18 @@ export class ImageRoot {
       this.#layerPathBytes += at.key.length;
     }
     if (this.#layerPathBytes > this.#pathBytesMax) throw new Error('the image is too large');
-    return this.#createEntry(entry, path);
+    const fd = this.#createEntry(entry, path);
+    const { type, uid, gid, mode, specialMode } = entry;
+    if (!'1346'.includes(type)) this.#record(path, { uid, gid, mode: mode | specialMode });
+    return fd;
+  }
+
+  #record(path: ImagePath, attributes: FileAttributes): void {
+    const stats = this.#lstat(path);
+    if (!stats) return;
+    const hasMode = stats.isSymbolicLink() || attributes.mode === (stats.mode & 0o7777);
+    if (attributes.uid === 0 && attributes.gid === 0 && hasMode) this.attributes.delete(stats.ino);
+    else this.attributes.set(stats.ino, attributes);
   }
 
   #createEntry({ type, link, mode }: TarEntry, path: ImagePath): number | null {
@@ -225,6 +241,8 @@ export class ImageRoot {
     this.#resolved.clear();
     const found = this.#lstat(path);
     if (found === undefined) return;
+    // The inode's number may be reused.
+    if (found.isDirectory() || found.nlink === 1) this.attributes.delete(found.ino);
     if (!found.isDirectory()) return unlinkSync(this.#hostPath(path));
     for (const inner of this.#entriesOf(path)) this.#remove(inner);
     rmdirSync(this.#hostPath(path));

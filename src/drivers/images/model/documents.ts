@@ -64,6 +64,7 @@ export const ImageIndex = Type.Object({
         Type.Object({
           architecture: Type.Optional(Type.String()),
           os: Type.Optional(Type.String()),
+          variant: Type.Optional(Type.String()),
         }),
       ),
     }),
@@ -95,6 +96,9 @@ export function isForMachine(
   return (architectures[architecture] ?? architecture) === machine;
 }
 
+/** The variants that every processor of an architecture can run. Others need newer instructions. */
+const baseVariants = ['', 'v1', 'v8'];
+
 /** Maximum nesting depth of image indexes. */
 const depthMax = 4;
 
@@ -108,7 +112,9 @@ export async function findManifest(
   for (let depth = 0; depth < depthMax; depth++) {
     if (!text.includes('"manifests"')) return parseDocument(ImageManifest, text);
     const { manifests } = parseDocument(ImageIndex, text);
-    const found = manifests.find(({ platform = {} }) => isForMachine(platform, machine));
+    const usable = manifests.filter(({ platform = {} }) => isForMachine(platform, machine));
+    const found =
+      usable.find(({ platform }) => baseVariants.includes(platform?.variant ?? '')) ?? usable[0];
     if (!found) throw new Error(`the image has no manifest for linux/${machine}`);
     text = await read(found.digest);
   }
@@ -136,24 +142,42 @@ export function commandOf(
   ];
 }
 
-const stopSignals = [
-  ...(['SIGHUP', 'SIGINT', 'SIGQUIT', 'SIGTERM', 'SIGUSR1', 'SIGUSR2', 'SIGWINCH'] as const),
+/** The signals of Linux on x64 and arm64, in the order of their numbers. */
+const signalNames = [
+  ...`HUP INT QUIT ILL TRAP ABRT BUS FPE KILL USR1 SEGV USR2 PIPE ALRM TERM STKFLT CHLD CONT STOP TSTP
+    TTIN TTOU URG XCPU XFSZ VTALRM PROF WINCH IO PWR SYS 32 33 RTMIN`.split(/\s+/),
+  ...Array.from({ length: 15 }, (_, index) => `RTMIN+${index + 1}`),
 ];
-export type StopSignal = (typeof stopSignals)[number];
+export type StopSignal = `SIG${string}`;
 
-/** Parses an image's stop signal, such as `SIGQUIT` or `QUIT`. Defaults to SIGTERM. */
-export function stopSignalOf(configured: string | undefined): StopSignal {
-  return (
-    stopSignals.find((name) => name === configured || name === `SIG${configured}`) ?? 'SIGTERM'
-  );
+/** Parses a signal such as `SIGQUIT`, `quit` or `3`. Undefined if there is no such signal. */
+export function parseStopSignal(text: string): StopSignal | undefined {
+  const wanted = text.toUpperCase().replace(/^SIG/, '');
+  const name = signalNames.find((each, index) => each === wanted || String(index + 1) === wanted);
+  return name === undefined ? undefined : `SIG${name}`;
 }
+
+/** Like `parseStopSignal`, with SIGTERM as the default. */
+export function stopSignalOf(configured: string | undefined): StopSignal {
+  return parseStopSignal(configured ?? '') ?? 'SIGTERM';
+}
+
+export function signalNumber(signal: StopSignal): number {
+  return signalNames.indexOf(signal.slice(3)) + 1;
+}
+
+/**
+ * The names of environment variables in an image, such as `discovery.type`. Docker accepts these, and a
+ * shell does not. `__proto__` is unsafe as an object key, and `#` starts a comment in an `--env-file`.
+ */
+export const imageVariableName = /^(?!__proto__$|#)[^=\s\p{Cc}]+$/u;
 
 export function environmentOf({ config }: ImageConfig): Readonly<Record<string, string>> {
   const entries = (config?.Env ?? []).map((line) => {
     const equals = line.indexOf('=');
     return [line.slice(0, Math.max(0, equals)), line.slice(equals + 1)] as const;
   });
-  return Object.fromEntries(entries.filter(([name]) => /^[A-Za-z_][A-Za-z0-9_]*$/.test(name)));
+  return Object.fromEntries(entries.filter(([name]) => imageVariableName.test(name)));
 }
 
 /** uid_t has 32 bits, and the kernel reserves the highest value. */

@@ -10,10 +10,10 @@ export const networkModes = ['none', 'outbound', 'host'] as const;
 export type NetworkMode = (typeof networkModes)[number];
 
 /**
- * What a node can provide to a sandbox that has its own network namespace: outbound access, and
- * port mappings and links. Containers always have both.
+ * What a node can provide to a sandbox that has its own network namespace: outbound access, port
+ * mappings and links, and project networks. Containers always have the first two.
  */
-export const networkFeatures = ['outbound', 'ports'] as const;
+export const networkFeatures = ['outbound', 'ports', 'projects'] as const;
 export type NetworkFeature = (typeof networkFeatures)[number];
 
 /** The values of the setting `worker.host_network`: whose tasks may use the host network. */
@@ -37,3 +37,6 @@ export function hostNetworkRefusal(rule: HostNetworkRule, isOperator: boolean): 
   if (rule === 'everyone' || isOperator) return null;
   return 'the host network requires the operator role, unless the node sets worker.host_network = "everyone"';
 }
+
+export const protocols = ['tcp', 'udp'] as const;
+export type Protocol = (typeof protocols)[number];

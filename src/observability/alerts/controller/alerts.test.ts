@@ -106,6 +106,7 @@ async function world(t: TestContext): Promise<World> {
         cluster: { id: 'c', name: 'home' },
         nodes: () => it.nodes,
         services: () => [],
+        controllers: () => ({ survives_failure: false, controllers: [] }),
         certificates: () => it.certificates,
         publishEvents: (all) => events.push(...all),
         consoleOrigin: () => 'https://192.0.2.1:7443',

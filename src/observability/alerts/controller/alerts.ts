@@ -45,6 +45,7 @@ import {
   duplicateControllerAlertMs,
   effectiveRules,
   failuresWindowMs,
+  leaderChangedAlertMs,
 } from '../model/rules.ts';
 import type { AlertChannel } from '../ports.ts';
 import { ChannelSender } from './delivery.ts';
@@ -74,6 +75,8 @@ interface AlertsDeps {
   services(): readonly ServiceCount[];
   certificates(): ReadingInputs['certificates'];
   backup(): ReadingInputs['backup'];
+  controllers(): ReadingInputs['controllers'];
+  volumeBackups?(): NonNullable<ReadingInputs['volumeBackups']>;
   /** Called when alerts fire or resolve. */
   publishEvents(events: readonly ClusterEvent[]): void;
   /** The console's origin, for links in notifications. */
@@ -90,6 +93,8 @@ export class Alerts {
   readonly silences: Silences;
   readonly #senders: readonly ChannelSender<AlertRecord>[];
   #duplicate: { readonly at: string; readonly lastSeenMs: number } | null = null;
+  #failover: { readonly id: string; readonly description: string; readonly atMs: number } | null =
+    null;
   #changes: AlertRuleChanges = {};
   /** The sequence numbers of the alerts whose latest state has not been stored yet. */
   readonly #unsavedNumbers = new Set<number>();
@@ -160,6 +165,13 @@ export class Alerts {
    */
   onDuplicateController(at: string): void {
     this.#duplicate = { at, lastSeenMs: this.#deps.clock.now() };
+    this.#scheduleEvaluation(0);
+  }
+
+  /** Records that this controller has become the leader without a requested transfer. */
+  onFailover(description: string): void {
+    const { clock } = this.#deps;
+    this.#failover = { id: isoTime(clock.wallNow()), description, atMs: clock.now() };
     this.#scheduleEvaluation(0);
   }
 
@@ -268,11 +280,17 @@ export class Alerts {
         services: this.#deps.services(),
         certificates: this.#deps.certificates(),
         backup: this.#deps.backup(),
+        volumeBackups: this.#deps.volumeBackups?.() ?? [],
         failures: this.#failures.count(moment.nowMs),
         copy: copy && {
           at: copy.at,
           isRecent: moment.nowMs - copy.lastSeenMs < duplicateControllerAlertMs,
         },
+        failover: this.#failover && {
+          ...this.#failover,
+          isRecent: moment.nowMs - this.#failover.atMs < leaderChangedAlertMs,
+        },
+        controllers: this.#deps.controllers(),
         isStarting: moment.nowMs - this.#startedMs < defaultTiming.reconnectMs,
       }),
       rules: this.rules,

@@ -36,6 +36,21 @@ export interface ReadingInputs {
   /** The last duplicate controller detected, or null if there has been none since startup. */
   readonly copy: { readonly at: string; readonly isRecent: boolean } | null;
   readonly backup: { readonly state: BackupState; readonly summary: string };
+  /** The unplanned change of leader that made this controller the leader, or null. */
+  readonly failover: {
+    readonly id: string;
+    readonly description: string;
+    readonly isRecent: boolean;
+  } | null;
+  readonly controllers: {
+    readonly survives_failure: boolean;
+    readonly controllers: readonly { readonly name: string; readonly problem: string | null }[];
+  };
+  readonly volumeBackups?: readonly {
+    readonly name: string;
+    readonly state: string;
+    readonly summary: string;
+  }[];
   /** Whether the controller has just started, so that nodes may still be reconnecting. */
   readonly isStarting: boolean;
 }
@@ -51,6 +66,19 @@ export function readingsOf(
     failureReading(inputs.failures),
     copyReading(inputs.copy),
     backupReading(inputs.backup),
+    ...(inputs.failover ? [failoverReading(inputs.failover)] : []),
+    redundancyReading(inputs.controllers),
+    ...(inputs.volumeBackups ?? []).map(({ name, state, summary }): Reading => {
+      const value = state === 'pending' ? null : Number(state !== 'ok');
+      return {
+        rule: 'volume_backup',
+        subject: name,
+        node: null,
+        nodeId: null,
+        value,
+        text: summary,
+      };
+    }),
     ...inputs.services.map((service) => serviceReading(service, inputs.isStarting)),
     ...inputs.certificates.map(certificateReading),
   ];
@@ -167,6 +195,45 @@ function backupReading({ state, summary }: ReadingInputs['backup']): Reading {
     nodeId: null,
     value: state === 'pending' ? null : Number(needsAttention(state)),
     text: summary,
+  };
+}
+
+/** Each change of leader is a subject of its own, so that each one is reported. */
+function failoverReading({
+  id,
+  description,
+  isRecent,
+}: NonNullable<ReadingInputs['failover']>): Reading {
+  return {
+    rule: 'leader_changed',
+    subject: id,
+    node: null,
+    nodeId: null,
+    value: Number(isRecent),
+    text: printable(`the leader changed: ${description}; see: muster controllers`),
+  };
+}
+
+/** A leader with one healthy standby has no automatic failover by design, and raises no alert. */
+function redundancyReading({
+  survives_failure: survives,
+  controllers,
+}: ReadingInputs['controllers']): Reading {
+  const problems = controllers.flatMap(({ name, problem }) =>
+    problem === null ? [] : `${name}: ${problem}`,
+  );
+  const isAtRisk = !survives && problems.length > 0;
+  return {
+    rule: 'failover_at_risk',
+    subject: 'cluster',
+    node: null,
+    nodeId: null,
+    value: Number(isAtRisk),
+    text: isAtRisk
+      ? printable(
+          `the cluster would not survive the loss of another controller (${problems.join('; ')})`,
+        )
+      : 'enough controllers are ready',
   };
 }
 

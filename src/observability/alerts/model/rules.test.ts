@@ -19,6 +19,7 @@ const pairs: readonly (readonly [ours: AlertRuleName, theirs: string, factor: nu
   ['tasks_failed', 'MusterTasksFailing', 1],
   ['service_short', 'MusterServiceReplicasMissing', 1],
   ['backup_stale', 'MusterBackupStale', 1],
+  ['failover_at_risk', 'MusterFailoverAtRisk', 1],
   ['controller_copied', 'MusterControllerCopied', 1],
 ];
 

@@ -15,6 +15,9 @@ export const alertRuleNames = [
   'controller_copied',
   'controller_unreachable',
   'backup_stale',
+  'leader_changed',
+  'failover_at_risk',
+  'volume_backup',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -44,6 +47,9 @@ export const failuresWindowMs = 15 * minuteMs;
 
 /** How long the alert stays active after a duplicate controller was detected. */
 export const duplicateControllerAlertMs = 60 * minuteMs;
+
+/** How long the alert stays active after an unplanned change of leader. */
+export const leaderChangedAlertMs = 15 * minuteMs;
 
 /**
  * The built-in rules. A test checks that their thresholds and hold times match `deploy/alerts.yml`.
@@ -122,13 +128,31 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     recoveryMs: minuteMs,
   },
   certificate_ends: {
-    about: 'an uploaded service certificate expires within 14 days',
+    about: 'an uploaded or ACME certificate expires within 14 days',
     unit: null,
     threshold: 0,
     thresholdMax: 0,
     margin: 0,
     holdMs: 0,
     recoveryMs: 0,
+  },
+  leader_changed: {
+    about: 'the leader changed within the last 15 minutes, without a requested transfer',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 0,
+    recoveryMs: 0,
+  },
+  failover_at_risk: {
+    about: 'a controller is down or behind, and the cluster would not survive another failure',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 5 * minuteMs,
+    recoveryMs: minuteMs,
   },
   controller_unreachable: {
     about:
@@ -147,6 +171,15 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
     thresholdMax: 0,
     margin: 0,
     holdMs: 30 * minuteMs,
+    recoveryMs: 0,
+  },
+  volume_backup: {
+    about: 'the backup of a volume has failed or is stale',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 0,
     recoveryMs: 0,
   },
   controller_copied: {

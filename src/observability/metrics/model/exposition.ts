@@ -136,6 +136,18 @@ export const exportedMetrics = {
     '1 if the store is writable; 0 if it is not, in which case new tasks are rejected.',
   ),
   muster_backup_stale: gauge('1 if the automatic backup is missing or stale; otherwise 0.'),
+  muster_controller_leader: gauge('1 if the controller is the leader.', 'node'),
+  muster_controller_ready: gauge(
+    '1 if the controller responds and has a working copy of the state.',
+    'node',
+  ),
+  muster_controller_lag_entries: gauge(
+    'Commits that the controller has not copied yet. Only with etcd.',
+    'node',
+  ),
+  muster_controllers_survive_failure: gauge(
+    '1 if the cluster would recover by itself from the loss of any one controller.',
+  ),
   muster_nodes: gauge('Nodes in each state.', 'state'),
   muster_tasks: gauge('Stored tasks in each state.', 'state'),
   muster_queue_depth: gauge('Tasks waiting for a node or for their retry backoff to end.'),

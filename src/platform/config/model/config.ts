@@ -1,4 +1,5 @@
 /** Merges and validates a node's settings from flags, environment variables and `muster.toml`. */
+
 import { parse, TomlError } from 'smol-toml';
 import { type BeaconTiming, beaconTimings } from '../../../cluster/discovery/model/timing.ts';
 import type { JoinAnswer } from '../../../cluster/enrolment/model/join-messages.ts';
@@ -6,6 +7,7 @@ import { type Profile, profiles } from '../../../cluster/gossip/model/swim/profi
 import { isGossipKey } from '../../../cluster/gossip/model/wire/key-ring.ts';
 import { lendable } from '../../../cluster/lending/model/rules.ts';
 import { isPrivateDomain } from '../../../cluster/pki/model/certificates.ts';
+import { isDomainName } from '../../../lib/domain-name.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ipToBytes } from '../../../lib/ip-address.ts';
@@ -185,6 +187,14 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
       return isPrivateDomain(text)
         ? null
         : 'it must be a domain under lan, home.arpa, internal or local, such as corp.internal';
+    case 'public-domain':
+      return isDomainName(text) && text.length <= 189 && !isPrivateDomain(text)
+        ? null
+        : 'it must be a public domain in lower case, such as home.example.org; for a private one, set `domain`';
+    case 'origin':
+      return /^https:\/\/[\w.:[\]-]{1,260}\/?$/.test(text) && URL.canParse(text)
+        ? null
+        : 'it must be an https:// URL without a path, such as https://nas.local:7443';
     case 'cpus':
       return Number(text) >= lendable.cpusMin && Number(text) <= lendable.cpusMax
         ? null
@@ -225,6 +235,11 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
       return parseCommand(text) === null
         ? 'it must be a list that starts with the absolute path of a program, followed by its arguments'
         : null;
+    case 'members':
+      return text === '' ||
+        text.split(',').every((entry) => /^(\*|@.{1,200})$/.test(entry) || emailPattern.test(entry))
+        ? null
+        : 'it must list e-mail addresses, groups (as @GROUP), or * for every user';
     case 'accounts':
       return text === '' ||
         /^@?[a-z_][a-z0-9._-]{0,31}(,@?[a-z_][a-z0-9._-]{0,31}){0,63}$/.test(text)

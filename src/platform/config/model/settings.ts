@@ -13,6 +13,10 @@ export type SettingKind =
   | 'name'
   /** A private domain, which is not part of the public DNS. */
   | 'domain'
+  /** A name in the public DNS, or any other domain with at least two labels. */
+  | 'public-domain'
+  /** An `https:` URL without a path. */
+  | 'origin'
   | 'text'
   /** A Serf encryption key in base64: 16, 24 or 32 bytes. Never displayed. */
   | 'gossip-key'
@@ -28,6 +32,8 @@ export type SettingKind =
   | 'list'
   /** Host accounts, and groups as `@group`; comma-separated in an environment variable. */
   | 'accounts'
+  /** E-mail addresses, groups as `@group`, or `*`; comma-separated in an environment variable. */
+  | 'members'
   /** An `http:` or `https:` URL. Never displayed, because it may contain a secret. */
   | 'secret-url'
   /** An `smtp:` or `smtps:` URL without a password. */
@@ -363,6 +369,48 @@ const table = [
       'maximum grace period that a task can request (`--grace`) to save its work before it is killed',
   },
   {
+    key: 'console.url',
+    kind: 'origin',
+    description:
+      'URL under which browsers reach the console, used in links and for signing in to services; default: the address of the controller',
+  },
+  {
+    key: 'gateway.domain',
+    kind: 'public-domain',
+    description:
+      'base domain of services, whose URLs become `https://NAME.DOMAIN`; default: `local`',
+  },
+  {
+    key: 'acme.enabled',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'on',
+    description:
+      'whether the controller obtains certificates for `--domain` and `gateway.domain`, which accepts the terms of service of the CA',
+  },
+  {
+    key: 'acme.directory',
+    kind: 'endpoint',
+    default: 'https://acme-v02.api.letsencrypt.org/directory',
+    description: 'directory URL of the ACME certificate authority',
+  },
+  {
+    key: 'acme.email',
+    kind: 'emails',
+    default: '',
+    description: 'contact address of the ACME account',
+  },
+  {
+    key: 'acme.ca_file',
+    kind: 'text',
+    description: 'PEM file with the CA of a private ACME server; default: the CAs of the system',
+  },
+  {
+    key: 'acme.dns_command',
+    kind: 'command',
+    description:
+      'command that creates and deletes TXT records for DNS-01 challenges; default: use HTTP-01 challenges on port 80',
+  },
+  {
     key: 'pam.enabled',
     kind: { oneOf: ['on', 'off'] },
     default: 'off',
@@ -399,6 +447,58 @@ const table = [
     default: '',
     description:
       'accounts and groups that sign in with the viewer role; an account that matches several roles gets the highest',
+  },
+  {
+    key: 'oidc.issuer',
+    kind: 'endpoint',
+    description: 'issuer URL of the OpenID Connect provider for single sign-on; default: none',
+  },
+  {
+    key: 'oidc.client_id',
+    kind: 'text',
+    description: 'client id of Muster at the provider',
+  },
+  {
+    key: 'oidc.client_secret_file',
+    kind: 'text',
+    description: 'file (mode 0600) whose first line is the client secret; default: a public client',
+  },
+  {
+    key: 'oidc.scopes',
+    kind: 'list',
+    default: 'profile,email',
+    description: 'scopes to request in addition to `openid`; some providers need `groups`',
+  },
+  {
+    key: 'oidc.groups_claim',
+    kind: 'text',
+    default: 'groups',
+    description: 'claim that lists the groups of a user',
+  },
+  {
+    key: 'oidc.admins',
+    kind: 'members',
+    default: '',
+    description: 'users of the provider who get the admin role',
+  },
+  {
+    key: 'oidc.operators',
+    kind: 'members',
+    default: '',
+    description: 'users of the provider who get the operator role',
+  },
+  {
+    key: 'oidc.submitters',
+    kind: 'members',
+    default: '',
+    description: 'users of the provider who get the submitter role',
+  },
+  {
+    key: 'oidc.viewers',
+    kind: 'members',
+    default: '',
+    description:
+      'users of the provider who get the viewer role; a user who matches several roles gets the highest',
   },
   {
     key: 'upgrade.remote',

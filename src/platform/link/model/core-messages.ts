@@ -112,3 +112,6 @@ export const coreMessages = defineMessages({
     isResentOnRegister: true,
   },
 });
+
+/** An entry of `features` in `register`: the node's gateway enforces the sign-in of services. */
+export const gatewayAuthFeature = 'gateway_auth';

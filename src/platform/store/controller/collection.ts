@@ -11,12 +11,15 @@ import type { Store, Write } from '../ports.ts';
 /** An in-memory copy of one document collection. It must be the collection's only writer. */
 export class Collection<Row> {
   readonly #name: string;
+  readonly #onChange: (() => void) | undefined;
   readonly #rows = new Map<string, Row>();
   /** Incremented on each change. */
   #version = 0;
 
-  constructor(name: string) {
+  /** @param onChange Called after each change in memory, including one that is later undone. */
+  constructor(name: string, onChange?: () => void) {
     this.#name = name;
+    this.#onChange = onChange;
   }
 
   /** Loads the documents from the store. */
@@ -82,6 +85,7 @@ export class Collection<Row> {
     this.#version += 1;
     if (row === undefined) this.#rows.delete(id);
     else this.#rows.set(id, row);
+    this.#onChange?.();
   }
 }
 
@@ -176,6 +180,7 @@ export function noSuch(
     | 'group'
     | 'key'
     | 'node'
+    | 'project'
     | 'schedule'
     | 'service'
     | 'session'
@@ -196,7 +201,7 @@ export function noSuch(
  * @param what The plural noun, which is also the CLI command.
  */
 export function checkOwnerQuota(
-  what: 'schedules' | 'secrets' | 'services' | 'volumes',
+  what: 'projects' | 'schedules' | 'secrets' | 'services' | 'volumes',
   all: readonly { readonly owner: string }[],
   owner: string,
   countMax: number,

@@ -34,6 +34,11 @@ import fcntl, os, struct, sys
 fcntl.ioctl(os.open(sys.argv[1], os.O_RDONLY), 0x8004587d, struct.pack('I', 2))
 `;
 
+/** Returns the command that discards the unsynced data of the file system that holds `directory`. */
+export function cutPowerCommand(directory: string): [program: string, ...args: string[]] {
+  return ['python3', '-c', cutPowerScript, directory];
+}
+
 /**
  * Returns why test disks are unavailable on this machine, or false. Pass it as a test's `skip`
  * option.
@@ -71,7 +76,7 @@ export function createDisk(context: TestContext, sizeMiB: number): TestDisk {
     forceReadOnly: () =>
       writeFileSync(`/sys/fs/ext4/${deviceOf(directory)}/trigger_fs_error`, 'test'),
     setWritable: (path, isWritable) => run('chattr', isWritable ? '-i' : '+i', path),
-    cutPower: () => run('python3', '-c', cutPowerScript, directory),
+    cutPower: () => run(...cutPowerCommand(directory)),
     restart: () => {
       run('umount', directory);
       // Mount a copy, because a sandbox started in the meantime may still hold the broken mount.

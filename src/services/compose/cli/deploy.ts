@@ -1,140 +1,198 @@
-/** Handler for `muster deploy -f`, which deploys a Compose file. */
-import { readFile } from 'node:fs/promises';
-import { dirname, resolve } from 'node:path';
+/** Handler for `muster deploy -f`, which plans and deploys a Compose project. */
+import { mkdtemp, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { basename, join, resolve } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
-import { readFileArgument } from '../../../cli/prompt.ts';
+import { columnsOf } from '../../../cli/render/column.ts';
+import { renderTable } from '../../../cli/render/table.ts';
+import { describeFile } from '../../../client/files.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { readEnvironment } from '../../../tasks/cli/prepare-spec.ts';
-import { parseVariables } from '../../../tasks/cli/spec.ts';
-import { isPrivatePort } from '../../../tasks/model/port-spec.ts';
-import type { TaskSpec } from '../../../tasks/model/spec.ts';
-import type { ServiceView } from '../../api.ts';
-import { serviceListView } from '../../cli/columns.ts';
-import { replicaCountFields, untilReady } from '../../cli/deployment.ts';
-import type { ComposeService } from './keys.ts';
-import { projectOf } from './project.ts';
-import { type ComposeFile, readCompose } from './read.ts';
+import { printable } from '../../../lib/printable.ts';
+import { collectInputs, type Input, uploadInputs } from '../../../tasks/cli/inputs.ts';
+import type { ProjectPlanView } from '../api.ts';
+import { describeDiagnostic } from '../model/loader/value.ts';
+import { describePermission, invalidProject, missingPermissions } from '../model/refusal.ts';
+import { completeSpec, noSurroundings } from '../model/specs.ts';
+import type { Scope } from '../model/translate/draft.ts';
+import { translateProject } from '../model/translate/translate.ts';
+import { deleteCopy, printProject, showUntilReady } from './actions.ts';
+import { writeBuildContext } from './build-context.ts';
+import { type ComposeOptions, flagName } from './commands.ts';
+import { findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
 
-/**
- * Deploys the services in dependency order, waiting for each to become ready.
- * @param names The services to deploy. If empty, all services without a profile.
- */
+const exitCodes = { deployable: 0, needs_permissions: 7, invalid: 2 } as const;
+
+/** The flags that apply to a project, and the global ones. */
+const acceptedOptions = new Set([
+  ...[
+    'file',
+    'project',
+    'profile',
+    'envFile',
+    'dryRun',
+    'adopt',
+    'node',
+    'detach',
+    'allowPrivileged',
+    'allowUntrusted',
+  ],
+  ...['format', 'json', 'quiet', 'color', 'cluster'],
+]);
+
+/** @param keys The services to deploy. If empty, all services of the enabled profiles. */
 export async function deployCompose(
   cli: Cli,
-  path: string,
-  names: readonly string[],
-  {
-    detach = false,
-    adopt = false,
-    allowUntrusted = false,
-  }: { readonly detach?: boolean; readonly adopt?: boolean; readonly allowUntrusted?: boolean },
+  flags: readonly string[],
+  keys: readonly string[],
+  options: ComposeOptions,
 ): Promise<number> {
-  const directory = dirname(resolve(path));
-  const text = (await readFileArgument(path)).toString();
-  const dotEnv = await readFile(resolve(directory, '.env')).catch(() => Buffer.alloc(0));
-  const env = { ...parseVariables(dotEnv, '.env'), ...cli.env };
-  const file = readCompose(text, path, env);
-  const selected = selectServices(file, names);
-  // Validate everything before changing the cluster.
-  const project = await projectOf(file.name, directory, env);
-  const services = [];
-  for (const service of selected) {
-    const spec = {
-      ...(await specOf(cli, service, directory)),
-      ...(allowUntrusted && { allow_untrusted: true }),
-    };
-    services.push({ name: service.name, spec, ...replicaCountFields(service.replicas) });
+  const stray = Object.keys(options).find((name) => !acceptedOptions.has(name));
+  if (stray !== undefined) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `${flagName(stray)} cannot be used with a Compose file`,
+      {
+        suggestion: 'set it in the file, or in an override file; see docs/guides/compose.md',
+      },
+    );
   }
-  const secrets = await readSecrets(file, selected, { directory, env });
+  const { files, directory } = findComposeFiles(flags, cli.env);
+  const override = files.length === 1 ? overrideOf(files[0] ?? '') : undefined;
+  if (override)
+    await cli.note(
+      `muster: ${basename(override)} is not applied; add it with another -f, or use -f ${directory}`,
+    );
+  const { project: name, profile: profiles, node } = options;
+  const envFiles = options.envFile?.map((path) => resolve(path));
+  const source = new LocalSource(directory, cli.env);
+  const scope = translateProject(source, { files, name, envFiles, profiles, services: keys });
+  // This also makes the source describe every path that the controller may need.
+  for (const draft of scope.drafts.values()) {
+    completeSpec(draft, scope, noSurroundings).report();
+    for (const bind of draft.binds) source.describe(bind.source);
+  }
+  const { problems } = scope.project.diagnostics;
+  if (problems.length > 0) throw invalidProject(problems);
+  const base = {
+    directory,
+    compose_files: files,
+    services: keys,
+    files: Object.fromEntries(source.files),
+    environment: Object.fromEntries(source.variables),
+    paths: Object.fromEntries(source.paths),
+    allow_privileged: options.allowPrivileged ?? false,
+    allow_untrusted: options.allowUntrusted ?? false,
+    adopt: options.adopt ?? false,
+    ...(name !== undefined && { name }),
+    ...(node !== undefined && { node }),
+    ...(profiles && { profiles }),
+    ...(envFiles && { env_files: envFiles }),
+  };
   const client = await cli.client();
-  const check = { project, services, secrets: [...secrets.keys()], adopt };
-  await client.request('POST /services/check-project', check);
-  for (const [name, value] of secrets) await client.request('POST /secrets', { name, value });
-  for (const note of selected.flatMap(loopbackNotes)) await cli.note(note);
-  const deployed: ServiceView[] = [];
-  const problems: string[] = [];
-  for (const planned of services) {
-    const { name } = planned;
-    const body = { ...planned, project, adopt };
-    const first = await client.request('POST /services', body);
-    const { service, problem } = detach
-      ? { service: first, problem: null }
-      : await untilReady(cli, client, first);
-    deployed.push(service);
-    if (problem !== null) problems.push(`${name}: ${problem}`);
-    // Stop at the first failure, because later services may depend on this one.
-    if (problem !== null) break;
+  const first = await client.request('POST /projects/plan', base);
+  if (first.verdict !== 'deployable') {
+    if (options.dryRun) return await printDryRun(cli, first);
+    throw first.verdict === 'invalid'
+      ? invalidProject(first.problems)
+      : missingPermissions(first.permissions);
   }
-  await cli.showList(serviceListView, deployed, 'no services');
-  for (const problem of problems) await cli.note(`muster: ${problem}`);
-  return problems.length === 0 ? 0 : 1;
+  const scratch = await mkdtemp(join(tmpdir(), 'muster-build-'));
+  try {
+    const { inputs, ...content } = await describeContent(cli, first, source, scope, scratch);
+    const request = { ...base, ...content };
+    // With the hashes of the content, the plan shows which services change.
+    if (options.dryRun)
+      return await printDryRun(cli, await client.request('POST /projects/plan', request));
+    await uploadInputs(cli, client, inputs);
+    const { plan, project } = await client.request('POST /projects', request);
+    await rm(scratch, { recursive: true });
+    await cli.note(planText(cli, plan));
+    const used = plan.services.flatMap(({ volumes }) => volumes);
+    for (const volume of project.volumes)
+      if (volume.is_copy && !used.includes(volume.name)) await deleteCopy(client, volume.name);
+    if (!options.detach)
+      return await showUntilReady(cli, client, project, [...scope.drafts.keys()]);
+    await printProject(cli, project);
+    return 0;
+  } finally {
+    await rm(scratch, { recursive: true, force: true });
+  }
 }
 
-/** Explains how to reach each port that is private because it is bound to a loopback address. */
-function loopbackNotes({ name, spec, loopbackPorts }: ComposeService): string[] {
-  return [...loopbackPorts].flatMap(([number, host]) =>
-    isPrivatePort(spec, `port_${number}`)
-      ? `${name}: port ${number} is bound to ${host}, so it is private. ` +
-        `To reach it from this machine, run: muster forward ${name} --port port_${number}`
-      : [],
-  );
+/** Hashes the files and build contexts that the plan needs. */
+async function describeContent(
+  cli: Cli,
+  plan: ProjectPlanView,
+  source: LocalSource,
+  { drafts }: Scope,
+  scratch: string,
+) {
+  const inputs: Input[] = [];
+  const paths = new Map(source.paths);
+  for (const path of plan.uploads) {
+    // Upload only what this process found in the files, whatever the server requests.
+    const local = source.paths.get(path);
+    if (local === undefined) continue;
+    const skip = (entry: string) =>
+      void cli.note(`muster: ${entry} is not copied, because it is not a regular file`);
+    const found = await collectInputs(
+      cli,
+      [`${path}:${local.type === 'file' ? 'file' : '.'}`],
+      skip,
+    );
+    inputs.push(...found);
+    paths.set(path, { ...local, files: found.map(({ file }) => file) });
+  }
+  const contexts = new Map<string, { readonly sha256: string; readonly size_bytes: number }>();
+  for (const { key, name, build } of drafts.values()) {
+    if (build === undefined) continue;
+    const localPath = join(scratch, name);
+    await writeBuildContext(build, localPath);
+    const file = await describeFile(localPath, name);
+    inputs.push({ localPath, file });
+    contexts.set(key, { sha256: file.sha256, size_bytes: file.size_bytes });
+  }
+  return { inputs, paths: Object.fromEntries(paths), build_contexts: Object.fromEntries(contexts) };
 }
 
-/** Returns the selected services and their transitive dependencies, in deployment order. */
-function selectServices(
-  { services }: ComposeFile,
-  names: readonly string[],
-): readonly ComposeService[] {
-  const unknown = names.find((name) => !services.some((service) => service.name === name));
-  if (unknown !== undefined) {
-    throw new MusterError('NOT_FOUND', `service ${unknown} is not defined in the file`, {
-      details: `defined services: ${services.map(({ name }) => name).join(', ')}`,
-    });
-  }
-  const first =
-    names.length > 0 ? names : services.filter((it) => !it.isOptional).map((it) => it.name);
-  const selected = new Set(first);
-  // Each service comes after its dependencies in the list, so one pass in reverse finds them all.
-  for (const { name, dependsOn } of services.toReversed()) {
-    if (selected.has(name)) for (const need of dependsOn.keys()) selected.add(need);
-  }
-  return services.filter(({ name }) => selected.has(name));
+async function printDryRun(cli: Cli, plan: ProjectPlanView): Promise<number> {
+  if (cli.format === 'json') await cli.writeJson(plan);
+  else if (!cli.quiet) await cli.out.write(planText(cli, plan));
+  return exitCodes[plan.verdict];
 }
 
-async function specOf(cli: Cli, service: ComposeService, directory: string): Promise<TaskSpec> {
-  const { entrypoint, command, env, envFiles, spec } = service;
-  const flags = Object.entries(env).flatMap(([name, value]) => {
-    if (value !== undefined) return `${name}=${value}`;
-    return cli.env[name] === undefined ? [] : name;
-  });
-  const envFrom = envFiles.map((path) => resolve(directory, path));
-  const variables = await readEnvironment(cli, { env: flags, envFrom });
-  const words =
-    spec.image !== undefined && entrypoint.length > 0
-      ? { entrypoint: [...entrypoint], command: [...command] }
-      : { command: [...entrypoint, ...command] };
-  return { ...words, ...spec, env: variables };
-}
+const planColumns = columnsOf<ProjectPlanView['services'][number]>({
+  key: { title: 'service' },
+  name: {},
+  action: {},
+  replicas: { text: (it) => `${it.replicas ?? 'each node'}${it.is_colocated ? '' : ', any node'}` },
+  restart: {},
+  image: {
+    value: (it) => (it.is_built ? '(built)' : (it.image?.replace(/@.*/, '') ?? null)),
+    mayShrink: true,
+  },
+  ports: {
+    value: ({ ports }) =>
+      (ports.length > 6 ? [...ports.slice(0, 5), `and ${ports.length - 5} more`] : ports).join(' '),
+  },
+});
 
-/** Reads the values of the secrets that have a `file` or `environment` source. */
-async function readSecrets(
-  { secrets }: ComposeFile,
-  services: readonly ComposeService[],
-  { directory, env }: { readonly directory: string; readonly env: NodeJS.Dict<string> },
-): Promise<ReadonlyMap<string, string>> {
-  const values = new Map<string, string>();
-  for (const name of new Set(services.flatMap(({ spec }) => Object.keys(spec.secrets ?? {})))) {
-    const { file, variable } = secrets.get(name) ?? {};
-    const value =
-      file === undefined
-        ? env[variable ?? '']
-        : (await readFileArgument(resolve(directory, file))).toString();
-    if (value !== undefined) values.set(name, value);
-    else if (variable !== undefined) {
-      throw new MusterError('INVALID_ARGUMENT', `the secret ${name} has no value`, {
-        details: `the environment variable ${variable} is not set`,
-      });
-    }
-  }
-  return values;
+function planText(cli: Cli, plan: ProjectPlanView): string {
+  const section = (title: string, lines: readonly string[]) =>
+    lines.length === 0
+      ? ''
+      : `\n${title}:\n${lines.map((line) => `  ${printable(line)}\n`).join('')}`;
+  const volumes = [
+    ...new Set(
+      plan.services.flatMap((service) => (service.action === 'remove' ? [] : service.volumes)),
+    ),
+  ];
+  return [
+    `Project ${plan.name}${plan.node === null ? '' : ` on ${plan.node}`}\n\n`,
+    renderTable(planColumns, plan.services, { paint: cli.paint, width: cli.out.columns }),
+    section('Volumes', volumes),
+    section('Differences from Docker Compose', plan.notes.map(describeDiagnostic)),
+    section('Missing permissions', plan.permissions.map(describePermission)),
+    section('Problems', plan.problems.map(describeDiagnostic)),
+  ].join('');
 }

@@ -1,21 +1,51 @@
-/** The identity of a Compose project, which is recorded on its services and volumes. */
+/** The stored form of a Compose project, and its identity on its services and volumes. */
 
-import { type Static, Type } from '../../../lib/schema.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
+export interface ComposeProject {
+  readonly name: string;
+  /** The directory of the Compose file, if the name was derived from it. */
+  readonly directory?: string;
+}
 
-export const ComposeProject = Type.Object(
-  {
-    name: Type.String({ pattern: '^[a-z0-9][a-z0-9_-]*$', maxLength: 255 }),
-    directory: Type.Optional(
-      Type.String({
-        maxLength: taskLimits.pathLengthMax,
-        description: 'directory of the Compose file, if the name was derived from it',
-      }),
-    ),
-  },
-  { additionalProperties: false },
-);
-export type ComposeProject = Static<typeof ComposeProject>;
+/** A stored project. Times are wall-clock milliseconds since 1970. */
+export interface ProjectRecord extends ComposeProject {
+  readonly owner: string;
+  readonly createdAt: number;
+  readonly deployedAt: number;
+  /** The node that runs the colocated services, or null if there are none. */
+  readonly nodeId: string | null;
+  /** The secrets and volumes that deployments of the project have defined, except external ones. */
+  readonly secrets: readonly string[];
+  readonly volumes: readonly string[];
+  /** The volumes that are read-only copies of directories, and so hold no data of their own. */
+  readonly copies: readonly string[];
+}
+
+export const dependencyConditions = [
+  'service_started',
+  'service_healthy',
+  'service_completed_successfully',
+] as const;
+
+export interface Dependency {
+  /** The name of the service in the cluster. */
+  readonly name: string;
+  readonly condition: (typeof dependencyConditions)[number];
+  /** If false, the dependant also starts when the dependency has failed or does not exist. */
+  readonly isRequired: boolean;
+}
+
+/** What the reconciler needs to know about a service of a project. */
+export interface ProjectMember {
+  /** The name of the service in the Compose file. */
+  readonly key: string;
+  readonly dependsOn: readonly Dependency[];
+  /** The service runs on the project's node. */
+  readonly isColocated: boolean;
+  /** An update stops the old replica before it starts the new one. */
+  readonly isStopFirst: boolean;
+  /** Another service waits for this one to complete. */
+  readonly isOneOff: boolean;
+}
 
 /**
  * Whether a deploy from `project` may change a resource that belongs to `owner`. Undefined means no

@@ -77,6 +77,9 @@ const service: ServiceView = {
   replicas: 2,
   each_node: false,
   sticky: false,
+  auth: null,
+  domains: [],
+  idle_ms: null,
   ready: 2,
   url: null,
   private_ports: [],
@@ -164,4 +167,31 @@ test('the Kubernetes export opens private ports only to linked services', () => 
     { ports: [{ port: 3000 }] },
     { from: [{ podSelector: { matchLabels: { app: 'app' } } }] },
   ]);
+});
+
+test('the Kubernetes export converts container settings', () => {
+  const container = {
+    user: '33:34',
+    read_only: true,
+    cap_drop: ['all'],
+    shm_bytes: 1024,
+    host_pid: true,
+    extra_hosts: { nas: ['10.0.0.9'] },
+  };
+  const text = kubernetesObjects({ ...service, spec: { image: 'a', command: [], container } });
+  const pod = parseAllDocuments(text)[0]?.toJS().spec.template.spec;
+  assert.deepEqual(pod.containers[0].securityContext, {
+    runAsUser: 33,
+    runAsGroup: 34,
+    readOnlyRootFilesystem: true,
+    capabilities: { add: [], drop: ['ALL'] },
+  });
+  assert.deepEqual(pod.containers[0].volumeMounts, [
+    { name: 'container-0', mountPath: '/dev/shm' },
+  ]);
+  assert.deepEqual(pod.volumes[0].emptyDir, { medium: 'Memory', sizeLimit: '1024' });
+  assert.deepEqual(
+    [pod.hostPID, pod.hostAliases],
+    [true, [{ ip: '10.0.0.9', hostnames: ['nas'] }]],
+  );
 });

@@ -1,9 +1,11 @@
 /** Handler for `muster services export`, and generators for Caddy and HAProxy configuration. */
+
 import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { addressText } from '../../../lib/ip-address.ts';
 import type { ServiceView } from '../../api.ts';
+import { podSettingsOf } from './container-settings.ts';
 
 export interface ExportOptions {
   readonly format: 'caddy' | 'haproxy' | 'kubernetes';
@@ -76,6 +78,24 @@ async function forKubernetes(
     await cli.note(`skipped ${service.name}: Kubernetes can only run images from a registry`);
   }
   const exported = services.filter(isExportable);
+  const guarded = exported.find(({ auth }) => auth !== null);
+  if (guarded) {
+    throw new MusterError('INVALID_ARGUMENT', `cannot export ${guarded.name}, which uses --auth`, {
+      details: 'the manifests would admit everyone',
+      suggestion: 'name the other services to export, or first use --no-auth',
+    });
+  }
+  for (const { name, spec } of exported) {
+    const { omitted } = podSettingsOf(spec?.container);
+    if (omitted.length > 0)
+      await cli.note(`${name}: Kubernetes has no equivalent of: ${omitted.join(', ')}`);
+    if ((spec?.restart ?? 'always') !== 'always')
+      await cli.note(`${name}: Kubernetes always restarts it; use a Job for work that runs once`);
+    if (spec?.project_network === undefined) continue;
+    await cli.note(
+      `${name}: its project network is not exported; in Kubernetes, other services reach it only as ${name}, on its declared ports`,
+    );
+  }
   const linkedAt = (name: string) => exported.flatMap(({ spec }) => spec?.links?.[name] ?? []);
   const linkedBy = (name: string) =>
     exported.filter(({ spec }) => Object.hasOwn(spec?.links ?? {}, name)).map((one) => one.name);

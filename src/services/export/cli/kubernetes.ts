@@ -1,4 +1,5 @@
 /** Converts a service to Kubernetes manifests. */
+
 import type { Deployment, StatefulSet } from 'kubernetes-types/apps/v1.js';
 import type {
   Container,
@@ -11,7 +12,11 @@ import type {
 } from 'kubernetes-types/core/v1.js';
 import type { Ingress, NetworkPolicy } from 'kubernetes-types/networking/v1.js';
 import { stringify } from 'yaml';
+import { publishAddressOf } from '../../../tasks/model/port-spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../../tasks/model/storage-spec.ts';
 import type { ServiceView } from '../../api.ts';
+import { podSettingsOf } from './container-settings.ts';
+import { podStorageOf } from './storage.ts';
 
 type Spec = NonNullable<ServiceView['spec']>;
 
@@ -39,7 +44,8 @@ export function kubernetesObjects(
   if (spec === undefined) throw new Error('the service has no spec');
   const labels = { app: name };
   const ports = portsOf(spec);
-  const entry = ports.find(({ isPrivate }) => !isPrivate);
+  const settings = podSettingsOf(spec.container);
+  const entry = ports.find(isRoutable);
   const pod = {
     replicas,
     selector: { matchLabels: labels },
@@ -53,13 +59,18 @@ export function kubernetesObjects(
           nodeSelector: { 'kubernetes.io/arch': architectureOf(spec.requirements.architecture) },
         }),
         ...(spec.host_network && { hostNetwork: true }),
+        ...settings.pod,
         containers: [containerOf(name, spec, ports)],
-        ...ifNotEmpty('volumes', secretVolumesOf(spec)),
+        ...ifNotEmpty('volumes', [
+          ...secretVolumesOf(spec),
+          ...podStorageOf(name, spec).map(({ volume }) => volume),
+          ...settings.volumes,
+        ]),
       },
     },
   };
   const common = { apiVersion: 'apps/v1' as const, metadata: { name, labels } };
-  const claims = Object.keys(spec.volumes ?? {}).map(claimOf);
+  const claims = mountedVolumesOf(spec).map(claimOf);
   const objects = [
     // Volumes need a StatefulSet, which gives each replica its own claims.
     claims.length === 0
@@ -82,6 +93,8 @@ interface NamedPort {
   readonly name: string;
   readonly number: number;
   readonly isPrivate: boolean;
+  /** Absent: TCP. */
+  readonly protocol?: 'UDP';
 }
 
 /**
@@ -91,17 +104,33 @@ interface NamedPort {
 function portsOf({ ports = {} }: Spec): readonly NamedPort[] {
   let free = firstPort;
   const taken = new Set(Object.values(ports).map(({ number }) => number));
-  return Object.entries(ports).map(([name, { number, private: isPrivate = false }]) => {
+  return Object.entries(ports).map(([name, port]) => {
+    const isPrivate = port.private === true || publishAddressOf(port) !== undefined;
     // A public port must not get the number of a private port.
     while (taken.has(free)) free++;
-    return { name, number: number ?? free++, isPrivate };
+    return {
+      name,
+      number: port.number ?? free++,
+      isPrivate,
+      ...(port.protocol === 'udp' && { protocol: 'UDP' }),
+    };
   });
 }
 
+function protocolOf({ protocol }: NamedPort) {
+  return protocol && { protocol };
+}
+
+function isRoutable({ isPrivate, protocol }: NamedPort): boolean {
+  return !isPrivate && protocol === undefined;
+}
+
 function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Container {
-  const { image = '', entrypoint = [], command, resources = {}, volumes = {} } = spec;
+  const { image = '', entrypoint = [], command } = spec;
+  const resources = { ...spec.resources, ...spec.limits };
   const numbers = new Map(ports.map((port) => [`MUSTER_PORT_${port.name.toUpperCase()}`, port]));
   const [first] = ports;
+  const probed = ports.find(({ protocol }) => protocol === undefined);
   if (first !== undefined) numbers.set('PORT', first);
   const known = [...numbers].map(([variable, port]) => [variable, String(port.number)] as const);
   const limits = {
@@ -109,8 +138,16 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ...(resources.memory_bytes !== undefined && { memory: String(resources.memory_bytes) }),
     ...(resources.gpus !== undefined && { 'nvidia.com/gpu': String(resources.gpus) }),
   };
+  const settings = podSettingsOf(spec.container);
   const mounts: VolumeMount[] = [
-    ...Object.entries(volumes).map(([volume, path]) => ({ name: nameOf(volume), mountPath: path })),
+    ...settings.mounts,
+    ...podStorageOf(name, spec).map(({ mount }) => mount),
+    ...volumesOf(spec).map((mount) => ({
+      name: nameOf(mount.name),
+      mountPath: mount.target,
+      ...(mount.read_only && { readOnly: true }),
+      ...(mount.subpath !== undefined && { subPath: mount.subpath }),
+    })),
     ...secretFilesOf(spec).map(([secret, path]) => {
       return { name: nameOf(secret), mountPath: path, subPath: 'value', readOnly: true };
     }),
@@ -130,10 +167,16 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ],
     ...ifNotEmpty(
       'ports',
-      ports.map((port) => ({ name: portName(port), containerPort: port.number })),
+      ports.map((port) => ({
+        name: portName(port),
+        containerPort: port.number,
+        ...protocolOf(port),
+      })),
     ),
     ...(Object.keys(limits).length > 0 && { resources: { limits } }),
-    ...(first !== undefined && { readinessProbe: probeOf(spec, first) }),
+    ...settings.container,
+    ...((probed ?? spec.health?.command) !== undefined &&
+      !spec.health?.disable && { readinessProbe: probeOf(spec, probed?.number) }),
     ...ifNotEmpty('volumeMounts', mounts),
   };
 }
@@ -161,7 +204,7 @@ function secretVolumesOf(spec: Spec): readonly Volume[] {
   });
 }
 
-function probeOf({ health = {} }: Spec, { number: port }: NamedPort): Probe {
+function probeOf({ health = {} }: Spec, port = 0): Probe {
   const { http: path, command } = health;
   return {
     ...(path !== undefined && { httpGet: { path, port } }),
@@ -169,6 +212,7 @@ function probeOf({ health = {} }: Spec, { number: port }: NamedPort): Probe {
     ...(path === undefined && command === undefined && { tcpSocket: { port } }),
     periodSeconds: Math.ceil((health.interval_ms ?? 5000) / 1000),
     timeoutSeconds: Math.ceil((health.timeout_ms ?? 5000) / 1000),
+    ...(health.retries !== undefined && { failureThreshold: health.retries }),
   };
 }
 
@@ -186,7 +230,12 @@ function serviceOf(
   linkedAt: readonly number[],
 ): Service {
   const declared = ports.map((port) => {
-    return { name: portName(port), port: servicePortOf(port, ports), targetPort: port.number };
+    return {
+      name: portName(port),
+      port: servicePortOf(port, ports),
+      targetPort: port.number,
+      ...protocolOf(port),
+    };
   });
   const others = new Set(linkedAt.filter((port) => !declared.some((one) => one.port === port)));
   const linked = [...others].map((port) => {
@@ -203,7 +252,7 @@ function serviceOf(
 
 /** The first public port is port 80 of the Service, unless another port has that number. */
 function servicePortOf(port: NamedPort, ports: readonly NamedPort[]): number {
-  const isEntry = port === ports.find(({ isPrivate }) => !isPrivate);
+  const isEntry = port === ports.find(isRoutable);
   return isEntry && !ports.some(({ number }) => number === 80) ? 80 : port.number;
 }
 
@@ -213,7 +262,9 @@ function policyOf(
   ports: readonly NamedPort[],
   linkedBy: readonly string[],
 ): NetworkPolicy {
-  const open = ports.flatMap(({ number, isPrivate }) => (isPrivate ? [] : [{ port: number }]));
+  const open = ports.flatMap((port) =>
+    port.isPrivate ? [] : [{ port: port.number, ...protocolOf(port) }],
+  );
   const from = linkedBy.map((app) => ({ podSelector: { matchLabels: { app } } }));
   return {
     apiVersion: 'networking.k8s.io/v1',

@@ -1,6 +1,7 @@
 /** Control link messages for volumes and caches. */
+import { VolumeJob } from '../../../drivers/volumes/model/jobs.ts';
 import { Type } from '../../../lib/schema.ts';
-import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
+import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
 import { VolumeName } from '../../../tasks/model/spec.ts';
 
 /** The messages by type. */
@@ -9,6 +10,14 @@ export const volumeMessages = defineMessages({
   volume_deleted: {
     data: { name: VolumeName },
     response: Type.Object({}),
+  },
+
+  /**
+   * Requests a job. The node reads any input from `/internal/volume-inputs/{stream_id}`, and uploads the
+   * output to `/internal/streams/{stream_id}`.
+   */
+  volume_job: {
+    data: { job: VolumeJob, stream_id: Id },
   },
 
   /** Requests deletion of an account's cache. Confirmed by an `ack`. */

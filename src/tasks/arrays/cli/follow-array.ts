@@ -11,6 +11,7 @@ import { canPrompt, promptLine } from '../../../cli/prompt.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
+import type { OutputStreamName } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
 import { disconnectReporter, endNotice, printStatus, signalExitCode } from '../../cli/notices.ts';
 import { fetchOutputs, normalizeGlob, prepareDirectory, selectOutputs } from '../../cli/outputs.ts';
@@ -207,9 +208,30 @@ async function printResult(
   for (const [stream, { size_bytes: size, tail_base64: tail }, output] of streams) {
     const bytes = Buffer.from(tail, 'base64');
     // The result includes only the tail of long output, so read the log in that case.
-    const content =
-      bytes.length >= size ? Readable.from([bytes]) : await client.readLog(task.id, { stream });
+    const content = Readable.from(bytes.length >= size ? [bytes] : logOf(client, task.id, stream));
     await copy(content, output, prefix);
+  }
+}
+
+/** Yields the output of a task that has ended, and resumes if the connection is lost. */
+async function* logOf(
+  client: MusterClient,
+  id: string,
+  stream: OutputStreamName,
+): AsyncGenerator<Uint8Array> {
+  const body = await client.readLog(id, { stream });
+  let readBytes = 0;
+  try {
+    // Without an encoding, the body yields buffers.
+    for await (const chunk of body as AsyncIterable<Buffer>) {
+      readBytes += chunk.length;
+      yield chunk;
+    }
+  } catch (error) {
+    if (body.errored === null) throw error;
+    for await (const event of client.followLog(id, { stream })) {
+      if (event.type === 'log') yield event.bytes.subarray(Math.max(0, readBytes - event.offset));
+    }
   }
 }
 

@@ -1,4 +1,5 @@
 /** The job array reconciler: stores arrays, creates their tasks and counts the results. */
+
 import { MusterError } from '../../../lib/errors.ts';
 import { isGroupId } from '../../../lib/ids.ts';
 import {
@@ -14,6 +15,7 @@ import type { QueueSlotBudget } from '../../model/scheduler/active-tasks.ts';
 import type { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import type { Batch } from '../../model/scheduler/outbox.ts';
 import { isTerminal } from '../../model/states.ts';
+import { blobsOf } from '../../model/storage-spec.ts';
 import type { Moment } from '../../model/timing.ts';
 import {
   type ElementMarks,
@@ -88,7 +90,7 @@ export class Groups implements Reconciler {
     const live = this.all.filter((group) => this.progressOf(group).endedAt === null);
     return live.flatMap(({ spec, items }) => {
       const own = items?.flatMap(({ inputs = [] }) => inputs) ?? [];
-      return [...(spec.inputs ?? []), ...own].map(({ sha256 }) => sha256);
+      return [...blobsOf(spec), ...own].map(({ sha256 }) => sha256);
     });
   }
 

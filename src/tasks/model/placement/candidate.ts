@@ -1,5 +1,6 @@
 /** The view of a node that placement uses, and arithmetic on resources. */
 
+import type { Shares } from '../../../cluster/lending/model/shares.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import type { NodeGpus } from './node-gpus.ts';
 import type { Resources } from './resources.ts';
@@ -46,8 +47,9 @@ export interface Candidate {
   readonly policy: NodePolicy;
   /** The locations of all volumes in the cluster. Absent if there are none. */
   readonly volumes?: VolumeLocations;
-  /** Directories that the node shares with tasks, read-only. */
-  readonly directories?: readonly string[];
+  readonly shares?: Shares;
+  /** Whether the node's owner allows privileged workloads. */
+  readonly allowsPrivileged?: boolean;
   /** Caches known to be on the node, as `account/name`. */
   readonly caches?: ReadonlySet<string>;
   /** Number of tasks on the node, by the id of their service, job array or schedule. */

@@ -3,8 +3,17 @@
  */
 
 import type { ApiRole } from '../../../accounts/model/roles.ts';
+import type { MountRequest } from '../../../cluster/lending/model/shares.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
+import {
+  hostMountsOf,
+  mountedVolumesOf,
+  usesMountLists,
+  type VolumeAccess,
+  volumeAccessOf,
+} from '../storage-spec.ts';
+import { type ContainerDemand, containerDemandOf } from './container-demand.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
 import { defaultMemoryBytes, type GpuDemand, type Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
@@ -30,8 +39,9 @@ export interface Demand extends PolicyDemand {
   readonly features: readonly Feature[];
   /** Names of the volumes that the task uses. */
   readonly volumes: readonly string[];
-  /** Host paths of the shared directories that the task mounts. */
-  readonly mounts: readonly string[];
+  readonly volumeAccess: VolumeAccess;
+  /** The shared directories that the task mounts. */
+  readonly mounts: readonly MountRequest[];
   /** The caches that the task uses, as `account/name`. */
   readonly caches: readonly string[];
   /** Id of the group whose tasks are spread across nodes (anti-affinity), or null. */
@@ -46,6 +56,7 @@ export interface Demand extends PolicyDemand {
   readonly tags: readonly string[];
   /** Whether the task listens on a port below 1024, which requires its own network namespace. */
   readonly hasSystemPort: boolean;
+  readonly container: ContainerDemand | null;
   /** Null if the task may run on an untrusted node. */
   readonly trustNeed: TrustNeed | null;
 }
@@ -60,13 +71,22 @@ export const features = [
   'secrets',
   'volumes',
   'image',
+  'build',
+  // Stands for everything that came with restart policies, such as Docker's health check schedule.
+  'restart',
+  'container',
+  'allow_privileged',
   'links',
   'mounts',
+  'files',
   'workdir',
   'caches',
   'memory_inputs',
   'memory_outputs',
   'host_network',
+  'project_network',
+  // Not a field: the `protocol` and `publish_address` of a port.
+  'port_options',
 ] as const;
 export type Feature = (typeof features)[number];
 
@@ -76,17 +96,22 @@ function featuresOf(spec: TaskSpec): readonly Feature[] {
   // Most specs use none of these features. Looking up every feature would be the slowest part of
   // `demandOf`, so first check the few fields that the spec has.
   for (const name in spec) {
-    if (isFeature.has(name)) return features.filter((one) => spec[one] !== undefined);
+    if (isFeature.has(name)) return features.filter((one) => usesFeature(spec, one));
   }
   return none;
 }
 
+/** Support for `files` came together with the list form of `volumes` and `mounts`. */
+function usesFeature(spec: TaskSpec, feature: Feature): boolean {
+  if (feature === 'files') return usesMountLists(spec);
+  if (feature !== 'port_options') return spec[feature] !== undefined;
+  return Object.values(spec.ports ?? {}).some(
+    (port) => port.protocol === 'udp' || port.publish_address !== undefined,
+  );
+}
+
 /** A shared empty list, which avoids allocations in the common case. */
 const none: readonly never[] = [];
-
-function namesOf(named: object | undefined): readonly string[] {
-  return named === undefined ? none : Object.keys(named);
-}
 
 /** The owner of a task, as the scheduler sees it. */
 export interface TaskOwner {
@@ -114,8 +139,9 @@ export function demandOf(
     diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
     driver: spec.driver ?? 'exec',
     features: featuresOf(spec),
-    volumes: namesOf(spec.volumes),
-    mounts: namesOf(spec.mounts),
+    volumes: mountedVolumesOf(spec),
+    mounts: hostMountsOf(spec),
+    volumeAccess: volumeAccessOf(spec),
     caches: spec.caches?.map((name) => `${account}/${name}`) ?? none,
     group,
     isPacked: spec.placement === 'pack',
@@ -128,6 +154,7 @@ export function demandOf(
     isolationLevels: levelsOf(spec),
     network: networkDemandOf(spec),
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
+    container: containerDemandOf(spec),
     trustNeed: trustNeedOf(spec),
   };
 }
@@ -139,8 +166,9 @@ function hasSystemPort(ports: NonNullable<TaskSpec['ports']>): boolean {
 /**
  * Whether the spec uses a feature that mounts files at given paths, which only a sandbox can do.
  */
-export function needsSandbox({ secrets, volumes, mounts, workdir, caches }: TaskSpec): boolean {
-  if ((volumes ?? mounts ?? workdir ?? caches) !== undefined) return true;
+export function needsSandbox(spec: TaskSpec): boolean {
+  const { secrets, volumes, mounts, files, workdir, caches } = spec;
+  if ((volumes ?? mounts ?? files ?? workdir ?? caches) !== undefined) return true;
   return secrets !== undefined && Object.values(secrets).some((target) => target.startsWith('/'));
 }
 
@@ -152,7 +180,7 @@ export function levelsOf(spec: TaskSpec): readonly number[] | null {
   const { sandbox, container } = isolationLevels;
   const { isolation, image } = spec;
   if (isolation !== undefined) return [isolationLevels[isolation]];
-  const isLinked = spec.links !== undefined;
+  const isLinked = (spec.links ?? spec.project_network) !== undefined;
   if (image === undefined) return isLinked || needsSandbox(spec) ? [sandbox] : null;
   return [sandbox, container];
 }
@@ -190,7 +218,8 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.driver,
     demand.features.join(),
     demand.volumes.join(),
-    demand.mounts.join('\u0000'),
+    demand.volumeAccess,
+    demand.mounts.map(({ source, writable }) => `${writable ? 'w' : 'r'}${source}`).join('\u0000'),
     demand.caches.join('\u0000'),
     demand.group,
     demand.isPacked,
@@ -198,6 +227,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.hasSystemPort,
     demand.role,
     demand.network && Object.values(demand.network).join(),
+    demand.container && Object.values(demand.container).join(),
     demand.trustNeed,
     demand.platform,
     demand.architecture,

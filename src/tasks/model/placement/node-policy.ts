@@ -31,6 +31,7 @@ export interface NetworkDemand {
   readonly isOutboundInContainer: boolean;
   readonly hasPorts: boolean;
   readonly hasLinks: boolean;
+  readonly isInProject?: boolean;
 }
 
 /** The part of a task's `Demand` that a policy applies to. */
@@ -48,6 +49,11 @@ export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
   const { network, host_network: isHost = false, image } = spec;
   const hasPorts = spec.ports !== undefined;
   const hasLinks = spec.links !== undefined;
+  if (spec.project_network !== undefined) {
+    const isOutbound = network !== false && spec.project_network.internal !== true;
+    const outbound = { isOutboundInSandbox: isOutbound, isOutboundInContainer: isOutbound };
+    return { isHost, ...outbound, hasPorts, hasLinks, isInProject: true };
+  }
   if (!network && !isHost && !hasPorts && !hasLinks) return null;
   return {
     isHost,
@@ -84,7 +90,8 @@ export function chooseNetwork(
 ): NetworkMode {
   if (level < isolationLevels.sandbox || demand?.isHost) return 'host';
   if (demand === null) return 'none';
-  if (level >= isolationLevels.container) return demand.isOutboundInContainer ? 'outbound' : 'none';
+  if (level >= isolationLevels.container || demand.isInProject)
+    return demand.isOutboundInContainer ? 'outbound' : 'none';
   if ((demand.hasPorts || demand.hasLinks) && !features.includes('ports')) return 'host';
   if (!demand.isOutboundInSandbox) return 'none';
   return features.includes('outbound') ? 'outbound' : 'host';

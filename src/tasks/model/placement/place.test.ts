@@ -74,7 +74,7 @@ test('a task waits for the node that has its volume, and the explanation gives t
   const request = demand({ volumes: { data: '/data' } });
   const a = node('a', of);
   const b = node('b', of);
-  volumes.hold('first', ['data'], 'b');
+  volumes.hold('first', request, 'b');
   assert.equal(place([a, b], request), null);
   const why = 'name-b has volume data but cannot run the task now: ';
   assert.equal(explain([a, b], request).summary, `${why}task first is using volume data`);
@@ -344,4 +344,35 @@ test('a task gets only GPUs that match its --on selector', () => {
     verdict(of, { resources: { gpus: 2 }, requirements: { node: 'vram:8g' } }),
     'gpu-kind',
   );
+});
+
+test('container settings and privileges select only nodes that can honour them', () => {
+  const policyWith = (...oci_features: ('container' | 'init')[]) => ({
+    ...defaultPolicy,
+    oci_features,
+  });
+  const features = new Set(['image', 'container', 'allow_privileged']);
+  const nodes = [
+    node('bubblewrap', { features }),
+    node('runc', { features, policy: policyWith('container') }),
+    node('tini', { features, policy: policyWith('container', 'init'), allowsPrivileged: true }),
+    node('docker', { features, isolationLevels: new Set([2, 3]) }),
+    node('old', { features: new Set(['image']), isolationLevels: new Set([2, 3]) }),
+  ];
+  const keys = new Set<string>();
+  const fitting = (spec: Partial<TaskSpec>, role: 'admin' | 'operator' = 'admin') => {
+    const wanted = demandOf({ command: [], image: 'a', ...spec }, null, { account: 'a', role });
+    keys.add(demandKey(wanted, 1));
+    const fit = nodes.filter((one) => rules.every((rule) => rule.passes(one, wanted)));
+    return fit.map(({ id }) => id).join(' ');
+  };
+  const privileged = { container: { privileged: true }, allow_privileged: true };
+  assert.equal(fitting({}), 'bubblewrap runc tini docker old');
+  assert.equal(fitting({ container: { user: '1' } }), 'runc tini docker');
+  assert.equal(fitting({ container: { user: '1' }, isolation: 'sandbox' }), 'runc tini');
+  assert.equal(fitting({ container: { init: true } }), 'tini docker');
+  assert.equal(fitting({ container: { user: '1' }, allow_privileged: true }), 'runc tini docker');
+  assert.equal(fitting(privileged), 'tini');
+  assert.equal(fitting(privileged, 'operator'), '');
+  assert.equal(keys.size, 7);
 });

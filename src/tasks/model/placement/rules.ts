@@ -1,7 +1,10 @@
 /** The placement rules: the filters that a node must pass to run a task. */
+
+import { missingShare } from '../../../cluster/lending/model/shares.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
+import { containerRefusal, privilegeRefusal } from './container-demand.ts';
 import type { Demand } from './demand.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
 import type { GpuDemand } from './resources.ts';
@@ -36,14 +39,8 @@ export const hasCpus = ({ capacity, reserved }: Candidate, { resources }: Demand
 export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =>
   Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
 
-/**
- * Returns the first path that the node does not share, either directly or through a parent
- * directory.
- */
-const firstUnsharedPath = (node: Candidate, paths: readonly string[]) =>
-  paths.find(
-    (path) => !node.directories?.some((one) => path === one || path.startsWith(`${one}/`)),
-  );
+const firstMissingShare = ({ shares = {} }: Candidate, { mounts }: Demand) =>
+  mounts.find((mount) => missingShare(shares, mount) !== undefined);
 
 export const rules: readonly Rule[] = [
   {
@@ -93,6 +90,8 @@ export const rules: readonly Rule[] = [
       // upgrade would not help then, so give different advice.
       if (missing.includes('links'))
         return 'links require a node that runs as root and has a sandbox: run muster doctor on it';
+      if (missing.includes('project_network'))
+        return 'project networks require a current node with a sandbox, slirp4netns and nftables: run muster doctor on it';
       return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
     },
   },
@@ -111,12 +110,29 @@ export const rules: readonly Rule[] = [
     },
   },
   {
+    name: 'container',
+    isPermanent: true,
+    passes: (node, demand) => containerRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      containerRefusal(node, demand) ?? 'the node supports all requested container settings',
+  },
+  {
+    name: 'privileged',
+    isPermanent: true,
+    passes: (node, demand) => privilegeRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      privilegeRefusal(node, demand) ?? 'the node allows all requested privileges',
+  },
+  {
     name: 'system port',
     isPermanent: true,
     // A task can listen on a port below 1024 only in its own network namespace. A container has
-    // one. So does any task on a node that supports `links`, unless the task uses the host network.
+    // one. So does a member of a project, and any task on a node that supports `links` unless the task
+    // uses the host network.
     passes: ({ features, isolationLevels: levels }, demand) =>
       !demand.hasSystemPort ||
+      demand.container?.isPrivileged === true ||
+      demand.network?.isInProject === true ||
       (features.has('links') && !demand.network?.isHost) ||
       (demand.isolationLevels?.includes(isolationLevels.container) === true &&
         levels.has(isolationLevels.container)),
@@ -172,11 +188,13 @@ export const rules: readonly Rule[] = [
   {
     name: 'mounts',
     isPermanent: true,
-    passes: (node, { mounts }) => firstUnsharedPath(node, mounts) === undefined,
-    describe: (node, { mounts }) => {
-      const path = firstUnsharedPath(node, mounts);
-      if (path === undefined) return 'the node shares all requested directories';
-      return `needs ${path}, the node shares ${list(node.directories ?? [])}: run muster shares create on that node`;
+    passes: (node, demand) => firstMissingShare(node, demand) === undefined,
+    describe: (node, demand) => {
+      const { shares = {} } = node;
+      const mount = firstMissingShare(node, demand);
+      if (mount === undefined) return 'the node shares all requested directories';
+      const needed = `${mount.source}${mount.writable ? ' for writing' : ''}`;
+      return `needs ${needed}, the node shares ${list(shares.directories ?? [])}: run ${missingShare(shares, mount)} on that node`;
     },
   },
   {
@@ -241,12 +259,12 @@ export const rules: readonly Rule[] = [
   {
     name: 'volumes in use',
     isPermanent: false,
-    passes: ({ volumes }, demand) => volumes?.inUse(demand.volumes) === undefined,
+    passes: ({ volumes }, demand) => volumes?.inUse(demand) === undefined,
     describe: ({ volumes }, demand) => {
-      const { name, taskId } = volumes?.inUse(demand.volumes) ?? {};
+      const { name, user } = volumes?.inUse(demand) ?? {};
       return name === undefined
         ? 'no requested volume is in use'
-        : `task ${taskId} is using volume ${name}`;
+        : `${user} is using volume ${name}`;
     },
   },
   {

@@ -1,22 +1,30 @@
-/** Tracks the location and current user of each volume, for placement. */
+/** Tracks the location and current users of each volume, for placement. */
+import { accessConflicts, type VolumeAccess } from '../storage-spec.ts';
 
 interface VolumeLocation {
   readonly nodeId: string;
-  /** The task that is using the volume, or null if it is free. */
-  taskId: string | null;
+  /** The tasks that are using the volume, by id. */
+  readonly users: Map<string, VolumeAccess>;
+}
+
+interface VolumeDemand {
+  readonly volumes: readonly string[];
+  readonly volumeAccess: VolumeAccess;
 }
 
 /**
- * Records each volume's node and the task that uses it. Only one task may use a volume at a time,
- * because two databases on the same files would corrupt them. A volume is created on the node where
- * the first task that names it is placed.
+ * Records each volume's node and the tasks that use it. Two replicas of a service never use a volume at the
+ * same time, because two databases on the same files would corrupt them. See `VolumeAccess`. A volume is
+ * created on the node where the first task that names it is placed.
  */
 export class VolumeLocations {
   readonly #locations = new Map<string, VolumeLocation>();
   readonly #created = new Set<string>();
+  /** Volume name → the operation that keeps all tasks from starting with it. */
+  readonly locks = new Map<string, string>();
 
   put(name: string, nodeId: string): void {
-    this.#locations.set(name, { nodeId, taskId: null });
+    this.#locations.set(name, { nodeId, users: new Map() });
   }
 
   delete(name: string): void {
@@ -39,28 +47,31 @@ export class VolumeLocations {
     return names.find((name) => (this.#locations.get(name)?.nodeId ?? nodeId) !== nodeId);
   }
 
-  /** Returns the first of the volumes that is in use, and the task that is using it. */
-  inUse(names: readonly string[]): { readonly name: string; readonly taskId: string } | undefined {
-    for (const name of names) {
-      const taskId = this.#locations.get(name)?.taskId ?? null;
-      if (taskId !== null) return { name, taskId };
+  /** Returns the first of the volumes that has a conflicting user, and describes that user. */
+  inUse({ volumes, volumeAccess }: VolumeDemand) {
+    for (const name of volumes) {
+      const lock = this.locks.get(name);
+      if (lock !== undefined) return { name, user: lock };
+      for (const [taskId, access] of this.#locations.get(name)?.users ?? [])
+        if (accessConflicts(access, volumeAccess)) return { name, user: `task ${taskId}` };
     }
     return undefined;
   }
 
+  /** The ids of the tasks that are placed with the volume. */
+  usersOf(name: string): readonly string[] {
+    return [...(this.#locations.get(name)?.users.keys() ?? [])];
+  }
+
   /** Marks the volumes as used by a task. A new volume is located on the task's node. */
-  hold(taskId: string, names: readonly string[], nodeId: string): void {
-    for (const name of names) {
-      const location = this.#locations.get(name);
-      if (location) location.taskId = taskId;
-      else this.#locations.set(name, { nodeId, taskId });
+  hold(taskId: string, { volumes, volumeAccess }: VolumeDemand, nodeId: string): void {
+    for (const name of volumes) {
+      if (!this.#locations.has(name)) this.put(name, nodeId);
+      this.#locations.get(name)?.users.set(taskId, volumeAccess);
     }
   }
 
   release(taskId: string, names: readonly string[]): void {
-    for (const name of names) {
-      const location = this.#locations.get(name);
-      if (location?.taskId === taskId) location.taskId = null;
-    }
+    for (const name of names) this.#locations.get(name)?.users.delete(taskId);
   }
 }

@@ -2,6 +2,7 @@
 
 import type { Readiness } from '../outcome.ts';
 import { type Demand, demandKey, demandOf, type TaskOwner } from '../placement/demand.ts';
+import { reportsReadiness } from '../port-spec.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { SuspectedCrash } from './fleet-node.ts';
@@ -102,10 +103,10 @@ export class ActiveTask implements ReadyTask {
     return this.record.state === 'queued';
   }
 
-  /** Whether the task is running and ready. A task without ports is ready as soon as it runs. */
+  /** Whether the task is running and ready. See `reportsReadiness`. */
   get isServing(): boolean {
     const { state, spec } = this.record;
-    return state === 'running' && (spec.ports === undefined || this.readiness?.is_ready === true);
+    return state === 'running' && (!reportsReadiness(spec) || this.readiness?.is_ready === true);
   }
 
   /** The status text of a running attempt that its node has restarted, or null. */

@@ -2,10 +2,12 @@
  * The retry policy: what happens to a task after an attempt ends, and when an attempt counts as
  * lost.
  */
+
 import { gossipLossMs, gossipSuspicionMs } from '../../../cluster/nodes/model/liveness.ts';
 import { taskLimits } from '../../limits.ts';
 import type { TaskRecord } from '../records.ts';
 import type { AttemptState } from '../states.ts';
+import { writesToShare } from '../storage-spec.ts';
 import type { Timing } from '../timing.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { FleetNode } from './fleet-node.ts';
@@ -39,8 +41,10 @@ export function afterAttempt(
   // `returned` means that the machine's owner stopped lending it to the cluster. The task did not
   // fail, so requeue it without backoff.
   if (end === 'returned') return { ...unchanged, state: 'queued' };
-  if (spec.lifetime === 'service' || end === 'completed')
-    return restartService(record, end, reason);
+  if (spec.lifetime === 'service' || end === 'completed') {
+    const isFinal = end !== 'lost' && end !== 'rejected' && !isRestartedAfter(end, record);
+    return isFinal ? { ...unchanged, state: end } : restartService(record, end, reason);
+  }
   if (end === 'lost' || end === 'rejected') {
     if (crashedNodes.length >= taskLimits.crashedNodesMax) {
       const names = [...new Set(crashedNodes)].join(', ');
@@ -66,8 +70,16 @@ export function afterAttempt(
   return { ...unchanged, state: 'pending', retries: retries + 1, delayMs };
 }
 
+/** Applies the restart policy of a service whose process has exited. */
+function isRestartedAfter(end: AttemptEnd, { spec, retries }: TaskRecord): boolean {
+  const { restart = 'always', max_retries: retriesMax = Infinity } = spec;
+  return restart === 'on-failure'
+    ? end !== 'completed' && retries < retriesMax
+    : restart === 'always';
+}
+
 /**
- * Restarts a service regardless of how its attempt ended. The first time that an attempt is lost,
+ * Restarts a service. The first time that an attempt is lost,
  * the restart is immediate. In all other cases it follows a backoff.
  */
 function restartService(
@@ -119,11 +131,13 @@ function backOffMs(firstMs: number, timesBefore: number, timing: Timing): number
 type PlacedTask = Pick<ActiveTask, 'record' | 'demand'>;
 
 /**
- * Whether the task waits for its node, however long the node is absent. A task that uses a volume
- * or names its node cannot run anywhere else, so marking its attempt lost would only destroy work.
+ * Whether the task waits for its node, however long the node is absent. A task that uses a volume,
+ * writes to a directory of the node or names its node cannot run anywhere else, so
+ * marking its attempt lost would only destroy work.
  */
 function waitsForNode(node: Readonly<FleetNode>, { record, demand }: PlacedTask): boolean {
   if (record.spec.on_disconnect === 'wait') return true;
+  if (writesToShare(record.spec, 'local')) return true;
   return demand.volumes.length > 0 || demand.where?.names(node) === true;
 }
 

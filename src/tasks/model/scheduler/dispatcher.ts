@@ -26,7 +26,8 @@ import { isTrustedFor } from '../placement/trust.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
 import { isAdoptable, type TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
-import type { TaskState } from '../states.ts';
+import { isTerminal, type TaskState } from '../states.ts';
+import { mountedVolumesOf } from '../storage-spec.ts';
 import { defaultTiming, type Moment, type Timing } from '../timing.ts';
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
 import { ActiveTasks } from './active-tasks.ts';
@@ -95,6 +96,8 @@ export type DispatcherInput =
   | { readonly type: 'gossip'; readonly verdicts: ReadonlyMap<string, GossipVerdict> }
   /** The nodes whose discovery announcements on the LAN (beacons) are currently being received. */
   | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
+  /** A volume has been unlocked or moved. */
+  | { readonly type: 'volumes' }
   /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
   | { readonly type: 'limits'; readonly limits: ReadonlyMap<string, AccountLimits> }
   /** The controller stalled for `ms` and received nothing. Pass this before any other input. */
@@ -203,6 +206,13 @@ export class Dispatcher {
     return [...this.#tasks.membersOf(groupId)];
   }
 
+  /** Returns the tasks that have ended and that the next `drain` will store. */
+  justEnded(): readonly TaskRecord[] {
+    return [...this.#outbox.undrained].flatMap(({ record }) =>
+      isTerminal(record.state) ? record : [],
+    );
+  }
+
   /** Returns the ids of the groups whose tasks have changed since the last call. */
   takeChangedGroups(): ReadonlySet<string> {
     return this.#tasks.takeChangedGroups();
@@ -303,6 +313,9 @@ export class Dispatcher {
         return this.#applyEvidence(at, (node) => {
           node.isBeaconReceived = input.nodeIds.has(node.id);
         });
+      case 'volumes':
+        this.#isPlacementDue = true;
+        return;
       case 'limits':
         this.#shares.limits = input.limits;
         this.#isPlacementDue = true;
@@ -427,7 +440,7 @@ export class Dispatcher {
     { record, account, demand: { role } }: ActiveTask,
     { gpus, leaseMs, volumes }: FleetNode,
   ): OutgoingMessage {
-    const existingVolumes = volumes.created(Object.keys(record.spec.volumes ?? {}));
+    const existingVolumes = volumes.created(mountedVolumesOf(record.spec));
     const reserved = gpus.reservations.of(record.id);
     return assignDraft(record, { leaseMs, account, role, gpus: reserved, existingVolumes });
   }

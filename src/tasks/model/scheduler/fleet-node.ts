@@ -7,6 +7,7 @@ import type {
   SystemMetrics,
 } from '../../../cluster/inventory/model/schemas.ts';
 import type { LendingState } from '../../../cluster/lending/model/rules.ts';
+import type { Shares } from '../../../cluster/lending/model/shares.ts';
 import {
   type GossipVerdict,
   type Liveness,
@@ -387,8 +388,12 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.changed();
   }
 
-  get directories(): readonly string[] {
-    return this.lending?.rules.directories ?? [];
+  get allowsPrivileged(): boolean {
+    return this.lending?.rules.privileged ?? false;
+  }
+
+  get shares(): Shares {
+    return this.lending?.rules ?? {};
   }
 
   /** The reason to show for the node's running attempts if they are paused, otherwise null. */
@@ -498,7 +503,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.#memoryBytes.set(taskId, demand.resources.memoryBytes);
     this.#countGroup(demand, 1);
     this.#touchCaches(demand);
-    this.volumes.hold(taskId, demand.volumes, this.id);
+    this.volumes.hold(taskId, demand, this.id);
     this.reserved = addResources(this.reserved, demand.resources);
     if (demand.gpus) this.#reserveGpus(taskId, demand, this.gpus.pick(demand.gpus) ?? []);
     // A task with caches leaves them on the node, which makes the node a better choice for other

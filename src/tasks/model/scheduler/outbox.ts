@@ -53,6 +53,11 @@ export class Outbox {
     this.#dirty.set(task.id, task);
   }
 
+  /** The tasks that have changed since the last `drain`. */
+  get undrained(): Iterable<Readonly<ActiveTask>> {
+    return this.#dirty.values();
+  }
+
   ended(attempt: AttemptRecord): void {
     this.#attempts.push(attempt);
   }

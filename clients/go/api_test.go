@@ -1,0 +1,29 @@
+// Tests of the REST API client during a failover.
+
+package muster
+
+import (
+	"net/http"
+	"net/http/httptest"
+	"testing"
+	"time"
+)
+
+func TestOnlyIdempotentRequestsAreRepeatedDuringAFailover(t *testing.T) {
+	requests := 0
+	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		requests++
+		if requests < 3 {
+			w.Header().Set("muster-should-retry", "true")
+			http.Error(w, `{"error_code": "UNAVAILABLE"}`, http.StatusServiceUnavailable)
+		}
+	}))
+	defer server.Close()
+	client := &api{origin: server.URL, timeout: time.Minute}
+	if _, err := client.call("POST", "/tasks", nil); !hasCode(err, "UNAVAILABLE") || requests != 1 {
+		t.Fatalf("without a key: %d requests, error %v", requests, err)
+	}
+	if _, err := client.call("POST", "/tasks", nil, "idempotency-key", "a"); err != nil || requests != 3 {
+		t.Fatalf("with a key: %d requests, error %v", requests, err)
+	}
+}

@@ -1,0 +1,78 @@
+/** The form fields for a service's gateway settings, and the form that changes them. */
+import { type Signal, useSignal } from '@preact/signals';
+import type { ServiceView } from '../../src/client/client.ts';
+import { request } from '../api/api.ts';
+import { closePanel } from '../api/keyboard.ts';
+import { bindField, Form, SelectField, TextField } from '../components/form.tsx';
+import { type GatewayForm, gatewayFormOf, gatewaySettingsOf } from '../model/gateway-form.ts';
+
+export function GatewayFields({ draft }: { readonly draft: Signal<GatewayForm> }) {
+  return (
+    <div class="grid">
+      <SelectField
+        label="Access"
+        value={bindField(draft, 'access')}
+        options={[
+          ['open', 'No sign-in'],
+          ['signed-in', 'Any user'],
+          ['submitter', 'Submitters'],
+          ['operator', 'Operators'],
+          ['admin', 'Admins'],
+          ['named', 'Named only'],
+        ]}
+      />
+      {draft.value.access === 'open' || draft.value.access === 'signed-in' ? null : (
+        <TextField
+          label="Named users"
+          name="users"
+          value={bindField(draft, 'users')}
+          required={draft.value.access === 'named'}
+          hint="e.g. alice, key:ci. Admitted regardless of their role."
+        />
+      )}
+      <TextField
+        label="Domains"
+        name="domains"
+        value={bindField(draft, 'domains')}
+        required={false}
+        hint="e.g. app.example.org. Muster obtains the certificate."
+      />
+      <TextField
+        label="Idle timeout"
+        name="idle_ms"
+        value={bindField(draft, 'idle')}
+        required={false}
+        hint="e.g. 10m. Scales to zero until the next request."
+      />
+      <SelectField
+        label="Load balancing"
+        value={bindField(draft, 'balancing')}
+        options={[
+          ['least-requests', 'Least busy'],
+          ['sticky', 'Sticky sessions'],
+        ]}
+      />
+    </div>
+  );
+}
+
+/** Changes the gateway settings of an existing service, which restarts no replica. */
+export function GatewaySettingsForm({
+  service,
+  onChanged,
+}: {
+  readonly service: ServiceView;
+  readonly onChanged: () => void;
+}) {
+  const draft = useSignal(gatewayFormOf(service));
+  const save = async () => {
+    const settings = gatewaySettingsOf(draft.value);
+    await request('POST /services/:id/update', { id: service.name, ...settings });
+    onChanged();
+  };
+  return (
+    <Form action="Save" cancel="Close" onCancel={closePanel} onSubmit={save}>
+      <GatewayFields draft={draft} />
+    </Form>
+  );
+}

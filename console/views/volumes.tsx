@@ -1,0 +1,234 @@
+/** The Volumes section of the Services page. */
+import { useSignal } from '@preact/signals';
+import type { VolumeView } from '../../src/client/client.ts';
+import { call, request } from '../api/api.ts';
+import { useLive } from '../api/live.ts';
+import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
+import { Checkbox, Field, SelectField, TextField } from '../components/form.tsx';
+import { PlainTable } from '../components/plain-table.tsx';
+import { ago, sanitise, size } from '../model/format.ts';
+
+interface DialogProps {
+  readonly volume: VolumeView;
+  readonly onClose: () => void;
+}
+
+const stopLabel = 'Stop the services that use the volume for the duration';
+const archivePath = (name: string) => `/volumes/${encodeURIComponent(name)}/archive`;
+
+function backupText({ backup }: VolumeView): string {
+  if (backup === null) return '–';
+  const { state, to, error, succeeded_at: succeededAt } = backup;
+  const detail = error ?? (succeededAt === null ? '' : ago(succeededAt, Date.now()));
+  return sanitise(`${state} (${to}) ${detail}`);
+}
+
+function operationText({ operation }: VolumeView): string {
+  if (operation === null) return '–';
+  const { kind, state, error } = operation;
+  return sanitise(`${kind} ${state}${error === null ? '' : `: ${error}`}`);
+}
+
+export function Volumes({
+  volumes,
+  refresh,
+}: {
+  readonly volumes: readonly VolumeView[];
+  readonly refresh: () => void;
+}) {
+  const dialogs = [
+    ['Back up…', BackUp],
+    ['Restore…', Restore],
+    ['Move…', Move],
+  ] as const;
+  return (
+    <>
+      <div class="title second">
+        <h2>Volumes and caches</h2>
+        <DialogButton label="Import volume…" onClosed={refresh}>
+          {(onClose) => <Import onClose={onClose} />}
+        </DialogButton>
+      </div>
+      <PlainTable
+        label="Volumes and caches"
+        rows={volumes}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Name', cell: ({ name }) => name },
+          {
+            title: 'Node',
+            cell: ({ node, is_reachable: isReachable }) =>
+              `${node ?? '–'}${isReachable ? '' : ' (unreachable)'}`,
+          },
+          { title: 'Size', cell: ({ size_bytes: bytes }) => size(bytes) },
+          { title: 'Used by', cell: ({ used_by: users }) => users.join(', ') || '–' },
+          { title: 'Backup', cell: backupText },
+          { title: 'Last operation', cell: operationText },
+        ]}
+        actions={(volume) => (
+          <>
+            {!volume.is_cache && (
+              <>
+                <a class="button" href={`/api/v1${archivePath(volume.name)}`} download>
+                  Export
+                </a>
+                {dialogs.map(([label, Content]) => (
+                  <DialogButton key={label} label={label} onClosed={refresh}>
+                    {(onClose) => <Content volume={volume} onClose={onClose} />}
+                  </DialogButton>
+                ))}
+              </>
+            )}
+            <RemoveButton
+              name={volume.name}
+              remove={() => request('DELETE /volumes/:id', { id: volume.name }).then(refresh)}
+            >
+              <p>All of its files are permanently deleted. This cannot be undone.</p>
+            </RemoveButton>
+          </>
+        )}
+        empty={
+          <p class="muted">
+            No volumes. A volume is created when you deploy a service that uses one.
+          </p>
+        }
+      />
+    </>
+  );
+}
+
+function Import({ onClose }: Pick<DialogProps, 'onClose'>) {
+  const name = useSignal('');
+  const node = useSignal('');
+  const file = useSignal<File | undefined>(undefined);
+  const send = () => {
+    const query = node.value === '' ? '' : `?${new URLSearchParams({ node: node.value })}`;
+    return call('PUT', archivePath(name.value) + query, file.value ? { file: file.value } : {});
+  };
+  return (
+    <Confirm title="Import volume" action="Import" onClose={onClose} onConfirm={send}>
+      <TextField label="Name" name="id" value={name} />
+      <TextField
+        label="Node"
+        name="node"
+        value={node}
+        required={false}
+        hint="Optional if the cluster has one worker."
+      />
+      <Field label="Archive" hint="An uncompressed tar archive.">
+        {(control) => (
+          <input
+            {...control}
+            required
+            type="file"
+            onChange={(event) => {
+              file.value = event.currentTarget.files?.[0];
+            }}
+          />
+        )}
+      </Field>
+    </Confirm>
+  );
+}
+
+function Move({ volume: { name: id }, onClose }: DialogProps) {
+  const node = useSignal('');
+  const stop = useSignal(false);
+  const send = () => request('POST /volumes/:id/move', { id, node: node.value, stop: stop.value });
+  return (
+    <Confirm title={`Move ${id}`} action="Move" onClose={onClose} onConfirm={send}>
+      <TextField label="New node" name="node" value={node} />
+      <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
+    </Confirm>
+  );
+}
+
+function BackUp({ volume: { name: id, backup }, onClose }: DialogProps) {
+  const choice = useSignal<'saved' | 'new' | 'off'>(backup === null ? 'new' : 'saved');
+  const to = useSignal(backup?.to ?? '');
+  const schedule = useSignal(backup?.schedule ?? '');
+  const command = useSignal('');
+  const stop = useSignal(false);
+  const send = () => {
+    if (choice.value === 'off') return request('DELETE /volumes/:id/backup', { id });
+    if (choice.value === 'saved') return request('POST /volumes/:id/backup', { id });
+    const { timeZone } = Intl.DateTimeFormat().resolvedOptions();
+    return request('POST /volumes/:id/backup', {
+      id,
+      to: to.value,
+      stop: stop.value,
+      ...(schedule.value !== '' && { schedule: schedule.value, time_zone: timeZone }),
+      ...(command.value !== '' && { pre_command: command.value }),
+    });
+  };
+  const action = choice.value === 'off' ? 'Turn off' : 'Back up';
+  return (
+    <Confirm title={`Back up ${id}`} action={action} onClose={onClose} onConfirm={send}>
+      {backup !== null && (
+        <SelectField
+          label="Settings"
+          value={choice}
+          options={[
+            ['saved', 'Use the saved settings'],
+            ['new', 'Replace the settings'],
+            ['off', 'Turn off backups, and keep the snapshots'],
+          ]}
+        />
+      )}
+      {choice.value === 'new' && (
+        <>
+          <TextField
+            label="Repository"
+            name="to"
+            value={to}
+            hint="/DIRECTORY, NODE, NODE:/DIRECTORY or s3:URL. Its password is the secret RESTIC_PASSWORD."
+          />
+          <TextField
+            label="Schedule"
+            name="schedule"
+            value={schedule}
+            required={false}
+            hint="Optional, e.g. @daily or 0 3 * * *"
+          />
+          <TextField
+            label="Pre-backup command"
+            name="pre_command"
+            value={command}
+            required={false}
+            hint="Optional. It runs in the service, e.g. to dump a database into the volume."
+          />
+          <Checkbox label={stopLabel} isOn={stop.value} onChange={(isOn) => (stop.value = isOn)} />
+        </>
+      )}
+    </Confirm>
+  );
+}
+
+/** Listing snapshots runs restic, so the list is loaded only once. */
+const onceMs = 3_600_000;
+
+function Restore({ volume: { name: id }, onClose }: DialogProps) {
+  const load = (signal: AbortSignal) => request('GET /volumes/:id/snapshots', { id }, { signal });
+  const { data } = useLive(`snapshots of ${id}`, load, onceMs);
+  const snapshot = useSignal('latest');
+  const send = () =>
+    request('POST /volumes/:id/restore', {
+      id,
+      snapshot: snapshot.value,
+      replace: true,
+      stop: true,
+    });
+  const known = (data.value ?? []).map((it) => [it.id, `${it.created_at} (${it.id})`] as const);
+  return (
+    <Confirm title={`Restore ${id}?`} action="Restore" name={id} onClose={onClose} onConfirm={send}>
+      <p>
+        The snapshot replaces all files in the volume. Its services are stopped for the duration.
+      </p>
+      <SelectField
+        label="Snapshot"
+        value={snapshot}
+        options={[['latest', 'The latest'], ...known.toReversed()]}
+      />
+    </Confirm>
+  );
+}

@@ -1,0 +1,32 @@
+/** Tests the mapping from OpenID Connect claims to user names and roles. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { oidcRoleOf, oidcUserName } from './oidc.ts';
+
+const identity = (claims: Record<string, unknown>) => ({ issuer: 'i', subject: '42', claims });
+const members = {
+  admin: ['Boss@example.org'],
+  operator: ['@ops'],
+  submitter: ['@lab'],
+  viewer: [],
+};
+const roleOf = (claims: Record<string, unknown>) =>
+  oidcRoleOf(identity(claims), { groupsClaim: 'groups', members });
+
+test('only groups and verified addresses grant a single sign-on role', () => {
+  assert.equal(roleOf({ groups: ['lab', 'ops'] }), 'operator');
+  assert.equal(roleOf({ groups: 'lab' }), 'submitter');
+  assert.equal(roleOf({ email: 'boss@example.org', email_verified: true }), 'admin');
+  assert.equal(roleOf({ email: 'boss@example.org', email_verified: 'false' }), undefined);
+  assert.equal(roleOf({ email: '@ops', email_verified: true }), undefined);
+  assert.equal(
+    roleOf({ preferred_username: 'boss@example.org', groups: ['laboratory'] }),
+    undefined,
+  );
+});
+
+test('the user name comes from the first claim that yields a valid one', () => {
+  assert.equal(oidcUserName(identity({ preferred_username: 'Ada Lovelace' })), 'ada-lovelace');
+  assert.equal(oidcUserName(identity({ preferred_username: '7', email: 'ada@x.org' })), 'ada');
+  assert.equal(oidcUserName(identity({ preferred_username: {} })), 'user-42');
+});

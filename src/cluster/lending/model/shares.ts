@@ -1,0 +1,53 @@
+/** Decides whether a node's shared directories satisfy a mount. The scheduler and the node both use this. */
+
+/** The part of a node's lending rules that describes its shared directories. */
+export interface Shares {
+  readonly directories?: readonly string[];
+  /** Those of `directories` that tasks may write to. */
+  readonly writable_directories?: readonly string[];
+  /** Name of a shared file system → its entry in `directories`. */
+  readonly named_directories?: Readonly<Record<string, string>>;
+}
+
+/** An entry of a spec's `mounts`. */
+export interface MountRequest {
+  readonly source: string;
+  readonly writable?: boolean;
+}
+
+export const shareNamePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$';
+
+export function isInside(path: string, directory: string): boolean {
+  return path === directory || path.startsWith(directory === '/' ? directory : `${directory}/`);
+}
+
+/** Returns the name of the shared file system that a source refers to, or undefined for a host path. */
+export function shareNameOf(source: string): string | undefined {
+  return source.startsWith('/') ? undefined : source.split('/')[0];
+}
+
+/** Returns the source's path on the node, or undefined if the node lacks its shared file system. */
+export function hostPathOf({ named_directories: named = {} }: Shares, source: string) {
+  const name = shareNameOf(source);
+  if (name === undefined) return source;
+  return Object.hasOwn(named, name) ? `${named[name]}${source.slice(name.length)}` : undefined;
+}
+
+/** Returns the outermost directory around the path that is shared for writing. */
+export function writableShareOf(shares: Shares, path: string): string | undefined {
+  const around = shares.writable_directories?.filter(
+    (directory) => isInside(path, directory) && shares.directories?.includes(directory),
+  );
+  return around?.toSorted((a, b) => a.length - b.length)[0];
+}
+
+/** Returns the command with which the node's owner would allow the mount, or undefined if it is allowed. */
+export function missingShare(shares: Shares, { source, writable }: MountRequest) {
+  const path = hostPathOf(shares, source);
+  const isShared = path !== undefined && shares.directories?.some((one) => isInside(path, one));
+  if (isShared && (!writable || writableShareOf(shares, path) !== undefined)) return undefined;
+  const name = shareNameOf(source);
+  const directory =
+    name === undefined ? source : `${hostPathOf(shares, name) ?? 'DIR'} --as ${name}`;
+  return `muster share ${directory}${writable ? ' --write' : ''}`;
+}

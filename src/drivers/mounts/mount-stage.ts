@@ -1,0 +1,203 @@
+/**
+ * Stages bind mounts for attempts on a node that runs as root. See README.md.
+ *
+ * An attempt's stage is a tmpfs in /run with one mount per entry. An entry refers to the inode that was
+ * opened, so replacing a path afterwards cannot redirect it. The stage is outside the data directory, so
+ * that deleting an attempt's files can never reach a shared directory.
+ */
+import { spawn } from 'node:child_process';
+import { createHash } from 'node:crypto';
+import { once } from 'node:events';
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { MusterError } from '../../lib/errors.ts';
+import {
+  attachMount,
+  cloneMount,
+  descriptor,
+  detachMount,
+  type IdMapping,
+  mountTmpfs,
+  openUserNamespace,
+  setMountAttributes,
+} from '../../lib/linux/mount-api.ts';
+
+export const stagesDirectory = '/run/muster-mounts';
+const commandTimeoutMs = 30_000;
+
+export interface StagedSource {
+  /** An O_PATH descriptor of a directory or a regular file. */
+  readonly fd: number;
+  readonly isReadOnly: boolean;
+}
+
+export class MountStage {
+  readonly #path: string;
+  #entries = 0;
+
+  private constructor(path: string) {
+    this.#path = path;
+  }
+
+  /** @param gid The only group, apart from root, that may enter the stage. */
+  static create(attemptDirectory: string, gid: number): MountStage {
+    MountStage.remove(attemptDirectory);
+    const path = pathOf(attemptDirectory);
+    fs.mkdirSync(stagesDirectory, { recursive: true });
+    fs.chmodSync(stagesDirectory, 0o711);
+    fs.symlinkSync(attemptDirectory, `${path}.attempt`);
+    fs.mkdirSync(path, 0o700);
+    // A container engine in another mount namespace finds no entries, and fails instead of mounting
+    // empty directories.
+    mountTmpfs(path, `mode=0710,gid=${gid},size=64k`);
+    return new MountStage(path);
+  }
+
+  /** Removes the attempt's stage, if it has one. Removing the mount point affects every namespace. */
+  static remove(attemptDirectory: string): void {
+    const path = pathOf(attemptDirectory);
+    if (!fs.lstatSync(`${path}.attempt`, { throwIfNoEntry: false })) return;
+    detachMount(path);
+    if (fs.existsSync(path)) fs.rmdirSync(path);
+    fs.rmSync(`${path}.attempt`, { force: true });
+  }
+
+  /** Removes the stages of attempts whose directories no longer exist. */
+  static removeStale(): void {
+    if (process.getuid?.() !== 0 || !fs.existsSync(stagesDirectory)) return;
+    for (const name of fs.readdirSync(stagesDirectory).filter((it) => it.endsWith('.attempt'))) {
+      try {
+        const attemptDirectory = fs.readlinkSync(join(stagesDirectory, name));
+        if (!fs.existsSync(attemptDirectory)) MountStage.remove(attemptDirectory);
+      } catch {
+        // Another node on this machine has removed it.
+      }
+    }
+  }
+
+  /** Returns the path of a new entry. */
+  add({ fd, isReadOnly }: StagedSource): string {
+    using mount = cloneMount(fd);
+    setMountAttributes(mount, { isReadOnly });
+    return this.#attach(mount.fd);
+  }
+
+  /** Like `add`, with translated owners. Undefined if the file system has no ID-mapped mounts. */
+  async addMapped({ fd, isReadOnly }: StagedSource, ids: IdMapping): Promise<string | undefined> {
+    using userNamespace = await openUserNamespace(ids);
+    using mount = cloneMount(fd);
+    try {
+      setMountAttributes(mount, { isReadOnly, userNamespace });
+    } catch {
+      return undefined;
+    }
+    return this.#attach(mount.fd);
+  }
+
+  /**
+   * Like `addMapped`, but translates the owners with bindfs(1), which works on network and FUSE file
+   * systems. bindfs exits when its last mount is gone.
+   *
+   * @param directoryFd The directory that contains the source, or the source itself if `name` is empty.
+   */
+  async addThroughFuse(
+    { fd: directoryFd, isReadOnly }: StagedSource,
+    name: string,
+    { onDisk, shownAs, count }: IdMapping,
+  ): Promise<string> {
+    // bindfs works with paths. The kernel follows no symbolic link on this mount, so a task cannot
+    // lead bindfs out of it.
+    using lower = cloneMount(directoryFd);
+    setMountAttributes(lower, { isReadOnly, followsNoLinks: true });
+    const source = this.#attach(lower.fd);
+    const target = this.#newEntry(true);
+    // A file server trusts the uid of the client process, and usually distrusts root.
+    // The capabilities let bindfs enter the stage, open /dev/fuse and mount. The server ignores them.
+    const capabilities = '+sys_admin,+dac_override';
+    const asOwner = [
+      ...['setpriv', `--reuid=${onDisk.uid}`, `--regid=${onDisk.gid}`, '--clear-groups'],
+      ...[`--inh-caps=${capabilities}`, `--ambient-caps=${capabilities}`, '--'],
+    ];
+    const command =
+      count === 1
+        ? [
+            ...[
+              ...asOwner,
+              'bindfs',
+              `--force-user=${shownAs.uid}`,
+              `--force-group=${shownAs.gid}`,
+            ],
+            ...['--create-as-mounter', '--chown-ignore', '--chgrp-ignore'],
+          ]
+        : ['bindfs', `--uid-offset=${shownAs.uid}`, `--gid-offset=${shownAs.gid}`];
+    const options = ['--multithreaded', '--enable-lock-forwarding', '-o', 'nosuid,nodev'];
+    const failure = await run([...command, ...options, source, target]);
+    // bindfs keeps the source as its working directory.
+    detachMount(source);
+    if (failure === undefined) return join(target, name);
+    throw new MusterError('UNSATISFIABLE', 'cannot translate file owners for a shared directory', {
+      details: `its file system has no ID-mapped mounts, so the node needs bindfs (apt install bindfs): ${failure}`,
+    });
+  }
+
+  /** Makes the stage visible to a process, which may have its own mount namespace. */
+  async showTo(pid: number): Promise<void> {
+    const namespace = `/proc/${pid}/ns/mnt`;
+    if (fs.readlinkSync(namespace) === fs.readlinkSync('/proc/self/ns/mnt')) return;
+    using stage = descriptor(fs.openSync(this.#path, 'r'));
+    using mount = cloneMount(stage.fd);
+    setMountAttributes(mount, { isReadOnly: false });
+    const move = [
+      'mount',
+      '--no-canonicalize',
+      '--no-mtab',
+      '--move',
+      '/proc/self/fd/3',
+      this.#path,
+    ];
+    const failure = await run(['nsenter', `--mount=${namespace}`, '--', ...move], mount.fd);
+    if (failure !== undefined)
+      throw new MusterError('UNAVAILABLE', 'cannot pass mounts to the sandbox', {
+        details: failure,
+      });
+  }
+
+  #attach(mountFd: number): string {
+    const path = this.#newEntry(fs.fstatSync(mountFd).isDirectory());
+    attachMount(mountFd, path);
+    return path;
+  }
+
+  #newEntry(isDirectory: boolean): string {
+    const path = join(this.#path, String(this.#entries++));
+    if (isDirectory) fs.mkdirSync(path);
+    else fs.writeFileSync(path, '');
+    return path;
+  }
+}
+
+function pathOf(attemptDirectory: string): string {
+  const digest = createHash('sha256').update(attemptDirectory).digest('hex');
+  return join(stagesDirectory, digest.slice(0, 24));
+}
+
+/** Runs a command with an optional descriptor 3. Resolves with its error message if it fails. */
+export async function run(
+  [program = '', ...args]: readonly string[],
+  fd?: number,
+): Promise<string | undefined> {
+  const child = spawn(program, args, {
+    cwd: '/',
+    env: { PATH: '/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin' },
+    stdio: ['ignore', 'ignore', 'pipe', ...(fd === undefined ? [] : [fd])],
+    timeout: commandTimeoutMs,
+  });
+  const errors = child.stderr ? text(child.stderr).catch(() => '') : Promise.resolve('');
+  try {
+    await once(child, 'exit');
+  } catch {
+    return `${program} is not installed`;
+  }
+  return child.exitCode === 0 ? undefined : (await errors).trim().slice(0, 500);
+}

@@ -1,0 +1,178 @@
+/** Creates sockets in the network namespaces of other processes. */
+import { closeSync, constants, fchownSync, openSync } from 'node:fs';
+import { MusterError } from '../../lib/errors.ts';
+import { openCLibrary } from '../../lib/system/libc.ts';
+import { readProcessStat } from '../../lib/system/process-table.ts';
+import type { Protocol } from './model/network-mode.ts';
+
+const newNetwork = 0x4000_0000;
+/** SOCK_STREAM or SOCK_DGRAM, with SOCK_NONBLOCK and SOCK_CLOEXEC. */
+const socketTypes = { tcp: 1 | 0o4000 | 0o2000000, udp: 2 | 0o4000 | 0o2000000 } as const;
+const tun = {
+  TUNSETIFF: 0x4004_54ca,
+  IFF_TUN: 1,
+  IFF_MULTI_QUEUE: 0x100,
+  IFF_NO_PI: 0x1000,
+} as const;
+/** ioctl requests, from linux/sockios.h. */
+const interfaceRequests = { SIOCSIFADDR: 0x8916, SIOCSIFNETMASK: 0x891c } as const;
+const pollWritable = 4;
+const pollFailed = 8 | 16;
+const linux = { SOL_SOCKET: 1, SO_REUSEADDR: 2, SO_REUSEPORT: 15, SOMAXCONN: 4096 } as const;
+
+/**
+ * Loads the libc functions. They are plain system calls with fixed-size arguments, so calling them
+ * through FFI cannot crash the process.
+ */
+const openLibc = () =>
+  openCLibrary({
+    setns: { args: ['int', 'int'], returns: 'int' },
+    socket: { args: ['int', 'int', 'int'], returns: 'int' },
+    connect: { args: ['int', 'ptr', 'int'], returns: 'int' },
+    setsockopt: { args: ['int', 'int', 'int', 'ptr', 'int'], returns: 'int' },
+    bind: { args: ['int', 'ptr', 'int'], returns: 'int' },
+    listen: { args: ['int', 'int'], returns: 'int' },
+    ioctl: { args: ['int', 'u64', 'ptr'], returns: 'int' },
+    poll: { args: ['ptr', 'u64', 'int'], returns: 'int' },
+  });
+let libc: ReturnType<typeof openLibc> | undefined;
+let hostNetwork: number | undefined;
+
+/**
+ * Runs `work` in a process's network namespace. A socket stays in the namespace where it was
+ * created, so the thread switches only for this synchronous call. Undefined if the process has
+ * exited.
+ */
+export function within<Result>(
+  pid: number,
+  startTicks: number,
+  work: () => Result,
+): Result | undefined {
+  let network: number;
+  try {
+    network = openSync(`/proc/${pid}/ns/net`, 'r');
+  } catch {
+    // The process has just exited.
+    return undefined;
+  }
+  libc ??= openLibc();
+  hostNetwork ??= openSync('/proc/self/ns/net', 'r');
+  try {
+    // Check the start time, because the pid may now belong to another process.
+    if (readProcessStat(pid)?.startTicks !== startTicks) return undefined;
+    if (libc.setns(network, newNetwork) !== 0) {
+      throw new MusterError('UNAVAILABLE', 'cannot enter the network namespace of the service');
+    }
+    try {
+      return work();
+    } finally {
+      // Abort if the switch back fails, or the whole process would keep using the attempt's
+      // network.
+      if (libc.setns(hostNetwork, newNetwork) !== 0) process.abort();
+    }
+  } finally {
+    closeSync(network);
+  }
+}
+
+/**
+ * Connects without blocking. Undefined if nothing is listening.
+ * @param source An IPv4 address to connect from. It is added to the loopback interface if necessary.
+ */
+export function socketTo(
+  address: Uint8Array,
+  protocol: Protocol = 'tcp',
+  source?: string,
+): number | undefined {
+  libc ??= openLibc();
+  const { socket, connect, poll } = libc;
+  const fd = socket(address[0] ?? 0, socketTypes[protocol], 0);
+  if (fd < 0) return undefined;
+  if (source !== undefined && !bindSource(fd, ipv4(0, source))) {
+    closeSync(fd);
+    return undefined;
+  }
+  connect(fd, address, address.length);
+  // A loopback connection succeeds or fails immediately, unless the listen backlog is full.
+  const pollFd = new Int16Array(4);
+  new Int32Array(pollFd.buffer)[0] = fd;
+  pollFd[2] = pollWritable;
+  poll(pollFd, 1, 0);
+  if (((pollFd[3] ?? 0) & pollFailed) === 0) return fd;
+  closeSync(fd);
+  return undefined;
+}
+
+function bindSource(fd: number, source: Uint8Array): boolean {
+  libc ??= openLibc();
+  const { bind, ioctl } = libc;
+  if (bind(fd, source, source.length) === 0) return true;
+  const configure = (request: number, value: Uint8Array) => {
+    // A `struct ifreq`. A label after the colon adds an address instead of replacing 127.0.0.1.
+    const fields = Buffer.alloc(40);
+    fields.write('lo:gateway');
+    fields.set(value, 16);
+    return ioctl(fd, request, fields) === 0;
+  };
+  return (
+    configure(interfaceRequests.SIOCSIFADDR, source) &&
+    configure(interfaceRequests.SIOCSIFNETMASK, ipv4(0, '255.255.255.255')) &&
+    bind(fd, source, source.length) === 0
+  );
+}
+
+/** Listens with SO_REUSEPORT, so that a new gateway can take over. Undefined on failure. */
+export function listenAt(
+  address: Uint8Array,
+  uid?: number,
+  protocol: Protocol = 'tcp',
+): number | undefined {
+  libc ??= openLibc();
+  const { socket, setsockopt, bind, listen } = libc;
+  const fd = socket(address[0] ?? 0, socketTypes[protocol], 0);
+  if (fd < 0) return undefined;
+  const enable = (option: number) =>
+    setsockopt(fd, linux.SOL_SOCKET, option, Int32Array.of(1), 4) === 0;
+  let isListening = false;
+  try {
+    // Set the owner before `bind`, because SO_REUSEPORT lets only sockets with the same owner share
+    // a port.
+    if (uid !== undefined) fchownSync(fd, uid, uid);
+    isListening =
+      enable(linux.SO_REUSEADDR) &&
+      enable(linux.SO_REUSEPORT) &&
+      bind(fd, address, address.length) === 0 &&
+      (protocol === 'udp' || listen(fd, linux.SOMAXCONN) === 0);
+  } finally {
+    if (!isListening) closeSync(fd);
+  }
+  return isListening ? fd : undefined;
+}
+
+/** Encodes a `struct sockaddr_in`. */
+export function ipv4(port: number, host: string): Uint8Array {
+  const address = new Uint8Array(16);
+  address.set([2, 0, port >> 8, port & 255, ...host.split('.').map(Number)]);
+  return address;
+}
+
+/** Encodes a `struct sockaddr_in6` for ::1. */
+export function ipv6(port: number): Uint8Array {
+  const address = new Uint8Array(28);
+  address.set([10, 0, port >> 8, port & 255]);
+  address[23] = 1;
+  return address;
+}
+
+/** Opens a queue of an existing multi-queue TUN device, for IP packets without a header. */
+export function openTun(name: string): number | undefined {
+  libc ??= openLibc();
+  const fd = openSync('/dev/net/tun', constants.O_RDWR | constants.O_NONBLOCK);
+  // A `struct ifreq`.
+  const request = Buffer.alloc(40);
+  request.write(name);
+  request.writeUInt16LE(tun.IFF_TUN | tun.IFF_MULTI_QUEUE | tun.IFF_NO_PI, 16);
+  if (libc.ioctl(fd, tun.TUNSETIFF, request) === 0) return fd;
+  closeSync(fd);
+  return undefined;
+}

@@ -1,0 +1,137 @@
+/**
+ * The addresses in a project network, and one node's view of the project.
+ *
+ * Addresses are hashes, so every node derives the same ones without coordination, and they survive
+ * restarts. Only the addresses in use are routed, so the rest of 10.0.0.0/8 stays reachable.
+ */
+import type { ProjectNetwork, ProjectRoute, RoutedMember } from './project-network.ts';
+
+/** The address of the DNS resolver in every member's network namespace, as in Docker. */
+export const projectResolver = '127.0.0.11';
+/**
+ * The port on which the resolver listens. Queries for port 53 are redirected to it, so that a member can
+ * run a DNS server of its own. It lies above the kernel's range of ephemeral ports.
+ */
+export const resolverPort = 61_053;
+
+/** The stable virtual address of a service, in 10.128.0.0/10. */
+export function serviceAddress({
+  project,
+  names,
+}: Pick<ProjectNetwork, 'project' | 'names'>): string {
+  return hashedAddress(128, `${project}/${names[0]?.toLowerCase()}`);
+}
+
+/** The address of an attempt's network interface, in 10.192.0.0/10. */
+export function memberAddress(taskId: string, attempt: number): string {
+  return hashedAddress(192, `${taskId}.${attempt}`);
+}
+
+/** Avoids 0 and 255 in the last byte, which some programs reject. */
+function hashedAddress(second: number, text: string): string {
+  const hash = hashOf(text);
+  return [10, second + (hash >>> 26), (hash >>> 18) & 255, 1 + ((hash & 0x3ffff) % 254)].join('.');
+}
+
+/** FNV-1a with the finaliser of MurmurHash3. Changing it would split the projects of a mixed cluster. */
+export function hashOf(text: string): number {
+  let hash = 0x811c9dc5;
+  for (let at = 0; at < text.length; at++) hash = Math.imul(hash ^ text.charCodeAt(at), 0x01000193);
+  hash = Math.imul(hash ^ (hash >>> 16), 0x85ebca6b);
+  hash = Math.imul(hash ^ (hash >>> 13), 0xc2b2ae35);
+  return (hash ^ (hash >>> 16)) >>> 0;
+}
+
+/** A member whose network namespace is on this node. */
+export interface LocalMember extends ProjectNetwork {
+  readonly address: string;
+}
+
+export interface Member {
+  readonly address: string;
+  readonly isReady: boolean;
+  /** Absent for a member on this node. */
+  readonly remote?: RoutedMember;
+}
+
+export interface ProjectService {
+  readonly address: string;
+  /** In lower case. */
+  readonly names: readonly string[];
+  readonly networks: readonly string[];
+  readonly members: readonly Member[];
+}
+
+/** The routing table as a node uses it. */
+export interface NodeRoutes {
+  readonly nodeId: string;
+  readonly routes: readonly ProjectRoute[];
+}
+
+/**
+ * Returns the services of a project. For this node, the namespaces that exist count instead of the table,
+ * which is out of date while an attempt starts or the controller is unreachable.
+ */
+export function servicesOf(
+  project: string,
+  { nodeId, routes }: NodeRoutes,
+  locals: readonly LocalMember[],
+): readonly ProjectService[] {
+  const unlisted = new Map(
+    locals.filter((one) => one.project === project).map((one) => [one.address, one]),
+  );
+  const services = new Map<string, ProjectService>();
+  const add = (entry: ProjectRoute | LocalMember, members: readonly Member[]) => {
+    const address = serviceAddress(entry);
+    const known = services.get(address);
+    services.set(address, {
+      address,
+      names: known?.names ?? entry.names.map((name) => name.toLowerCase()),
+      networks: known?.networks ?? entry.networks,
+      members: [...(known?.members ?? []), ...members],
+    });
+  };
+  const seen = new Set<string>();
+  for (const route of routes.filter((one) => one.project === project)) {
+    const members = route.members.flatMap((member): Member[] => {
+      const found = {
+        address: memberAddress(member.task_id, member.attempt),
+        isReady: member.is_ready,
+      };
+      if (member.node_id === nodeId) return unlisted.delete(found.address) ? [found] : [];
+      const isDuplicate =
+        locals.some((one) => one.address === found.address) || seen.has(found.address);
+      seen.add(found.address);
+      return isDuplicate || member.gateway === undefined ? [] : [{ ...found, remote: member }];
+    });
+    add(route, members);
+  }
+  for (const local of unlisted.values()) add(local, [{ address: local.address, isReady: false }]);
+  return [...services.values()];
+}
+
+/**
+ * The members that receive connections to the service's address: the ready ones, or else all. The
+ * members of a cluster often have to reach each other in order to become ready.
+ */
+export function backendsOf({ members }: ProjectService): readonly Member[] {
+  const ready = members.filter(({ isReady }) => isReady);
+  return ready.length > 0 ? ready : members;
+}
+
+/**
+ * Resolves a name for the member with this address. Returns an empty list for a name that it cannot
+ * see. The member's own names resolve to its own address, so that it can listen on them.
+ */
+export function resolveName(
+  services: readonly ProjectService[],
+  from: string,
+  name: string,
+): readonly string[] {
+  const own = services.find(({ members }) => members.some(({ address }) => address === from));
+  return services.flatMap((service) => {
+    if (!service.names.includes(name)) return [];
+    if (service === own) return [from];
+    return service.networks.some((one) => own?.networks.includes(one)) ? [service.address] : [];
+  });
+}

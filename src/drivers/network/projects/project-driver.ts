@@ -1,0 +1,148 @@
+/** Adds project networks to a driver. */
+
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { readBootId } from '../../../lib/system/process-table.ts';
+import type {
+  AttemptKey,
+  Driver,
+  DriverCapabilities,
+  JoinedNetwork,
+  Launch,
+  ProjectDriver,
+} from '../../ports.ts';
+import { findPrograms } from '../../process/programs.ts';
+import { makeEmptyNetwork } from '../isolated-network.ts';
+import { withResolver } from './model/container-network.ts';
+import type { ProjectNetwork } from './model/project-network.ts';
+import { renderRules } from './model/router-rules.ts';
+import { configure, loadRules, type NamespaceHost } from './namespaces.ts';
+import { ProjectNetworks, type ProjectNetworksDeps } from './project-networks.ts';
+
+const hostnameLengthMax = 63;
+
+type Deps = Omit<ProjectNetworksDeps, 'host'> & { readonly attemptsDirectory: string };
+
+/**
+ * Returns a driver that creates the network namespace of a project's member before the launch, passes it
+ * to `driver` as `Launch.joinedNetwork`, and removes it when the attempt has ended.
+ */
+export function withProjectNetworks(driver: Driver, deps: Deps): Driver & ProjectDriver {
+  let networks: ProjectNetworks | undefined;
+
+  /**
+   * Removes the attempt's namespace. The attempts that share it are killed, so that they restart in that
+   * of the successor. Never rejects.
+   */
+  async function release(key: AttemptKey): Promise<void> {
+    const sharers = networks?.sharersOf(key) ?? [];
+    await Promise.allSettled(sharers.map((sharer) => driver.signal(sharer, 'SIGKILL')));
+    await networks?.leave(key);
+  }
+
+  const overrides: Pick<Driver, 'start' | 'stop' | 'launch' | 'adopt'> & ProjectDriver = {
+    async start(events) {
+      const { attemptsDirectory } = deps;
+      const host = {
+        attemptsDirectory,
+        programs: await findPrograms(),
+        bootId: await readBootId(),
+      };
+      const started = new ProjectNetworks({ ...deps, host });
+      networks = started;
+      const problem = await findProblem(host);
+      const capabilities = await driver.start({
+        ...events,
+        exited(key, exit) {
+          if (!started.has(key)) return events.exited(key, exit);
+          // A restarted attempt has the same address, so the old namespace must be gone first.
+          void release(key).then(() => events.exited(key, exit));
+        },
+        changed: (latest) => events.changed?.(withFeature(latest, problem)),
+      });
+      await started.recover();
+      return withFeature(capabilities, problem);
+    },
+    async stop() {
+      await driver.stop();
+      await networks?.idle();
+    },
+    async launch(launch) {
+      const { key, project, isolationLevel, network } = launch;
+      if (project === undefined) return await driver.launch(launch);
+      if (networks === undefined || isolationLevel < 2 || network === 'host') {
+        throw new MusterError('INVALID_ARGUMENT', 'a project network requires a sandbox', {
+          details: `isolation level ${isolationLevel}, network ${network}`,
+        });
+      }
+      if (networks.has(key))
+        throw new MusterError('CONFLICT', 'this attempt already exists on this node');
+      try {
+        const named = withHostname(launch, project);
+        const joinedNetwork = await networks.join(named, project);
+        await driver.launch(inNetwork(named, joinedNetwork));
+      } catch (error) {
+        await release(key);
+        throw error;
+      }
+    },
+    async adopt(key, directory) {
+      const state = await driver.adopt(key, directory);
+      if (state === 'unknown') await release(key);
+      return state;
+    },
+    async setProjectRoutes(routes) {
+      if (networks) await networks.setRoutes(routes);
+      else deps.records.write('routes', routes);
+    },
+  };
+  // The proxy has every member of both objects.
+  return new Proxy(driver, {
+    get(target, name) {
+      const value: unknown = Reflect.get(name in overrides ? overrides : target, name);
+      const bound: unknown = typeof value === 'function' ? value.bind(target) : value;
+      return bound;
+    },
+  }) as Driver & ProjectDriver;
+}
+
+/** A container is named after its service by default. */
+function withHostname(launch: Launch, { names: [name = ''] }: ProjectNetwork): Launch {
+  if (launch.image === undefined) return launch;
+  return {
+    ...launch,
+    container: { hostname: name.slice(0, hostnameLengthMax), ...launch.container },
+  };
+}
+
+/** The container uses the project's resolver, which forwards to the servers in `container.dns`. */
+function inNetwork(launch: Launch, joinedNetwork: JoinedNetwork): Launch {
+  const container = launch.container && withResolver(launch.container, joinedNetwork.address);
+  return { ...launch, joinedNetwork, ...(container && { container }) };
+}
+
+function withFeature(capabilities: DriverCapabilities, problem: string | null): DriverCapabilities {
+  const { networkFeatures = [], notes } = capabilities;
+  // The notes already explain a missing sandbox or missing outbound access.
+  if (!networkFeatures.includes('outbound')) return capabilities;
+  if (problem === null)
+    return { ...capabilities, networkFeatures: [...networkFeatures, 'projects'] };
+  return { ...capabilities, notes: [...notes, `project networks: ${problem}`] };
+}
+
+/** Tests the programs and kernel features that a router needs. Resolves with null if they work. */
+async function findProblem(host: NamespaceHost): Promise<string | null> {
+  if (host.programs.nft === undefined) return 'nft is not installed; apt install nftables';
+  const members = [{ address: '10.192.0.1', isReady: true }];
+  const rules = renderRules([{ address: '10.128.0.1', names: [], networks: [], members }], []);
+  try {
+    const namespace = await makeEmptyNetwork(host.programs);
+    await Promise.all([
+      configure(host, namespace.pid, ['link add type veth']),
+      loadRules(host, namespace.pid, rules),
+    ]).finally(() => namespace.release());
+    return null;
+  } catch (error) {
+    const { message, details = message } = toMusterError(error);
+    return details.slice(0, 200);
+  }
+}

@@ -1,0 +1,111 @@
+/**
+ * The subprocess that carries out a `MountPlan`, which it reads from descriptor 3. It runs as root in
+ * a new mount namespace, and reads no file of an image or a task. It is a separate process because a
+ * process with threads cannot change its mount namespace, and mount(8) supports ID-mapped mounts only
+ * since util-linux 2.39.
+ */
+
+import { read } from 'bun:ffi';
+import { execFileSync } from 'node:child_process';
+import * as fs from 'node:fs';
+import { join } from 'node:path';
+import { getSystemErrorName } from 'node:util';
+import { Directory } from '../../lib/linux/directory.ts';
+import {
+  attachMount,
+  cloneMount,
+  type Descriptor,
+  descriptor,
+  setMountAttributes,
+} from '../../lib/linux/mount-api.ts';
+import { openCLibrary } from '../../lib/system/libc.ts';
+import { deviceNumbers } from '../process/device-numbers.ts';
+import {
+  bundleDirectory,
+  type MountPlan,
+  type PlannedBind,
+  plainRootDirectory,
+} from './model/mount-plan.ts';
+
+/** From linux/mount.h. */
+const linux = { MS_RDONLY: 1, MS_NOSUID: 2, MS_NODEV: 4, MS_NOEXEC: 8 } as const;
+
+const libc = openCLibrary({
+  mount: { args: ['ptr', 'ptr', 'ptr', 'u64', 'ptr'], returns: 'int' },
+  __errno_location: { args: [], returns: 'ptr' },
+});
+// oxlint-disable-next-line eslint/no-underscore-dangle -- the C library's name
+const errno = libc.__errno_location();
+const cString = (text: string) => Buffer.from(`${text}\0`);
+
+function mount(type: string, target: string, flags: number, options = ''): void {
+  fs.mkdirSync(target, { recursive: true });
+  const name = cString(type);
+  if (libc.mount(name, cString(target), name, flags, cString(options)) === 0) return;
+  const code = errno ? read.i32(errno, 0) : 0;
+  throw new Error(
+    `cannot mount ${type}: ${code > 0 ? getSystemErrorName(-code) : 'unknown error'}`,
+  );
+}
+
+function attach(bind: PlannedBind, userNamespace: Descriptor | undefined): void {
+  using base = Directory.open(bind.base);
+  using source = descriptor(base.openPath(bind.path));
+  using tree = cloneMount(source.fd);
+  try {
+    const { isReadOnly, isMapped } = bind;
+    setMountAttributes(tree, { isReadOnly, ...(isMapped && userNamespace && { userNamespace }) });
+  } catch {
+    throw new Error(`the file system of ${bind.base} has no ID-mapped mounts`);
+  }
+  const target = join(bundleDirectory, bind.name);
+  if (fs.fstatSync(source.fd).isDirectory()) fs.mkdirSync(target);
+  else fs.writeFileSync(target, '');
+  attachMount(tree.fd, target);
+}
+
+function carryOut(plan: MountPlan): void {
+  const { rootId, userNamespace, binds, hasRoot, files, sysctls, devices = [] } = plan;
+  const namespace =
+    userNamespace === undefined ? undefined : descriptor(fs.openSync(userNamespace, 'r'));
+  const { MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_RDONLY } = linux;
+  const owner = `uid=${rootId},gid=${rootId}`;
+  // The container can write to some of the files, so the size is limited.
+  mount('tmpfs', bundleDirectory, MS_NOSUID | MS_NODEV, `mode=700,size=64m,${owner}`);
+  for (const bind of binds) attach(bind, namespace);
+  const at = (name: string) => join(bundleDirectory, name);
+  for (const [name, text] of Object.entries(files)) {
+    fs.writeFileSync(at(name), text);
+    fs.chownSync(at(name), rootId, rootId);
+  }
+  for (const [name, value] of Object.entries(sysctls)) {
+    try {
+      fs.writeFileSync(`/proc/sys/${name.replaceAll('.', '/')}`, value, { flag: 'r+' });
+    } catch {
+      throw new Error(`cannot set the sysctl ${name} to ${value} in the container's network`);
+    }
+  }
+  if (devices.length > 0) mount('tmpfs', at('devices'), MS_NOSUID | MS_NOEXEC, 'mode=755,size=4k');
+  for (const [index, path] of devices.entries()) {
+    const { major, minor } = deviceNumbers(fs.statSync(path).rdev);
+    execFileSync('mknod', ['-m', '666', at(`devices/${index}`), 'c', String(major), String(minor)]);
+  }
+  if (!hasRoot) return;
+  const layers = `lowerdir=${at('image')},upperdir=${at('attempt/upper')},workdir=${at('attempt/work')}`;
+  // Without `volatile`, unmounting would flush the node's whole file system.
+  mount('overlay', at('rootfs'), MS_NODEV, `${layers},index=off,volatile`);
+  using root = descriptor(fs.openSync(at('rootfs'), 'r'));
+  using plainRoot = cloneMount(root.fd);
+  fs.mkdirSync(plainRootDirectory);
+  attachMount(plainRoot.fd, plainRootDirectory);
+  mount('sysfs', at('sys'), MS_RDONLY | MS_NOSUID | MS_NODEV | MS_NOEXEC);
+}
+
+try {
+  process.umask(0o022);
+  // The parent process is root and wrote the plan.
+  carryOut(JSON.parse(fs.readFileSync(3, 'utf8')) as MountPlan);
+} catch (error) {
+  fs.writeSync(2, error instanceof Error ? error.message : String(error));
+  process.exitCode = 1;
+}

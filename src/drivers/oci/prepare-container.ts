@@ -1,0 +1,314 @@
+/** Prepares an attempt's OCI container, and returns the command with which its runner starts it. */
+
+import { execFile } from 'node:child_process';
+import { readFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { promisify } from 'node:util';
+import { MusterError } from '../../lib/errors.ts';
+import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import {
+  attemptVariable,
+  type ProcessIdentity,
+  readProcessStat,
+} from '../../lib/system/process-table.ts';
+import { assertContainerOptions, extraHostsOf, isPrivileged } from '../container/launch-options.ts';
+import { type ContainerUser, containerIdMax, resolveUser } from '../images/model/accounts.ts';
+import {
+  commandOf,
+  environmentOf,
+  type StopSignal,
+  stopSignalOf,
+} from '../images/model/documents.ts';
+import { writableCopiesDirectory } from '../images/model/image-paths.ts';
+import { driverLimits } from '../limits.ts';
+import { writesToHost } from '../mounts/bind-mounts.ts';
+import type { Launch } from '../ports.ts';
+import { attemptName } from '../process/attempt.ts';
+import type { ExecHost, OciPrograms } from '../process/host-types.ts';
+import { terminalPlaceholder } from '../process/launch-script.ts';
+import { giveWorkTo } from '../process/prepare-directory.ts';
+import { type Runner, shellQuote } from '../process/runner.ts';
+import type { VolumeDirectories } from '../process/volumes.ts';
+import { prepareMounts } from './container-mounts.ts';
+import { hostCapabilities, hostDevices, networkFilesOf } from './host-files.ts';
+import { bundleDirectory } from './model/mount-plan.ts';
+import { hostsText, resolverText } from './model/network-files.ts';
+import { type OciFeature, ociRequirements } from './model/oci-features.ts';
+import {
+  createNamespaces,
+  enterNamespaces,
+  type Holder,
+  rootIdOf,
+  startWithMounts,
+} from './namespaces.ts';
+import launcherScript from './privileged-launcher.sh' with { type: 'text' };
+import {
+  containerName,
+  joinGroupScript,
+  runcCommand,
+  stateDirectory,
+} from './running-container.ts';
+import { encodeRuntimeConfig, runtimeConfig, securityOption } from './runtime-config.ts';
+import { initProgramOf, makeOverlayDirectories } from './support.ts';
+
+const run = promisify(execFile);
+/** Docker's PATH for an image that sets none. */
+const defaultPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
+const initPath = '/dev/init';
+/** The directory with the FIFOs of privileged-launcher.sh. */
+const launcherDirectory = 'launcher';
+
+export interface ContainerRequest {
+  readonly host: ExecHost;
+  readonly launch: Launch & { readonly image: string };
+  readonly volumes: VolumeDirectories;
+  readonly runner: Runner;
+  readonly uid: number | undefined;
+  readonly group: AttemptGroup | undefined;
+  /** The attempt directory as the runner sees it. */
+  readonly visibleDirectory: string;
+  readonly secretsFolder: string | undefined;
+}
+
+export interface PreparedContainer {
+  /** The command that the runner executes. */
+  readonly command: readonly string[];
+  readonly stopSignal: StopSignal;
+  /** See `PreparedMounts`. */
+  readonly writable: readonly string[];
+  /** The process that runs a privileged container. */
+  readonly launcher?: ProcessIdentity;
+  /** Dispose of it if the launch fails. Otherwise it ends with the attempt. */
+  readonly holder: Holder;
+}
+
+/** Adds the threads and memory of `runc run` and one `runc exec`, which share the attempt's cgroup. */
+export function withRuntimeOverhead(launch: Launch): Launch {
+  const { pids = driverLimits.processesDefault, memoryBytes } = launch;
+  return {
+    ...launch,
+    pids: pids + 32,
+    ...(memoryBytes !== undefined && { memoryBytes: memoryBytes + (24 << 20) }),
+  };
+}
+
+export function missingFeature(feature: OciFeature): MusterError {
+  return new MusterError('UNSATISFIABLE', 'this node cannot apply the container settings', {
+    details: `they need a container engine or ${ociRequirements[feature]}; run muster doctor on the node`,
+  });
+}
+
+function required<Value>(value: Value | undefined, feature: OciFeature): Value {
+  if (value === undefined) throw missingFeature(feature);
+  return value;
+}
+
+/** Rejects with INVALID_ARGUMENT for an unusable image or setting, or with UNSATISFIABLE. */
+export async function prepareContainer(request: ContainerRequest): Promise<PreparedContainer> {
+  const { host, launch, runner } = request;
+  const { container: options = {}, directory } = launch;
+  assertContainerOptions(launch);
+  const programs = required(host.oci, 'container');
+  const uid = required(request.uid, 'container');
+  const hasHostRoot = isPrivileged(launch);
+  const image = await host.images.useInContainer(launch.image, directory);
+  const { User: imageUser = '', WorkingDir: imageWorkdir, StopSignal } = image.config.config ?? {};
+  const user = resolveUser(image.accounts, options.user ?? imageUser, options.group_add);
+  if (!hasHostRoot) assertMapped(user);
+  if (!['disable', undefined].includes(securityOption(options, 'label')))
+    throw new MusterError('UNSATISFIABLE', 'SELinux labels need a container engine');
+  const command = commandOf(image.config, launch.command, launch.entrypoint);
+  if (command.length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'the image has no default command', {
+      suggestion: 'specify a command: muster run --image IMAGE -- COMMAND',
+    });
+  }
+  // A starting runner kills all processes that its uid can signal, which includes the holders.
+  await runner.ready;
+  const rootId = hasHostRoot ? 0 : rootIdOf(uid);
+  await prepareDirectory(directory, rootId);
+  const mounts = await prepareMounts({ ...request, programs, image, user, uid, rootId });
+  const hostname = options.hostname ?? launch.key.taskId.slice(-12);
+  const network = networkFilesOf(launch);
+  const networkFiles = {
+    hostname: `${hostname}\n`,
+    hosts: hostsText(network.hosts, hostname, extraHostsOf(launch)),
+    'resolv.conf': resolverText(network.resolver, options),
+  };
+  for (const name of Object.keys(networkFiles)) {
+    if (mounts.binds.some(({ target }) => target === `/etc/${name}`)) continue;
+    mounts.direct(join(bundleDirectory, name), `/etc/${name}`, options.read_only ?? false);
+  }
+  if (options.init) mounts.direct(required(initProgramOf(host.programs), 'init'), initPath, true);
+  const groupDirectory = hasHostRoot ? undefined : request.group?.exposedDirectory;
+  if (groupDirectory !== undefined) mounts.direct(groupDirectory, '/sys/fs/cgroup', true);
+  const devices = hostDevices(launch);
+  // An unprivileged runc cannot create device files, so it mounts those that root has created.
+  for (const [index, { path }] of hasHostRoot ? [] : devices.entries())
+    mounts.direct(join(bundleDirectory, 'devices', String(index)), path, false);
+  const secretVariables = Object.entries(launch.secrets ?? {}).filter(([name]) => name[0] !== '/');
+  const config = runtimeConfig({
+    options,
+    command: [
+      ...(options.init ? [initPath, '--'] : []),
+      ...(launch.terminal ? ['/bin/sh', ...terminalPlaceholder(command).slice(1)] : command),
+    ],
+    env: {
+      PATH: defaultPath,
+      HOME: user.home,
+      HOSTNAME: hostname,
+      ...(options.tty && { TERM: 'xterm' }),
+      ...environmentOf(image.config),
+      ...launch.env,
+      ...Object.fromEntries(secretVariables),
+      [attemptVariable]: attemptName(launch.key),
+    },
+    workdir: launch.workdir ?? join('/', imageWorkdir || 'work'),
+    user,
+    hostname,
+    binds: mounts.binds,
+    forbidsSetuid: writesToHost(launch) && !hasHostRoot,
+    ...(hasHostRoot && {
+      privileged: {
+        devices,
+        capabilities: hostCapabilities(),
+        groupName: `muster-${uid}-${attemptName(launch.key)}`,
+        memoryBytes: launch.memoryBytes,
+        cpus: launch.cpus,
+        pids: launch.pids ?? driverLimits.processesDefault,
+        fileSizeBytes: launch.fileSizeBytes,
+      },
+    }),
+  });
+  const sysctls = Object.entries(options.sysctls ?? {}).filter(([name]) => name.startsWith('net.'));
+  const plan = {
+    binds: mounts.planned,
+    hasRoot: true,
+    files: { ...networkFiles, 'config.json': encodeRuntimeConfig(config) },
+    sysctls: Object.fromEntries(sysctls),
+    devices: hasHostRoot ? [] : devices.map(({ path }) => path),
+  };
+  const common = {
+    stopSignal: stopSignalOf(options.stop_signal ?? StopSignal),
+    writable: mounts.writable,
+  };
+  const runc = runCommand(request, programs, hasHostRoot);
+  if (hasHostRoot) {
+    const holder = await startLauncher(request, programs, plan, runc);
+    const { pid } = holder;
+    const launcher = {
+      pid,
+      startTicks: readProcessStat(pid)?.startTicks ?? 0,
+      bootId: host.bootId,
+    };
+    return { command: proxyCommand(request, programs), ...common, launcher, holder };
+  }
+  await raiseHardLimits(request);
+  const holder = await createNamespaces(programs, { uid, networkPid: runner.pid, plan });
+  return { command: [...enterNamespaces(programs, holder.pid), ...runc], ...common, holder };
+}
+
+function assertMapped({ uid, additionalGids }: ContainerUser): void {
+  const id = [uid, ...additionalGids].find((each) => each > containerIdMax);
+  if (id === undefined) return;
+  throw new MusterError('INVALID_ARGUMENT', `the user or group id ${id} is too high`, {
+    details: `without a container engine, ids range from 0 to ${containerIdMax}; set another user with --user`,
+  });
+}
+
+/** Creates an empty overlay, and makes /work writable for any user of the container. */
+async function prepareDirectory(directory: string, rootId: number): Promise<void> {
+  using attempt = Directory.open(directory);
+  await attempt.removeTreeSafely(writableCopiesDirectory);
+  await makeOverlayDirectories(attempt, writableCopiesDirectory, rootId);
+  await giveWorkTo(attempt, 0);
+  await attempt.chmod('work', 0o777);
+}
+
+/** Returns the command that runs the container in the foreground, inside its mount namespace. */
+function runCommand(
+  { host, launch }: ContainerRequest,
+  programs: OciPrograms,
+  hasHostRoot: boolean,
+) {
+  const command = [
+    ...[...runcCommand(programs, hasHostRoot), 'run', '--bundle', bundleDirectory],
+    ...['--pid-file', join(bundleDirectory, 'attempt', 'pid'), containerName],
+  ];
+  if (!launch.container?.tty) return command;
+  // runc needs a terminal of its own to copy from the container's. script(1) provides one, and gets an
+  // input that never ends, because the end of the input would end a shell in the container.
+  const input = join(bundleDirectory, 'input');
+  const script = `${shellQuote(programs.mkfifo)} ${input} && SHELL=$0 exec "$@" <>${input}`;
+  const inner = `exec ${command.map(shellQuote).join(' ')}`;
+  return [
+    programs.sh,
+    '-c',
+    script,
+    programs.sh,
+    required(host.programs.script, 'tty'),
+    '-qefc',
+    inner,
+    '/dev/null',
+  ];
+}
+
+async function startLauncher(
+  { launch, runner, group, uid = 0 }: ContainerRequest,
+  programs: OciPrograms,
+  plan: Parameters<typeof startWithMounts>[1]['plan'],
+  runc: readonly string[],
+): Promise<Holder> {
+  using attempt = Directory.open(launch.directory);
+  await attempt.removeTreeSafely(launcherDirectory);
+  await attempt.makeDirectory(launcherDirectory, 0o755);
+  await attempt.chmod(launcherDirectory, 0o755);
+  for (const name of ['request', 'reply'].map((fifo) => join(launcherDirectory, fifo))) {
+    await run(programs.mkfifo, ['-m', '600', join(launch.directory, name)]);
+    await attempt.chown(name, uid, uid);
+  }
+  return await startWithMounts(programs, { networkPid: runner.pid, plan }, [
+    ...[programs.sh, '-c', launcherScript, 'sh', join(launch.directory, launcherDirectory)],
+    ...[programs.runc, stateDirectory, joinGroupScript(group?.joinFiles ?? []), ...runc],
+  ]);
+}
+
+/** The runner's side of privileged-launcher.sh. */
+function proxyCommand({ visibleDirectory }: ContainerRequest, { sh }: OciPrograms): string[] {
+  // Only subshells redirect their streams, because the launcher opens those of this process.
+  const script =
+    'exec 5<"$1/reply" 4<>"$1/request"; (echo $$ >&4); status=$(head -n 1 <&5); exit "${status:-137}"';
+  return [sh, '-c', script, 'sh', join(visibleDirectory, launcherDirectory)];
+}
+
+/** The names of resource limits in /proc/PID/limits. */
+const limitTitles: Readonly<Record<string, string>> = {
+  memlock: 'locked memory',
+  msgqueue: 'msgqueue size',
+  nofile: 'open files',
+  nproc: 'processes',
+  sigpending: 'pending signals',
+  stack: 'stack size',
+};
+
+/** Raises the runner's hard limits where `ulimits` exceeds them, which runc has no right to do. */
+async function raiseHardLimits({ host, launch, runner }: ContainerRequest): Promise<void> {
+  for (const [name, { hard }] of Object.entries(launch.container?.ulimits ?? {})) {
+    const limits = readFileSync(`/proc/${runner.pid}/limits`, 'latin1');
+    const [, current] =
+      new RegExp(`^Max ${limitTitles[name]} +\\w+ +(\\d+)`, 'm').exec(limits) ?? [];
+    if (current === undefined || (hard !== -1 && hard <= Number(current))) continue;
+    const wanted = hard === -1 ? 'unlimited' : hard;
+    const change = ['--pid', String(runner.pid), `--${name}=:${wanted}`];
+    await run(host.programs.prlimit ?? 'prlimit', change).catch(() => {
+      throw new MusterError(
+        'UNSATISFIABLE',
+        `this node cannot raise the ulimit ${name} to ${wanted}`,
+        {
+          details: `its hard limit is ${current}; request less, or raise the limit of the Muster service`,
+        },
+      );
+    });
+  }
+}

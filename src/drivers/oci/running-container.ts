@@ -1,0 +1,180 @@
+/** Finds, signals and enters the processes of a running OCI container. */
+
+import { readlinkSync } from 'node:fs';
+import { MusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { pause } from '../../lib/system/clock.ts';
+import {
+  descendants,
+  isAlive,
+  type ProcessStat,
+  readProcessStat,
+  sendSignal,
+} from '../../lib/system/process-table.ts';
+import { type StopSignal, signalNumber } from '../images/model/documents.ts';
+import { writableCopiesDirectory } from '../images/model/image-paths.ts';
+import { type Attempt, supervisorPid } from '../process/attempt.ts';
+import type { ExecHost, OciPrograms } from '../process/host-types.ts';
+import { readTerminalCommand } from '../process/launch-script.ts';
+import { attemptOomScore, shellQuote } from '../process/runner.ts';
+import type { TerminalCommand } from '../pty/ports.ts';
+import { bundleDirectory } from './model/mount-plan.ts';
+import { enterNamespaces, programEnvironment } from './namespaces.ts';
+
+/** Each container has its own state directory, so all can have the same name. */
+export const containerName = 'container';
+export const stateDirectory = `${bundleDirectory}/state`;
+/** The file in which runc records the container's first process, once it has found the command. */
+const pidFile = `${writableCopiesDirectory}/pid`;
+
+const startPollMs = 20;
+const startPollsMax = 1500;
+const ancestorsMax = 8;
+const defaultShell = ['/bin/sh', '-c', '[ -x /bin/bash ] && exec /bin/bash -i; exec sh -i'];
+
+export function runcCommand({ runc }: OciPrograms, isPrivileged: boolean): string[] {
+  // Warnings would appear in the task's output. runc still writes a fatal error to stderr.
+  return [runc, '--log', '/dev/null', '--root', stateDirectory, `--rootless=${!isPrivileged}`];
+}
+
+/** Renders the shell commands that join a cgroup. */
+export function joinGroupScript(joinFiles: readonly string[]): string {
+  return joinFiles.map((path) => `echo 0 >${shellQuote(path)} || exit`).join('\n');
+}
+
+/** Whether runc created the container, as opposed to failing before the command could run. */
+export function wasCreated(attemptDirectory: Directory): boolean {
+  return attemptDirectory.stat(pidFile) !== undefined;
+}
+
+/** Returns the container's first process, or undefined if it is not running. */
+export async function firstProcess(
+  host: ExecHost,
+  attempt: Attempt,
+): Promise<ProcessStat | undefined> {
+  const { directory, record } = attempt.facts;
+  const launcher = record.container?.launcher;
+  if (launcher && !isAlive(launcher, host.bootId)) return undefined;
+  const top = launcher?.pid ?? supervisorPid(attempt, host.bootId);
+  using files = Directory.find(directory);
+  const first = readProcessStat(Number((await files?.read(pidFile, 16))?.bytes ?? Number.NaN));
+  // The pid may have been reused, and an unprivileged runc wrote it.
+  let ancestor = first;
+  for (let depth = 0; ancestor && depth < ancestorsMax; depth++) {
+    if (ancestor.parentPid === top) return first;
+    ancestor = readProcessStat(ancestor.parentPid);
+  }
+  return undefined;
+}
+
+function linkOf(pid: number, name: string): string | undefined {
+  try {
+    return readlinkSync(`/proc/${pid}/${name}`);
+  } catch {
+    return undefined;
+  }
+}
+
+/** Like `firstProcess`, but waits until runc has executed the command. */
+async function startedProcess(host: ExecHost, attempt: Attempt, clock: Clock) {
+  for (let polls = 0; polls < startPollsMax && !attempt.hasEnded; polls++) {
+    const first = await firstProcess(host, attempt);
+    using status = first && Directory.find(`/proc/${first.pid}`);
+    await using file = await status?.openFile('comm').catch(() => undefined);
+    const name = await file?.readFile('latin1').catch(() => undefined);
+    if (name !== undefined && name !== 'runc:[2:INIT]\n') return first;
+    await pause(clock, startPollMs);
+  }
+  return undefined;
+}
+
+/** Returns the container's processes, including those of terminals and health checks. */
+export function containerProcesses(table: readonly ProcessStat[], first: number): ProcessStat[] {
+  // The mount namespace identifies a container even if it has the host's PID namespace.
+  const namespace = linkOf(first, 'ns/mnt');
+  const below = new Set(descendants(table, first));
+  return table.filter(
+    ({ pid }) => below.has(pid) || (namespace !== undefined && linkOf(pid, 'ns/mnt') === namespace),
+  );
+}
+
+/**
+ * Signals the container's first process, as Docker does. For a command on a terminal, that process
+ * is a placeholder, so every process is signalled.
+ *
+ * @returns False if the container is not running, so that SIGKILL must end runc instead.
+ */
+export async function signalContainer(
+  host: ExecHost,
+  clock: Clock,
+  attempt: Attempt,
+  signal: StopSignal,
+  processes: () => Promise<readonly ProcessStat[]>,
+): Promise<boolean> {
+  const isKill = signal === 'SIGKILL';
+  const first = await (isKill ? firstProcess(host, attempt) : startedProcess(host, attempt, clock));
+  if (!first) return false;
+  const targets = attempt.facts.record.terminal && !isKill ? await processes() : [first];
+  for (const { pid } of targets) sendSignal(pid, signalNumber(signal));
+  return true;
+}
+
+/**
+ * Returns the command line that runs `runc exec` in the namespaces in which runc started the
+ * container. runc is loaded from the host's file system, and unless the container is privileged, it
+ * has already given up all privileges on the host.
+ *
+ * @throws NOT_FOUND if the container is not running
+ */
+export async function enterContainer(
+  host: ExecHost,
+  clock: Clock,
+  attempt: Attempt,
+  command: readonly string[],
+  hasTerminal: boolean,
+): Promise<TerminalCommand> {
+  const { record, group, key } = attempt.facts;
+  const first = await startedProcess(host, attempt, clock);
+  const { oci: programs } = host;
+  if (!first || !programs) {
+    throw new MusterError('NOT_FOUND', 'the attempt is no longer running', {
+      suggestion: `see: muster tasks show ${key.taskId}`,
+    });
+  }
+  const isWhole = command.length === 0 && record.terminal === true;
+  const requested = command.length > 0 ? command : defaultShell;
+  const isPrivileged = record.container?.launcher !== undefined;
+  const script = [
+    joinGroupScript(group?.joinFiles ?? []),
+    'ulimit -c 0',
+    ...(record.fileSizeBytes === undefined
+      ? []
+      : [`ulimit -f ${Math.ceil(record.fileSizeBytes / 512)}`]),
+    `echo ${attemptOomScore} >/proc/self/oom_score_adj`,
+    // A check that times out is killed with its process group, which runc could not pass on.
+    hasTerminal ? 'exec "$@"' : `${shellQuote(programs.setsid)} "$@"; exit`,
+  ].join('\n');
+  return {
+    argv: [
+      programs.sh,
+      ...['-c', script, 'sh'],
+      // runc joins only the namespaces that it created, which leaves out the runner's network.
+      ...[programs.nsenter, '--target', String(first.parentPid), '--net', '--'],
+      ...enterNamespaces(programs, first.parentPid, !isPrivileged),
+      ...[
+        programs.setpriv,
+        '--pdeathsig',
+        'TERM',
+        ...(isPrivileged ? [] : ['--no-new-privs']),
+        '--',
+      ],
+      ...[...runcCommand(programs, isPrivileged), 'exec'],
+      ...(hasTerminal ? ['--tty', '--env', 'TERM=xterm-256color'] : []),
+      ...[containerName, ...(isWhole ? await readTerminalCommand(first.pid) : requested)],
+    ],
+    env: programEnvironment,
+    directory: '/',
+    ...(isWhole && { isWhole }),
+  };
+}

@@ -1,0 +1,166 @@
+/** Runs tar, du or restic in a sandbox that contains only the files of one job. See README.md. */
+
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
+import { release } from 'node:os';
+import { Duplex } from 'node:stream';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import type { Ids } from '../../lib/linux/mount-api.ts';
+import { sendSignal } from '../../lib/system/process-table.ts';
+import { serviceUids } from '../../lib/system/service-users.ts';
+import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
+
+export interface SandboxedCommand {
+  readonly command: readonly [string, ...string[]];
+  /** The bubblewrap options that mount the job's files. */
+  readonly mounts: readonly string[];
+  /** Whether the command creates files for any owner. Otherwise it can only read those of any owner. */
+  readonly setsOwners?: boolean;
+  /** The user on a node that runs as root. Default: that of confined processes. */
+  readonly user?: Ids | undefined;
+  readonly hasNetwork?: boolean;
+  readonly env?: Readonly<Record<string, string>>;
+  /** Exit statuses other than 0 that count as success. */
+  readonly toleratedStatuses?: readonly number[];
+}
+
+export interface JobStreams {
+  readonly input?: AsyncIterable<Buffer> | undefined;
+  readonly output?: ((chunk: Buffer) => Promise<void>) | undefined;
+  readonly signal: AbortSignal;
+}
+
+const path = '/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin:/run/current-system/sw/bin';
+const systemPaths = ['/usr', '/bin', '/sbin', '/lib', '/lib64', '/nix', '/run/current-system'];
+const networkPaths = [
+  'resolv.conf',
+  'hosts',
+  'nsswitch.conf',
+  'ssl/certs',
+  'pki/tls/certs',
+  'pki/ca-trust',
+];
+const [optionsFd, seccompFd] = [3, 4];
+const errorLengthMax = 600;
+const notFoundStatus = 127;
+
+/** Rejects with the command's error output, or with the error of one of the streams. */
+export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): Promise<void> {
+  if (!isSeccompArchitecture(process.arch))
+    throw new MusterError('UNSATISFIABLE', `there is no sandbox for ${process.arch}`);
+  const { options, wrapper } = sandboxOf(job);
+  // A shell reports a missing program with a distinct exit status.
+  const command = [...wrapper, 'sh', '-c', 'exec "$@"', 'sh', ...job.command];
+  const child = spawn('bwrap', ['--args', String(optionsFd), '--', ...command], {
+    cwd: '/',
+    env: { PATH: path },
+    // A new session has no terminal, and its process group includes a sandbox that is still starting.
+    detached: true,
+    stdio: ['pipe', 'pipe', 'pipe', 'pipe', 'pipe'],
+  });
+  const closed = once(child, 'exit').catch(() => {
+    throw missingProgram('bubblewrap');
+  });
+  closed.catch(() => undefined);
+  const contents = [
+    options.map((it) => `${it}\0`).join(''),
+    seccompFilter(process.arch, release()),
+  ];
+  for (const [index, content] of contents.entries()) {
+    const pipe = child.stdio[optionsFd + index];
+    if (pipe instanceof Duplex) pipe.on('error', () => {}).end(content);
+  }
+  let errors = '';
+  child.stderr.on('data', (text: Buffer) => (errors = `${errors}${text}`.slice(-errorLengthMax)));
+  const errorsRead = once(child.stderr, 'close');
+  const kill = () => {
+    const isRunning = child.exitCode === null && child.signalCode === null;
+    if (child.pid !== undefined && isRunning) sendSignal(-child.pid, 'SIGKILL');
+  };
+  streams.signal.addEventListener('abort', kill);
+  const inputErrors: MusterError[] = [];
+  // The command must not take the end of an interrupted input for its real end, so stdin stays open.
+  const fed = feed(child.stdin, streams.input, closed).catch((error: unknown) => {
+    inputErrors.push(toMusterError(error));
+    kill();
+  });
+  try {
+    streams.signal.throwIfAborted();
+    // A stream without an encoding yields buffers.
+    for await (const chunk of child.stdout as AsyncIterable<Buffer>) await streams.output?.(chunk);
+    await Promise.all([closed, errorsRead]);
+    const status = child.exitCode;
+    const isSuccess = status === 0 || job.toleratedStatuses?.includes(status ?? 0);
+    if (isSuccess && status !== null) await fed;
+    const [inputError] = inputErrors;
+    if (inputError) throw inputError;
+    if (isSuccess && status !== null) return;
+    const [program] = job.command;
+    if (status === notFoundStatus) throw missingProgram(program);
+    throw new MusterError('CONFLICT', `${program} failed`, { details: errors.trim() });
+  } finally {
+    streams.signal.removeEventListener('abort', kill);
+    kill();
+    await closed.catch(() => undefined);
+  }
+}
+
+/** Copies the input to stdin. Reads the input to its end even if the command has exited before that. */
+async function feed(
+  stdin: NodeJS.WritableStream,
+  input: AsyncIterable<Buffer> | undefined,
+  exited: Promise<unknown>,
+): Promise<void> {
+  const command = { hasExited: false };
+  let resume = () => {};
+  stdin.on('error', () => {}).on('drain', () => resume());
+  void exited
+    .catch(() => undefined)
+    .then(() => {
+      command.hasExited = true;
+      resume();
+    });
+  for await (const chunk of input ?? []) {
+    if (!command.hasExited && !stdin.write(chunk))
+      await new Promise<void>((resolve) => (resume = resolve));
+  }
+  stdin.end();
+}
+
+function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: SandboxedCommand) {
+  const isRoot = process.getuid?.() === 0;
+  const kept = setsOwners ? ['dac_override', 'chown', 'fowner', 'fsetid'] : ['dac_read_search'];
+  const capabilities = [...kept, 'setuid', 'setgid'].flatMap((name) => [
+    '--cap-add',
+    `CAP_${name.toUpperCase()}`,
+  ]);
+  const shown = [...systemPaths, ...(hasNetwork ? networkPaths.map((name) => `/etc/${name}`) : [])];
+  const options = [
+    ...(isRoot
+      ? ['--cap-drop', 'ALL', ...capabilities]
+      : ['--unshare-user', '--cap-add', 'CAP_DAC_READ_SEARCH']),
+    ...[
+      '--unshare-pid',
+      '--unshare-ipc',
+      '--unshare-uts',
+      ...(hasNetwork ? [] : ['--unshare-net']),
+    ],
+    // restic takes a lock for stale if its host name is the local one and its pid does not exist.
+    ...['--hostname', crypto.randomUUID(), '--die-with-parent'],
+    ...['--perms', '755', '--dir', '/etc', ...shown.flatMap((it) => ['--ro-bind-try', it, it])],
+    ...['--proc', '/proc', '--dev', '/dev', '--perms', '1777', '--tmpfs', '/tmp'],
+    ...[...mounts, '--remount-ro', '/', '--chdir', '/', '--seccomp', String(seccompFd)],
+    ...Object.entries(env).flatMap(([name, value]) => ['--setenv', name, value]),
+  ];
+  const { uid, gid } = user ?? { uid: serviceUids.files, gid: serviceUids.files };
+  const list = kept.map((name) => `+${name}`).join();
+  const ids = [`--reuid=${uid}`, `--regid=${gid}`, '--clear-groups'];
+  const wrapper = ['setpriv', ...ids, `--inh-caps=-all,${list}`, `--ambient-caps=${list}`, '--'];
+  return { options, wrapper: isRoot ? wrapper : [] };
+}
+
+function missingProgram(name: string): MusterError {
+  return new MusterError('UNSATISFIABLE', `${name} is not installed on the node`, {
+    details: `install it there: apt install ${name}`,
+  });
+}

@@ -1,0 +1,153 @@
+/** The jobs that a node runs on the files of its volumes, and the format of their output. */
+import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
+import { optional, type Static, Type } from '../../../lib/schema.ts';
+
+const closed = { additionalProperties: false } as const;
+const Name = Type.String({ maxLength: 256, pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$' });
+const Text = Type.String({ maxLength: 32 << 10, pattern: '^[^\\u0000]*$' });
+
+/** A restic repository. */
+const Repository = Type.Object(
+  {
+    /** `directory` is in a writable share. `managed` is in the node's data directory. */
+    kind: Type.Enum(['directory', 'managed', 's3']),
+    /** A host path, the name of a managed repository, or a URL. */
+    location: Text,
+    password: Text,
+    ...optional({ access_key_id: Text, secret_access_key: Text, region: Text }),
+  },
+  closed,
+);
+export type Repository = Static<typeof Repository>;
+
+const jobOf = <Action extends string, Fields extends Parameters<typeof Type.Object>[0]>(
+  name: Action,
+  fields: Fields,
+) => Type.Object({ action: Type.Literal(name), ...fields }, closed);
+
+export const VolumeJob = Type.Union([
+  /** Outputs the lines of `du -k`. */
+  jobOf('measure', {
+    names: Type.Unsafe<readonly string[]>(Type.Array(Name, { maxItems: 1000 })),
+  }),
+  /** Outputs a tar archive. */
+  jobOf('export', { name: Name, must_be_idle: Type.Boolean() }),
+  /** Replaces the volume's files with the tar archive in the input, which may come from `dump`. */
+  jobOf('import', { name: Name, is_snapshot: Type.Boolean() }),
+  /** Saves a snapshot of the local volume, or of the archive in the input. */
+  jobOf('backup', {
+    name: Name,
+    repository: Repository,
+    has_input: Type.Boolean(),
+    /** The host name of the snapshots, which identifies the cluster. */
+    host: Name,
+  }),
+  /** Deletes all but the newest snapshots of a volume. */
+  jobOf('forget', {
+    name: Name,
+    repository: Repository,
+    host: Name,
+    keep: Type.Integer({ minimum: 1 }),
+  }),
+  /** Outputs the JSON of `restic snapshots`. */
+  jobOf('snapshots', { name: Name, repository: Repository }),
+  /** Outputs a snapshot as a tar archive. */
+  jobOf('dump', { repository: Repository, snapshot: Name, is_archive: Type.Boolean() }),
+  /** Runs a shell command in an attempt. */
+  jobOf('exec', { task_id: Name, attempt: Type.Integer({ minimum: 1 }), command: Text }),
+]);
+export type VolumeJob = Static<typeof VolumeJob>;
+
+export function hasInput(job: VolumeJob): boolean {
+  return job.action === 'import' || (job.action === 'backup' && job.has_input);
+}
+
+/** Resolves the job's repository within the node's writable shares, if it is a directory. */
+export async function withResolvedRepository(
+  job: VolumeJob,
+  find: (mount: {
+    source: string;
+    writable: true;
+    create: boolean;
+  }) => Promise<{ path: string; share?: string }>,
+): Promise<{ readonly job: VolumeJob; readonly share?: string | undefined }> {
+  if (!('repository' in job) || job.repository.kind !== 'directory') return { job };
+  const { repository, action } = job;
+  const mount = {
+    source: repository.location,
+    writable: true,
+    create: action === 'backup',
+  } as const;
+  const { path, share } = await find(mount);
+  return { job: { ...job, repository: { ...repository, location: path } }, share };
+}
+
+/** The path of a volume in a snapshot. A snapshot that was sent from another node has one archive. */
+export const snapshotPaths = { directory: '/volume', archive: '/volume.tar' } as const;
+
+/**
+ * A job's output is a sequence of frames: a type byte, a 32-bit length and the content. The last frame
+ * is `done` or `failed`, so an interrupted job cannot be mistaken for a complete one. Empty `data` frames
+ * show that the job is still running.
+ */
+export const frameTypes = { data: 0, done: 1, failed: 2 } as const;
+const headerBytes = 5;
+export const frameBytesMax = 1 << 20;
+export const keepAliveMs = 5000;
+
+export function encodeFrame(
+  type: keyof typeof frameTypes,
+  content: Uint8Array | string = '',
+): Buffer {
+  const frame = Buffer.concat([Buffer.alloc(headerBytes, frameTypes[type]), Buffer.from(content)]);
+  frame.writeUInt32BE(frame.length - headerBytes, 1);
+  return frame;
+}
+
+/** Decodes the output of a job. The sending node is not trusted to follow the format. */
+export class JobOutputDecoder {
+  #pending: Buffer = Buffer.alloc(0);
+  #isDone = false;
+
+  /** Returns the data of the complete frames. Throws the job's error. */
+  push(chunk: Buffer): Buffer[] {
+    this.#pending = Buffer.concat([this.#pending, chunk]);
+    const data: Buffer[] = [];
+    while (this.#pending.length >= headerBytes) {
+      const [type] = this.#pending;
+      const end = headerBytes + this.#pending.readUInt32BE(1);
+      if (this.#isDone || end > headerBytes + frameBytesMax) throw invalidOutput();
+      if (this.#pending.length < end) break;
+      const content = this.#pending.subarray(headerBytes, end);
+      this.#pending = this.#pending.subarray(end);
+      if (type === frameTypes.done) this.#isDone = true;
+      else if (type !== frameTypes.data) throw errorOf(String(content));
+      else if (content.length > 0) data.push(content);
+    }
+    return data;
+  }
+
+  /** Throws UNAVAILABLE unless the job has reported success. */
+  end(): void {
+    if (!this.#isDone)
+      throw new MusterError('UNAVAILABLE', 'the node did not finish the operation');
+  }
+}
+
+export function encodeFailure({ code, message, details = '' }: MusterError): Buffer {
+  return encodeFrame('failed', [code, message, details].join('\0').slice(0, 2000));
+}
+
+function errorOf(text: string): MusterError {
+  const [code = '', message = '', details] = text.slice(0, 2000).split('\0');
+  // A node's refusal must not look like a problem with the caller's credentials.
+  const isKnown = (it: string): it is ErrorCode =>
+    Object.hasOwn(errorMeanings, it) && it !== 'UNAUTHENTICATED';
+  return isKnown(code)
+    ? new MusterError(code, message, { details: details || undefined })
+    : invalidOutput();
+}
+
+function invalidOutput(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the node sent an invalid response');
+}

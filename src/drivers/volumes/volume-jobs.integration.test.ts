@@ -1,0 +1,80 @@
+/** Tests volume jobs with real tar and restic, and an S3 server. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { PassThrough, Readable } from 'node:stream';
+import { type TestContext, test } from 'node:test';
+import { garageSkipReason, startGarage } from '../../../tests/support/garage.ts';
+import { until } from '../../../tests/support/until.ts';
+import { succeeds } from '../../lib/errors.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { VolumeDirectories } from '../process/volumes.ts';
+import { JobOutputDecoder, type VolumeJob } from './model/jobs.ts';
+import { SandboxedVolumeJobs } from './volume-jobs.ts';
+
+const noRestic = spawnSync('restic', ['version']).error !== undefined && 'restic is not installed';
+
+async function setUp(t: TestContext) {
+  const root = await mkdtemp(join(tmpdir(), 'volumes-'));
+  t.after(() => rm(root, { recursive: true, force: true }));
+  const volumes = new VolumeDirectories(root);
+  await volumes.open(['data'], 'a.1', undefined);
+  await writeFile(join(volumes.filesOf('data'), 'file'), 'content');
+  await volumes.close(['data'], 'a.1');
+  const driver = { check: async () => null };
+  const jobs = new SandboxedVolumeJobs({ volumes, driver, clock: createSystemClock() });
+  const run = async (job: VolumeJob, input: Buffer = Buffer.alloc(0)) => {
+    const decoder = new JobOutputDecoder();
+    const frames: Buffer[] = await (await jobs.run(job, Readable.from([input]))).toArray();
+    const output = Buffer.concat(frames.flatMap((chunk) => decoder.push(chunk)));
+    decoder.end();
+    return output;
+  };
+  const content = (name: string) => readFile(join(volumes.filesOf(name), 'file'), 'utf8');
+  return { volumes, jobs, run, content };
+}
+
+test('an import needs an idle volume, and a cancelled one leaves the files unchanged', async (t) => {
+  const { volumes, jobs, run, content } = await setUp(t);
+  const archive = await run({ action: 'export', name: 'data', must_be_idle: true });
+  await writeFile(join(volumes.filesOf('data'), 'file'), 'changed');
+  const job = { action: 'import', name: 'data', is_snapshot: false } as const;
+  volumes.adopt(['data'], 'a.1');
+  await assert.rejects(run(job, archive), /still in use/);
+  await volumes.close(['data'], 'a.1');
+
+  const input = new PassThrough();
+  const output = await jobs.run(job, input);
+  input.write(archive);
+  const staged = `${volumes.filesOf('data')}.new/file`;
+  await until('the file is extracted', () => succeeds(readFile(staged)));
+  output.destroy();
+  await until('the job has ended', () => succeeds(Promise.try(() => volumes.assertIdle('data'))));
+  assert.equal(await content('data'), 'changed');
+  await run(job, archive);
+  assert.equal(await content('data'), 'content');
+});
+
+test('a volume is backed up to S3 and restored', {
+  skip: noRestic || garageSkipReason,
+}, async (t) => {
+  const { run, content } = await setUp(t);
+  const garage = await startGarage();
+  t.after(() => garage.stop());
+  const repository = {
+    kind: 's3',
+    location: `${garage.endpoint}/files/restic`,
+    password: 'pw',
+    ...{ access_key_id: garage.accessKeyId, secret_access_key: garage.secretAccessKey },
+    region: garage.region,
+  } as const;
+  await run({ action: 'backup', name: 'data', repository, has_input: false, host: 'muster' });
+  const dump = { action: 'dump', repository, snapshot: 'latest', is_archive: false } as const;
+  await run({ action: 'import', name: 'restored', is_snapshot: true }, await run(dump));
+  assert.equal(await content('restored'), 'content');
+  await assert.rejects(run({ ...dump, repository: { ...repository, password: 'other' } }), {
+    details: /wrong password/,
+  });
+});

@@ -1,0 +1,260 @@
+/** Measures, exports, imports and backs up the volumes of this node. */
+import { randomUUID } from 'node:crypto';
+import { fstatSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { PassThrough, type Readable } from 'node:stream';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { driverLimits } from '../limits.ts';
+import { openSharedPath } from '../mounts/bind-mounts.ts';
+import { MountStage } from '../mounts/mount-stage.ts';
+import type { VolumeJobs, WorkerDriver } from '../ports.ts';
+import type { VolumeDirectories } from '../process/volumes.ts';
+import { type JobStreams, runSandboxed, type SandboxedCommand } from './job-sandbox.ts';
+import {
+  encodeFailure,
+  encodeFrame,
+  frameBytesMax,
+  keepAliveMs,
+  type Repository,
+  snapshotPaths,
+  type VolumeJob,
+} from './model/jobs.ts';
+
+export interface VolumeJobsDeps {
+  readonly volumes: VolumeDirectories;
+  readonly driver: Pick<WorkerDriver, 'check'>;
+  readonly clock: Clock;
+}
+
+type Job<Action> = Extract<VolumeJob, { action: Action }>;
+type Restic = (
+  args: readonly string[],
+  streams: JobStreams,
+  mounts?: readonly string[],
+) => Promise<void>;
+
+/** The directory of managed repositories, next to the volumes. No volume can have this name. */
+const repositoriesDirectory = '.backups';
+const tarOptions = ['--numeric-owner', '--xattrs', '--xattrs-include=user.*'];
+/** A tar archive ends with two blocks of zeros. tar accepts an archive that is cut off between files. */
+const tarEndBytes = 1024;
+
+export class SandboxedVolumeJobs implements VolumeJobs {
+  readonly #deps: VolumeJobsDeps;
+  #running = 0;
+
+  constructor(deps: VolumeJobsDeps) {
+    this.#deps = deps;
+  }
+
+  async run(job: VolumeJob, input: Readable, share?: string): Promise<Readable> {
+    const frames = new PassThrough();
+    const ended = new AbortController();
+    let resume = () => {};
+    input.on('error', () => {});
+    frames.on('drain', () => resume());
+    frames.once('close', () => {
+      ended.abort(new MusterError('UNAVAILABLE', 'the operation was cancelled'));
+      input.destroy();
+      resume();
+    });
+    const output = async (chunk: Buffer) => {
+      for (let start = 0; start < chunk.length; start += frameBytesMax) {
+        ended.signal.throwIfAborted();
+        if (!frames.write(encodeFrame('data', chunk.subarray(start, start + frameBytesMax))))
+          await new Promise<void>((resolve) => (resume = resolve));
+      }
+    };
+    let cancelKeepAlive = () => {};
+    const keepAlive = () => {
+      if (!frames.destroyed && !frames.writableNeedDrain) frames.write(encodeFrame('data'));
+      cancelKeepAlive = this.#deps.clock.after(keepAliveMs, keepAlive);
+    };
+    keepAlive();
+    void this.#runCounted(job, { input, output, signal: ended.signal }, share)
+      .then(
+        () => encodeFrame('done'),
+        (error: unknown) => encodeFailure(toMusterError(error)),
+      )
+      .then((last) => {
+        cancelKeepAlive();
+        if (!frames.destroyed) frames.end(last);
+      });
+    return frames;
+  }
+
+  async #runCounted(job: VolumeJob, streams: JobStreams, share: string | undefined): Promise<void> {
+    if (this.#running >= driverLimits.volumeJobsMax)
+      throw new MusterError('RESOURCE_EXHAUSTED', 'the node runs too many volume operations');
+    // The name of the job among the users of a volume. It is also the key of its mount stage.
+    const place = join(this.#deps.volumes.path, `job-${randomUUID()}`);
+    this.#running += 1;
+    try {
+      await this.#run(job, streams, place, share);
+    } finally {
+      this.#running -= 1;
+      await this.#deps.volumes.close('name' in job ? [job.name] : [], place);
+    }
+  }
+
+  async #run(job: VolumeJob, streams: JobStreams, place: string, share: string | undefined) {
+    const { volumes, driver } = this.#deps;
+    const { output, signal } = streams;
+    const reading = { output, signal };
+    switch (job.action) {
+      case 'measure': {
+        const mounts = ['--ro-bind', volumes.path, '/volumes'];
+        const paths = job.names.map((name) => `/volumes/${name}`);
+        // du exits with 1 if a file or a volume is missing.
+        const command = ['du', '-sk', ...paths] as const;
+        return await runSandboxed({ command, mounts, toleratedStatuses: [1] }, reading);
+      }
+      case 'export': {
+        const mounts = await this.#read(job.name, place, job.must_be_idle);
+        const source = ['-C', snapshotPaths.directory, '.'];
+        const command = ['tar', '--create', '--sparse', ...tarOptions, ...source] as const;
+        // tar exits with 1 if a file changed while it was read.
+        const toleratedStatuses = job.must_be_idle ? [] : [1];
+        return await runSandboxed({ command, mounts, toleratedStatuses }, reading);
+      }
+      case 'import':
+        return await this.#import(job, streams, place);
+      case 'exec': {
+        const key = { taskId: job.task_id, attempt: job.attempt };
+        const timeoutMs = driverLimits.preBackupCommandMsMax;
+        const details = await driver.check(key, ['sh', '-c', job.command], timeoutMs);
+        if (details === null) return;
+        throw new MusterError('CONFLICT', 'the pre-backup command failed', { details });
+      }
+      default:
+        return await this.#runRestic(job, streams, place, share);
+    }
+  }
+
+  async #runRestic(
+    job: Job<'backup' | 'forget' | 'snapshots' | 'dump'>,
+    streams: JobStreams,
+    place: string,
+    share: string | undefined,
+  ): Promise<void> {
+    const restic = await this.#openRepository(
+      job.repository,
+      place,
+      share,
+      job.action === 'backup',
+    );
+    const { input, output, signal } = streams;
+    if (job.action === 'dump') {
+      const path = job.is_archive ? snapshotPaths.archive : '/';
+      return await restic(['dump', job.snapshot, path], { output, signal });
+    }
+    const tag = ['--tag', `volume=${job.name}`];
+    if (job.action === 'snapshots')
+      return await restic(['snapshots', '--no-lock', '--json', ...tag], { output, signal });
+    const own = [...tag, '--host', job.host];
+    if (job.action === 'forget') {
+      await restic(['unlock'], { signal });
+      const policy = ['--group-by', '', '--keep-last', String(job.keep), '--prune'];
+      return await restic(['forget', ...own, ...policy], { signal });
+    }
+    await restic(['cat', 'config', '--no-lock'], { signal }).catch(async (error: unknown) => {
+      if (!toMusterError(error).details?.includes('unable to open config file')) throw error;
+      await restic(['init'], { signal });
+    });
+    if (job.has_input) {
+      const stdin = ['--stdin', '--stdin-filename', snapshotPaths.archive];
+      return await restic(['backup', ...own, ...stdin], { input, signal });
+    }
+    const mounts = await this.#read(job.name, place, false);
+    await restic(['backup', ...own, snapshotPaths.directory], { signal }, mounts);
+  }
+
+  /** Registers the job as a user of the volume, and returns the options that mount it read-only. */
+  async #read(name: string, place: string, mustBeIdle: boolean): Promise<readonly string[]> {
+    const { volumes } = this.#deps;
+    using _ = await volumes.lock([name]);
+    if (mustBeIdle) volumes.assertIdle(name);
+    await volumes.openForReading(name, place);
+    return ['--ro-bind', volumes.filesOf(name), snapshotPaths.directory];
+  }
+
+  async #import(
+    { name, is_snapshot: isSnapshot }: Job<'import'>,
+    streams: JobStreams,
+    place: string,
+  ) {
+    const { input = [], signal } = streams;
+    let tail = Buffer.alloc(0);
+    async function* checked() {
+      for await (const chunk of input) {
+        tail = Buffer.concat([tail, chunk.subarray(-tarEndBytes)]).subarray(-tarEndBytes);
+        yield chunk;
+      }
+      if (!tail.equals(Buffer.alloc(tarEndBytes)))
+        throw new MusterError('INVALID_ARGUMENT', 'the input is not a complete tar archive');
+    }
+    const rename = isSnapshot ? ['--transform', 's,^/\\?volume,.,S'] : [];
+    const owners = process.getuid?.() === 0 ? ['--same-owner'] : [];
+    const options = [...tarOptions, ...owners, '--same-permissions', ...rename];
+    const command = ['tar', '--extract', ...options, '-C', snapshotPaths.directory] as const;
+    await this.#deps.volumes.replace(name, place, (directory) => {
+      const mounts = ['--bind', directory, snapshotPaths.directory];
+      return runSandboxed({ command, mounts, setsOwners: true }, { input: checked(), signal });
+    });
+  }
+
+  /** Returns a function that runs restic on the repository. */
+  async #openRepository(
+    repository: Repository,
+    place: string,
+    share: string | undefined,
+    mayCreate: boolean,
+  ): Promise<Restic> {
+    const { kind, location, password } = repository;
+    const { access_key_id: id = '', secret_access_key: key = '', region = '' } = repository;
+    const env = {
+      RESTIC_REPOSITORY: kind === 's3' ? `s3:${location}` : '/repository',
+      RESTIC_PASSWORD: password,
+      ...{ AWS_ACCESS_KEY_ID: id, AWS_SECRET_ACCESS_KEY: key, AWS_DEFAULT_REGION: region },
+    };
+    const access =
+      kind === 's3'
+        ? { mounts: [], hasNetwork: true }
+        : await this.#mountRepository(repository, place, share, mayCreate);
+    return (args, streams, mounts = []) => {
+      const command = ['restic', '--no-cache', '--quiet', ...args] as const;
+      return runSandboxed(
+        { ...access, command, env, mounts: [...access.mounts, ...mounts] },
+        streams,
+      );
+    };
+  }
+
+  /** restic runs as the owner of the shared directory, as a file server expects. */
+  async #mountRepository(
+    { kind, location }: Repository,
+    place: string,
+    share: string | undefined,
+    mayCreate: boolean,
+  ): Promise<Pick<SandboxedCommand, 'mounts' | 'user'>> {
+    const { volumes } = this.#deps;
+    if (kind === 'managed') {
+      if (!/^\w[\w.-]*$/.test(location))
+        throw new MusterError('INVALID_ARGUMENT', 'invalid repository name');
+      const path = await volumes.openRepository(join(repositoriesDirectory, location));
+      return { mounts: ['--bind', path, '/repository'] };
+    }
+    if (share === undefined) throw new MusterError('INVALID_ARGUMENT', `${location} is not shared`);
+    using source = await openSharedPath(location, { share, create: mayCreate });
+    if (process.getuid?.() !== 0) {
+      volumes.claims.add(basename(place), { writable: [], resolved: [location] });
+      return { mounts: ['--bind', location, '/repository'] };
+    }
+    using root = Directory.open('/');
+    using top = root.openDirectory(share.slice(1));
+    const staged = MountStage.create(place, 0).add({ fd: source.fd, isReadOnly: false });
+    return { mounts: ['--bind', staged, '/repository'], user: fstatSync(top.fd) };
+  }
+}

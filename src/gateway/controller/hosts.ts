@@ -1,0 +1,67 @@
+/** The host names under which the cluster serves its services. */
+import { lanNames } from '../../cluster/pki/model/certificates.ts';
+import { serviceOfHost } from '../model/routes.ts';
+
+export interface NamedService {
+  readonly name: string;
+  readonly domains: readonly string[];
+}
+
+interface ServiceHostsDeps {
+  /** The `gateway.domain` setting. */
+  readonly baseDomain: string | null;
+  /** The services that have a gateway route. */
+  services(): readonly NamedService[];
+  lanDomain(): string | null;
+  /** The HTTPS ports of the gateways on trusted nodes. */
+  gatewayPorts(): readonly number[];
+  hasCustomCertificate(host: string): boolean;
+}
+
+export class ServiceHosts {
+  readonly #deps: ServiceHostsDeps;
+
+  constructor(deps: ServiceHostsDeps) {
+    this.#deps = deps;
+  }
+
+  /** The service's names in the public DNS. */
+  publicNames({ name, domains }: NamedService): readonly string[] {
+    const { baseDomain } = this.#deps;
+    return baseDomain === null ? domains : [...domains, `${name}.${baseDomain}`];
+  }
+
+  /** The service's URL, with the lowest gateway port in the cluster. Null if no node runs a gateway. */
+  urlOf(service: NamedService): string | null {
+    const ports = this.#deps.gatewayPorts();
+    if (ports.length === 0) return null;
+    const port = Math.min(...ports);
+    const [host = `${service.name}.local`] = this.publicNames(service);
+    return `https://${host}${port === 443 ? '' : `:${port}`}`;
+  }
+
+  /** The public names that no custom certificate covers. Names given with `--domain` come first. */
+  uncertifiedNames(): readonly string[] {
+    const services = this.#deps.services();
+    const explicit = services.flatMap(({ domains }) => domains);
+    const all = new Set([...explicit, ...services.flatMap((one) => this.publicNames(one))]);
+    return [...all].filter((name) => !this.#deps.hasCustomCertificate(name));
+  }
+
+  /**
+   * Returns the service at a host name with an optional port. Unlike a gateway, which accepts any domain
+   * after the service's name, this accepts only names and ports that are known to belong to the cluster.
+   */
+  serviceAt(authority: string): string | undefined {
+    const { services, lanDomain, gatewayPorts, hasCustomCertificate } = this.#deps;
+    const [, host = '', port = '443'] = /^([a-z0-9.-]+)(?::(\d+))?$/.exec(authority) ?? [];
+    if (![443, ...gatewayPorts()].includes(Number(port))) return undefined;
+    const byDomain = services().find(({ domains }) => domains.includes(host));
+    if (byDomain) return byDomain.name;
+    const service = services().find(({ name }) => name === serviceOfHost(host));
+    if (service === undefined) return undefined;
+    const { name } = service;
+    const own = [...lanNames(name, lanDomain()), `${name}.localhost`, ...this.publicNames(service)];
+    return own.includes(host) || hasCustomCertificate(host) ? name : undefined;
+  }
+}

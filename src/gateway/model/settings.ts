@@ -1,0 +1,33 @@
+/** The settings of a service that concern the gateway. Changing them restarts no replica. */
+import { nullable, type Static, Type } from '../../lib/schema.ts';
+import { gatewayLimits } from '../limits.ts';
+import { AccessRule } from './access.ts';
+import { hostLengthMax } from './custom-certificates.ts';
+import { idleMsMax, idleMsMin } from './idle.ts';
+
+export const GatewaySettings = Type.Object({
+  sticky: Type.Boolean({ description: 'whether a cookie keeps each client on one replica' }),
+  auth: nullable({
+    ...AccessRule,
+    description: 'who may use the service; `{}` admits every user and API key, null everyone',
+  }),
+  domains: Type.Array(Type.String({ maxLength: hostLengthMax }), {
+    maxItems: gatewayLimits.domainsMax,
+    description: 'public host names, for which certificates are obtained by ACME',
+  }),
+  idle_ms: nullable(
+    Type.Integer({
+      minimum: idleMsMin,
+      maximum: idleMsMax,
+      description: 'stop all replicas after this long without a client; null: never',
+    }),
+  ),
+});
+export type GatewaySettings = Static<typeof GatewaySettings>;
+
+export const defaultGatewaySettings: GatewaySettings = {
+  sticky: false,
+  auth: null,
+  domains: [],
+  idle_ms: null,
+};

@@ -1,0 +1,36 @@
+/** Converts the gateway flags of `muster deploy` and `muster services update` to API fields. */
+import type { ApiRole } from '../../accounts/model/roles.ts';
+import type { GatewaySettings } from '../../gateway/model/settings.ts';
+import { MusterError } from '../../lib/errors.ts';
+
+/** A `--no-` flag sets its option to false. */
+export interface GatewayFlags {
+  readonly sticky?: boolean;
+  readonly auth?: boolean;
+  readonly authRole?: ApiRole;
+  readonly authUser?: readonly string[];
+  readonly domain?: readonly string[] | false;
+  readonly idle?: number | false;
+}
+
+/** Returns only the settings that a flag names. Throws INVALID_ARGUMENT. */
+export function gatewayFields(flags: GatewayFlags): Partial<GatewaySettings> {
+  const { sticky, auth, authRole: role, authUser: users, domain, idle } = flags;
+  const isRestricted = role !== undefined || users !== undefined;
+  if (auth === false && isRestricted) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      '--no-auth conflicts with --auth-role and --auth-user',
+      {
+        suggestion: 'remove one of the flags',
+      },
+    );
+  }
+  const rule = { ...(role && { role }), ...(users && { users: [...users] }) };
+  return {
+    ...(sticky !== undefined && { sticky }),
+    ...((auth !== undefined || isRestricted) && { auth: auth === false ? null : rule }),
+    ...(domain !== undefined && { domains: domain === false ? [] : [...domain] }),
+    ...(idle !== undefined && { idle_ms: idle === false ? null : idle }),
+  };
+}

@@ -1,0 +1,203 @@
+/** Handlers for the commands that transfer, back up and restore volumes. */
+import { createWriteStream } from 'node:fs';
+import { open, rename, rm } from 'node:fs/promises';
+import { Readable } from 'node:stream';
+import { pipeline } from 'node:stream/promises';
+import { setTimeout as delay } from 'node:timers/promises';
+import { createGunzip, createGzip } from 'node:zlib';
+import type { Cli } from '../../cli/cli.ts';
+import { viewOf } from '../../cli/render/column.ts';
+import { errorText, MusterError } from '../../lib/errors.ts';
+import type { SnapshotView, VolumeOperationView } from '../volumes/api.ts';
+
+type Arguments = readonly string[];
+
+interface RepositoryFlags {
+  readonly passwordSecret?: string;
+  readonly s3KeyIdSecret?: string;
+  readonly s3KeySecret?: string;
+  readonly s3Region?: string;
+}
+
+interface ReplaceFlags {
+  readonly on?: string;
+  readonly replace?: boolean;
+  readonly stop?: boolean;
+}
+
+const pollMs = 250;
+
+const operationView = viewOf<VolumeOperationView>('id', {
+  id: [],
+  volume: {},
+  kind: { title: 'operation' },
+  state: {},
+  error: [],
+  started_at: [],
+});
+
+/** Omits the fields that are undefined. */
+function defined<Fields extends object>(fields: Fields) {
+  const entries = Object.entries(fields).filter(([, value]) => value !== undefined);
+  // The keys are those of `fields`, and no value is undefined.
+  return Object.fromEntries(entries) as { [Key in keyof Fields]?: NonNullable<Fields[Key]> };
+}
+
+function repositoryFields(flags: RepositoryFlags) {
+  return {
+    password_secret: flags.passwordSecret,
+    s3_key_id_secret: flags.s3KeyIdSecret,
+    s3_key_secret: flags.s3KeySecret,
+    s3_region: flags.s3Region,
+  };
+}
+
+/** Waits for an operation, which continues on the controller if this command is interrupted. */
+async function follow(cli: Cli, started: VolumeOperationView): Promise<void> {
+  let operation = started;
+  while (operation.state === 'running') {
+    await delay(pollMs);
+    operation = await cli.request('GET /volume-operations/:id', { id: operation.id });
+  }
+  const { kind, volume, error } = operation;
+  if (error === null) return await cli.showOne(operationView, operation);
+  throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, { details: error });
+}
+
+export async function exportVolume(cli: Cli, [name = '', path = '-']: Arguments): Promise<void> {
+  if (path === '-' && cli.out.isTty) {
+    throw new MusterError('INVALID_ARGUMENT', 'cannot write an archive to a terminal', {
+      suggestion: `name a file: muster volumes export ${name} ${name}.tar`,
+    });
+  }
+  const archive: AsyncIterable<Buffer> = await (await cli.client()).exportVolume(name);
+  // An interrupted export must not replace an earlier archive.
+  const partial = `${path}.partial`;
+  try {
+    if (path === '-') {
+      for await (const chunk of archive) await cli.out.write(chunk);
+      return;
+    }
+    const file = createWriteStream(partial, { mode: 0o600 });
+    await (/\.t?gz$/.test(path) ? pipeline(archive, createGzip(), file) : pipeline(archive, file));
+    await rename(partial, path);
+  } catch (error) {
+    if (path !== '-') await rm(partial, { force: true });
+    throw new MusterError('UNAVAILABLE', `the export of volume ${name} is incomplete`, {
+      details: errorText(error),
+    });
+  }
+}
+
+export async function importVolume(
+  cli: Cli,
+  [name = '', path = '-']: Arguments,
+  flags: ReplaceFlags,
+) {
+  const file =
+    path === '-'
+      ? undefined
+      : await open(path).catch((error: unknown) => {
+          throw new MusterError('INVALID_ARGUMENT', `cannot read ${path}`, {
+            details: errorText(error),
+          });
+        });
+  const archive = Readable.from(decompressed(file?.createReadStream() ?? process.stdin), {
+    objectMode: false,
+  });
+  const options = defined({ node: flags.on, replace: flags.replace, stop: flags.stop });
+  await (await cli.client()).importVolume(name, archive, options).finally(() => archive.destroy());
+  await cli.note(`muster: imported volume ${name}`);
+}
+
+/** Decompresses the input if it starts with the magic number of gzip. */
+async function* decompressed(input: Readable): AsyncGenerator<Buffer> {
+  const chunks: AsyncIterableIterator<Buffer, undefined> = input[Symbol.asyncIterator]();
+  const { value: first = Buffer.alloc(0) } = await chunks.next();
+  async function* all() {
+    yield first;
+    yield* chunks;
+  }
+  if (first[0] !== 0x1f || first[1] !== 0x8b) return yield* all();
+  const gunzip = createGunzip();
+  // An error destroys `gunzip`, whose iterator then throws it.
+  pipeline(all(), gunzip).catch(() => undefined);
+  yield* gunzip;
+}
+
+export async function moveVolume(
+  cli: Cli,
+  [id = '', node = '']: Arguments,
+  { stop }: ReplaceFlags,
+) {
+  await follow(
+    cli,
+    await cli.request('POST /volumes/:id/move', { id, node, ...defined({ stop }) }),
+  );
+}
+
+interface BackupFlags extends RepositoryFlags {
+  readonly to?: string;
+  readonly schedule?: string;
+  readonly timeZone?: string;
+  readonly keep?: number;
+  readonly preCommand?: string;
+  readonly service?: string;
+  readonly stop?: boolean;
+  readonly off?: boolean;
+}
+
+export async function backUpVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: BackupFlags,
+): Promise<void> {
+  const { to, schedule, keep, preCommand, service, stop, off } = flags;
+  const localZone = schedule && Intl.DateTimeFormat().resolvedOptions().timeZone;
+  const settings = defined({
+    ...{ to, schedule, keep, service, stop, ...repositoryFields(flags) },
+    time_zone: flags.timeZone ?? localZone,
+    pre_command: preCommand,
+  });
+  if (!off)
+    return await follow(cli, await cli.request('POST /volumes/:id/backup', { id, ...settings }));
+  if (Object.keys(settings).length > 0)
+    throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
+  await cli.request('DELETE /volumes/:id/backup', { id });
+  await cli.note(`muster: volume ${id} is no longer backed up; its snapshots are kept`);
+}
+
+export async function listSnapshots(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: RepositoryFlags & { readonly from?: string },
+) {
+  const source = defined({ from: flags.from, ...repositoryFields(flags) });
+  const view = viewOf<SnapshotView>('id', { id: {}, created_at: { title: 'created' } });
+  const snapshots = await cli.request('GET /volumes/:id/snapshots', { id, ...source });
+  await cli.showList(view, snapshots, `the repository has no snapshots of volume ${id}`);
+}
+
+interface RestoreFlags extends RepositoryFlags, ReplaceFlags {
+  readonly from?: string;
+  readonly snapshot?: string;
+  readonly into?: string;
+}
+
+export async function restoreVolume(
+  cli: Cli,
+  [id = '']: Arguments,
+  flags: RestoreFlags,
+): Promise<void> {
+  const { from, snapshot, into, on: node, replace, stop } = flags;
+  const options = defined({
+    from,
+    snapshot,
+    into,
+    node,
+    replace,
+    stop,
+    ...repositoryFields(flags),
+  });
+  await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }));
+}

@@ -1,0 +1,230 @@
+/** API schemas and endpoints for Compose projects. */
+import { nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
+import {
+  actionEndpointsFor,
+  closed,
+  defineEndpoints,
+  endpoint,
+  Id,
+  listEndpoint,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { FileRef } from '../../tasks/model/spec.ts';
+import { adopt, Service } from '../api.ts';
+import { serviceLimits } from '../limits.ts';
+import { serviceStates } from '../model/service.ts';
+
+export const Project = namedObject('Project', {
+  name: Type.String(),
+  state: Type.Enum([...serviceStates], {
+    description: 'the state that most needs attention among the services',
+  }),
+  node: nullable(
+    Type.String({
+      description: 'the node that runs the services without replicas or placement rules',
+    }),
+  ),
+  owner: Type.String(),
+  services: Type.Array(
+    Type.Object({
+      key: Type.String({ description: 'name in the Compose file' }),
+      service: refTo(Service),
+    }),
+  ),
+  volumes: Type.Array(
+    Type.Object({
+      name: Type.String(),
+      is_copy: Type.Boolean({
+        description: 'a read-only copy of a directory, which holds no data of its own',
+      }),
+    }),
+  ),
+  secrets: Texts,
+  created_at: Time,
+  deployed_at: Time,
+});
+export type ProjectView = Wire<typeof Project>;
+
+const Diagnostics = (description: string) =>
+  Type.Array(
+    Type.Object({
+      file: Type.String(),
+      line: Type.Integer(),
+      key: Type.String({ description: 'such as `services.web.ports`; may be empty' }),
+      message: Type.String(),
+    }),
+    { description },
+  );
+
+export const ProjectPlan = namedObject('ProjectPlan', {
+  name: Type.String(),
+  verdict: Type.Enum(['deployable', 'needs_permissions', 'invalid']),
+  node: nullable(Type.String({ description: 'the node that runs the colocated services' })),
+  services: Type.Array(
+    Type.Object({
+      key: Type.String({ description: 'name in the Compose file' }),
+      name: Type.String({ description: 'name in the cluster' }),
+      action: Type.Enum(['create', 'update', 'keep', 'remove']),
+      image: nullable(
+        Type.String({ description: 'null if the image is built, or if there is none' }),
+      ),
+      is_built: Type.Boolean(),
+      is_colocated: Type.Boolean(),
+      replicas: nullable(Type.Integer({ description: 'null for one replica on each node' })),
+      restart: Type.String(),
+      ports: Type.Array(Type.String(), { description: 'published ports, as in Compose' }),
+      volumes: Texts,
+    }),
+    { description: 'in the order in which they start' },
+  ),
+  problems: Diagnostics('why the project cannot be deployed'),
+  notes: Diagnostics('where Muster differs from Docker Compose'),
+  permissions: Type.Array(
+    Type.Object({
+      reason: Type.String(),
+      node: nullable(
+        Type.String({ description: 'where to run the command; null for any machine' }),
+      ),
+      command: Type.String({ description: 'the command that grants the permission' }),
+    }),
+  ),
+  uploads: Type.Array(Type.String(), {
+    description: 'the entries of `paths` that need their `files` for a deployment',
+  }),
+});
+export type ProjectPlanView = Wire<typeof ProjectPlan>;
+
+const path = Type.String({ minLength: 1, maxLength: 4096 });
+const list = (description: string) =>
+  Type.Array(path, { maxItems: serviceLimits.projectServicesMax, description });
+const entriesMax = 2000;
+
+const source = {
+  files: Type.Record(Type.String(), Type.String({ maxLength: serviceLimits.composeFileBytesMax }), {
+    maxProperties: entriesMax,
+    description:
+      'the text of the Compose files, `.env`, environment files and secret files, by absolute or relative path',
+  }),
+  ...optional({
+    name: Type.String({
+      pattern: '^[a-z0-9][a-z0-9_-]*$',
+      maxLength: 100,
+      description:
+        'project name; default: `COMPOSE_PROJECT_NAME`, the top-level `name`, or the name of `directory`',
+    }),
+    directory: Type.String({
+      maxLength: 4096,
+      pattern: '^/[^\\u0000]*$',
+      description: 'project directory, against which relative paths are resolved',
+    }),
+    compose_files: list('the files to merge, in order; default: `compose.yaml`'),
+    env_files: list('the files to read instead of `.env`'),
+    profiles: list('profiles to enable'),
+    services: list('deploy only these services and their dependencies'),
+    environment: Type.Record(
+      Type.String(),
+      Type.String({ maxLength: taskLimits.argumentBytesMax }),
+      {
+        maxProperties: entriesMax,
+        description: 'variables for interpolation, which take precedence over `.env`',
+      },
+    ),
+    paths: Type.Record(
+      Type.String(),
+      Type.Object(
+        {
+          type: Type.Enum(['file', 'directory']),
+          is_too_large: Type.Optional(
+            Type.Boolean({
+              description: 'the node must share the path, because it cannot be copied',
+            }),
+          ),
+          files: Type.Optional(
+            Type.Array(FileRef, {
+              maxItems: serviceLimits.copiedFilesMax,
+              description: 'the uploaded content',
+            }),
+          ),
+        },
+        closed,
+      ),
+      {
+        maxProperties: entriesMax,
+        description: 'the sources of bind mounts, configs and builds that exist on the client',
+      },
+    ),
+    build_contexts: Type.Record(
+      Type.String(),
+      Type.Object(
+        { sha256: FileRef.properties.sha256, size_bytes: FileRef.properties.size_bytes },
+        closed,
+      ),
+      {
+        maxProperties: serviceLimits.projectServicesMax,
+        description: 'the uploaded tar archive of each service that has `build`',
+      },
+    ),
+    node: Type.String({
+      minLength: 1,
+      maxLength: 256,
+      description: 'name or selector of the node for the project',
+    }),
+    allow_privileged: Type.Boolean({
+      description: 'allow builds and the keys that give power over the host',
+    }),
+    allow_untrusted: Type.Boolean({ description: 'allow untrusted nodes' }),
+    adopt,
+  }),
+};
+
+const change = actionEndpointsFor('project', refTo(Project));
+
+export const projects = defineEndpoints('services', {
+  list: listEndpoint({
+    route: 'GET /projects',
+    summary: 'List Compose projects',
+    role: 'viewer',
+    output: refTo(Project),
+  }),
+  show: endpoint({
+    route: 'GET /projects/:id',
+    summary: 'Show a Compose project, by name',
+    role: 'viewer',
+    input: { id: Id },
+    output: refTo(Project),
+  }),
+  plan: endpoint({
+    route: 'POST /projects/plan',
+    summary: 'Plan the deployment of a Compose project',
+    description:
+      'Changes nothing, and needs no images or uploads. Problems in the files are part of a successful response. ' +
+      'A pasted file needs only `{ "name": "shop", "files": { "compose.yaml": "…" } }`.',
+    role: 'owner',
+    input: source,
+    output: refTo(ProjectPlan),
+  }),
+  deploy: endpoint({
+    route: 'POST /projects',
+    summary: 'Deploy a Compose project',
+    description:
+      'Creates, updates and removes services and secrets in one transaction, and does not wait for them to start. ' +
+      'Fails with 400 if the plan has problems, and with 403 if it lacks permissions.',
+    role: 'owner',
+    input: source,
+    output: Type.Object({ plan: refTo(ProjectPlan), project: refTo(Project) }),
+    audit: ({ name = '' }) => ({ action: 'project.deploy', subject: name }),
+  }),
+  stop: change('POST /projects/:id/stop', 'Stop the services of a project, dependants first'),
+  start: change('POST /projects/:id/start', 'Start the services of a project'),
+  remove: endpoint({
+    route: 'DELETE /projects/:id',
+    summary: 'Remove a project with its services and secrets',
+    description: 'The volumes remain. The response lists them.',
+    role: 'owner',
+    input: { id: Id },
+    output: refTo(Project),
+    audit: ({ id }) => ({ action: 'project.remove', subject: id }),
+  }),
+});

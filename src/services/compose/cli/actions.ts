@@ -1,0 +1,211 @@
+/** Handlers for `muster projects`. */
+import { setTimeout as delay } from 'node:timers/promises';
+import { type Cli, listing } from '../../../cli/cli.ts';
+import { confirm } from '../../../cli/prompt.ts';
+import { ago, columnsOf, columnsWithin, viewOf } from '../../../cli/render/column.ts';
+import type { MusterClient } from '../../../client/muster-client.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { printable } from '../../../lib/printable.ts';
+import type { ServiceView } from '../../api.ts';
+import { ready, state, stateTones } from '../../cli/columns.ts';
+import { withAddress } from '../../cli/deployment.ts';
+import { printReplicaLogs } from '../../cli/replica-logs.ts';
+import type { ProjectView } from '../api.ts';
+import { blockedPrefix, toleratedRestarts } from '../model/coordination.ts';
+
+type Arguments = readonly string[];
+type Member = ProjectView['services'][number];
+
+const pollMs = 300;
+
+const listed = (names: readonly string[]) => names.join(', ') || null;
+
+const fields = {
+  name: {},
+  state: { tone: (it: ProjectView) => stateTones[it.state] },
+  node: {},
+  services: {
+    value: (it: ProjectView) => listed(it.services.map(({ key }) => key)),
+    mayShrink: true,
+  },
+  deployed_at: { title: 'deployed', as: ago },
+};
+
+const projectView = viewOf<ProjectView>('name', {
+  ...fields,
+  volumes: { value: (it) => listed(it.volumes.map(({ name }) => name)) },
+  secrets: { value: (it) => listed(it.secrets) },
+  owner: {},
+  created_at: { title: 'created', as: ago },
+});
+
+const memberColumns = [
+  ...columnsOf<Member>({ key: { title: 'service' } }),
+  ...columnsWithin(
+    (it: Member) => it.service,
+    columnsOf<ServiceView>({ name: {}, state, ready, url: {}, reason: { mayShrink: true } }),
+  ),
+];
+
+export const listProjects = listing(
+  { id: (it: ProjectView) => it.name, columns: columnsOf<ProjectView>(fields) },
+  async (cli) => (await cli.client()).all('GET /projects'),
+  'no projects; try: muster deploy -f compose.yaml',
+);
+
+export async function printProject(cli: Cli, project: ProjectView): Promise<void> {
+  await cli.showOne(projectView, project);
+  if (cli.format !== 'table' || cli.quiet || project.services.length === 0) return;
+  const { renderTable } = await import('../../../cli/render/table.ts');
+  await cli.out.write(
+    `\n${renderTable(memberColumns, project.services, { paint: cli.paint, width: cli.out.columns })}`,
+  );
+}
+
+export async function showProject(cli: Cli, [id = '']: Arguments): Promise<void> {
+  await printProject(cli, await cli.request('GET /projects/:id', { id }));
+}
+
+/** Returns why the service will not become ready, null if it is done, and undefined if it needs time. */
+function outcomeOf(service: ServiceView, deployedVersion: number): string | null | undefined {
+  const { state: current, reason, failure, tasks = [] } = service;
+  if (failure?.version === deployedVersion)
+    return `the update failed and was rolled back: ${failure.reason}`;
+  if (reason?.startsWith(blockedPrefix)) return reason;
+  if (current === 'starting' || current === 'updating') return undefined;
+  if (current !== 'failing' && current !== 'failed') return null;
+  const mayRecover = tasks.some(({ restarts }) => restarts > 0 && restarts <= toleratedRestarts);
+  return current === 'failing' && mayRecover ? undefined : `${current}: ${reason}`;
+}
+
+/**
+ * Waits until the services are ready or one of them has failed, and prints the project.
+ * @returns The exit status.
+ */
+export async function showUntilReady(
+  cli: Cli,
+  client: MusterClient,
+  first: ProjectView,
+  keys = first.services.map(({ key }) => key),
+): Promise<number> {
+  const versions = new Map(first.services.map(({ key, service }) => [key, service.version]));
+  const printed = new Map<string, string>();
+  for (
+    let project = first;
+    ;
+    project = await client.request('GET /projects/:id', { id: first.name })
+  ) {
+    const members = project.services.filter(({ key }) => keys.includes(key));
+    for (const { key, service } of members) {
+      const line = `${key}: ${service.state}${service.reason === null ? '' : ` (${service.reason})`}`;
+      // Progress counters would otherwise print a line for each step.
+      const gist = line.replace(/[\d.]+/g, '');
+      if (printed.get(key) !== gist) await cli.note(printable(line));
+      printed.set(key, gist);
+    }
+    const outcomes = members.map(({ key, service }) => ({
+      key,
+      outcome: outcomeOf(service, versions.get(key) ?? 0),
+    }));
+    const problems = outcomes.filter(({ outcome }) => typeof outcome === 'string');
+    if (problems.length > 0 || outcomes.every(({ outcome }) => outcome === null)) {
+      const services = await Promise.all(
+        project.services.map(async ({ key, service }) => ({
+          key,
+          service: await withAddress(client, service),
+        })),
+      );
+      await printProject(cli, { ...project, services });
+      for (const { key, outcome } of problems)
+        await cli.note(printable(`muster: ${key}: ${outcome}`));
+      if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
+      return problems.length === 0 ? 0 : 1;
+    }
+    await delay(pollMs);
+  }
+}
+
+export async function startProject(cli: Cli, [id = '']: Arguments): Promise<number> {
+  const client = await cli.client();
+  return await showUntilReady(
+    cli,
+    client,
+    await client.request('POST /projects/:id/start', { id }),
+  );
+}
+
+/** Stops a project, and waits for its replicas to end unless the project's node is offline. */
+async function stop(client: MusterClient, id: string): Promise<ProjectView> {
+  let project = await client.request('POST /projects/:id/stop', { id });
+  for (;;) {
+    const active = project.services
+      .flatMap(({ service }) => (service.state === 'stopped' ? (service.tasks ?? []) : []))
+      .filter((task) => task.state !== 'completed' && task.state !== 'failed');
+    if (active.length === 0) return project;
+    const online = (await client.all('GET /nodes')).filter((node) => node.state === 'online');
+    if (!active.some(({ node }) => node === null || online.some(({ name }) => name === node)))
+      return project;
+    await delay(pollMs);
+    project = await client.request('GET /projects/:id', { id });
+  }
+}
+
+export async function stopProject(cli: Cli, [id = '']: Arguments): Promise<void> {
+  await printProject(cli, await stop(await cli.client(), id));
+}
+
+export async function removeProject(
+  cli: Cli,
+  [id = '']: Arguments,
+  { yes, volumes: withData = false }: { readonly yes?: boolean; readonly volumes?: boolean },
+): Promise<number> {
+  const client = await cli.client();
+  const { services, volumes } = await client.request('GET /projects/:id', { id });
+  const data = listed(volumes.flatMap(({ name, is_copy }) => (is_copy ? [] : name)));
+  const deletion = withData && data !== null ? `, and delete the data in ${data}` : '';
+  const question = `Permanently remove the project ${id} and its ${services.length} services${deletion}?`;
+  if (!yes && !(await confirm(cli, question, true))) return 1;
+  await stop(client, id);
+  const removed = await client.request('DELETE /projects/:id', { id });
+  for (const { name, is_copy } of removed.volumes) {
+    if (is_copy) await deleteCopy(client, name);
+    else if (withData) await client.request('DELETE /volumes/:id', { id: name });
+  }
+  await cli.showOne(projectView, {
+    ...removed,
+    volumes: withData ? [] : removed.volumes.filter(({ is_copy }) => !is_copy),
+  });
+  if (!withData && data !== null)
+    await cli.note(`The volumes remain. To delete one, run: muster volumes remove NAME`);
+  return 0;
+}
+
+/** Deletes the copy of a directory, unless a service or its previous version still uses it. */
+export async function deleteCopy(client: MusterClient, name: string): Promise<void> {
+  await client.request('DELETE /volumes/:id', { id: name }).catch(() => undefined);
+}
+
+export async function projectLogs(
+  cli: Cli,
+  [id = '', ...keys]: Arguments,
+  { follow = false }: { readonly follow?: boolean },
+): Promise<void> {
+  const client = await cli.client();
+  await printReplicaLogs(cli, client, follow, async () => {
+    const { services } = await client.request('GET /projects/:id', { id });
+    const unknown = keys.find((wanted) => !services.some(({ key }) => key === wanted));
+    if (unknown !== undefined) {
+      throw new MusterError('NOT_FOUND', `the project ${id} has no service ${unknown}`, {
+        details: `its services: ${listed(services.map(({ key }) => key))}`,
+      });
+    }
+    const chosen = services.filter(({ key }) => keys.length === 0 || keys.includes(key));
+    const width = Math.max(...chosen.map(({ key }) => key.length));
+    return chosen.flatMap(({ key, service: { tasks = [], replicas } }) =>
+      tasks.map((task) => ({
+        ...task,
+        label: `${key.padEnd(width)}${replicas > 1 ? ` ${task.node}` : ''} | `,
+      })),
+    );
+  });
+}

@@ -1,0 +1,498 @@
+/** Plans the deployment of a Compose project against the current state of the cluster. */
+import { createHash } from 'node:crypto';
+import { Readable } from 'node:stream';
+import { isDeepStrictEqual } from 'node:util';
+import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
+import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
+import { gatewayLimits } from '../../../gateway/limits.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import {
+  type AuthenticatedCaller,
+  requireRole,
+  userOf,
+} from '../../../platform/http/api/caller.ts';
+import type { Input } from '../../../platform/http/api/endpoint.ts';
+import {
+  type AuditedCommit,
+  checkOwnerQuota,
+} from '../../../platform/store/controller/collection.ts';
+import { parseNodeSelector } from '../../../tasks/model/placement/selector.ts';
+import type { TaskSpec } from '../../../tasks/model/spec.ts';
+import { mountedVolumesOf, volumesOf, writesToShare } from '../../../tasks/model/storage-spec.ts';
+import type { ProjectBatch } from '../../controller/operations.ts';
+import { serviceLimits } from '../../limits.ts';
+import { type ServiceRecord, usesSecret, withNewVersion } from '../../model/service.ts';
+import type { projects as endpoints, ProjectPlanView } from '../api.ts';
+import { resolvePath } from '../model/loader/paths.ts';
+import type { Value } from '../model/loader/value.ts';
+import { type Permission, type Placement, placeProject } from '../model/placement.ts';
+import { type ComposeProject, isSameProject, type ProjectMember } from '../model/project.ts';
+import { invalidProject, missingPermissions } from '../model/refusal.ts';
+import type { Scope } from '../model/translate/draft.ts';
+import { translateProject } from '../model/translate/translate.ts';
+import { checkProjectDirectory, checkSecretProject, volumeNamesOf } from './conflicts.ts';
+import type { ProjectDeps } from './project-deps.ts';
+
+type Request = Input<typeof endpoints.deploy>;
+type Placed = Placement['services'][number];
+
+/** The project directory of a pasted file. No project name can be derived from it. */
+const unnamedDirectory = '/_';
+/** Gateways redirect plain HTTP on this port. */
+const httpPort = 80;
+
+const hash = (text: string) => createHash('sha256').update(text).digest('hex');
+
+/** One request to plan or deploy a project. */
+export class Deployment {
+  readonly #deps: ProjectDeps;
+  readonly #request: Request;
+  readonly #caller: AuthenticatedCaller;
+  readonly #scope: Scope;
+  readonly #project: ComposeProject;
+  readonly #placement: Placement;
+  readonly #permissions: Permission[] = [];
+
+  constructor(deps: ProjectDeps, request: Request, caller: AuthenticatedCaller) {
+    this.#deps = deps;
+    this.#request = request;
+    this.#caller = caller;
+    const directory = resolvePath('/', request.directory ?? unnamedDirectory);
+    const byPath = <Entry>(entries: Readonly<Record<string, Entry>> = {}) =>
+      new Map(
+        Object.entries(entries).map(([path, entry]) => [resolvePath(directory, path), entry]),
+      );
+    const [files, paths] = [byPath(request.files), byPath(request.paths)];
+    const variables = new Map(Object.entries(request.environment ?? {}));
+    const source = {
+      directory,
+      read: (path: string) => files.get(path),
+      describe: (path: string) => paths.get(path),
+      variable: (name: string) => variables.get(name),
+    };
+    const {
+      name,
+      compose_files = ['compose.yaml'],
+      env_files: envFiles,
+      profiles,
+      services,
+    } = request;
+    this.#scope = translateProject(source, {
+      files: compose_files,
+      name,
+      envFiles,
+      profiles,
+      services,
+    });
+    const { project } = this.#scope;
+    this.#project = { name: project.name, ...(project.isNameDerived && { directory }) };
+    this.#placement = this.#place();
+    this.#permissions.push(...this.#privileges(), ...this.#placement.permissions);
+  }
+
+  /** Returns the plan. Rejects only if the caller may not change the project. */
+  async plan(): Promise<ProjectPlanView> {
+    this.#checkOwner();
+    // Without a valid project, the checks of its services would report only consequences.
+    if (this.#scope.project.diagnostics.problems.length > 0) return this.#view([]);
+    return this.#view((await this.#prepare(true))().map(({ service }) => service));
+  }
+
+  /** Stores the project, and returns the plan that was applied. */
+  async apply(commit: AuditedCommit): Promise<ProjectPlanView> {
+    const { services, secrets, files, clock } = this.#deps;
+    this.#throwIfRefused(await this.plan());
+    this.#checkUploads();
+    for (const { text } of [...this.#scope.drafts.values()].flatMap((draft) => draft.inlineFiles)) {
+      await files.storeBlob(this.#caller, hash(text), Readable.from([Buffer.from(text)]));
+    }
+    const finish = await this.#prepare(false);
+    // Nothing is awaited from here until the commit, so the checks still hold when it is applied.
+    this.#checkOwner();
+    const prepared = finish();
+    const saved = prepared.map(({ service }) => service);
+    const plan = this.#view(saved);
+    this.#throwIfRefused(plan);
+    const { name } = this.#project;
+    const known = services.findProject(name);
+    const owner = known?.owner ?? this.#caller.principal.actor;
+    if (known === undefined)
+      checkOwnerQuota('projects', services.projects, owner, gatewayLimits.servicesMax);
+    const values = [...this.#scope.secrets].filter(
+      ([secret, value]) => !secrets.holds(secret, value),
+    );
+    const secretSteps = values.map(
+      ([secret, value]) =>
+        secrets.prepare(
+          { name: secret, owner: secrets.find(secret)?.owner ?? this.#caller.principal.actor },
+          value,
+        ).step,
+    );
+    const union = (earlier: readonly string[] = [], added: Iterable<string>) => [
+      ...new Set([...earlier, ...added]),
+    ];
+    const existing = (names: readonly string[] = []) =>
+      names.filter((one) => this.#deps.volumes.find(one));
+    const own = saved
+      .flatMap(volumeNamesOf)
+      .filter((volume) => !this.#scope.externalVolumes.has(volume));
+    const project = {
+      ...this.#project,
+      owner,
+      createdAt: known?.createdAt ?? clock.wallNow(),
+      deployedAt: clock.wallNow(),
+      nodeId: this.#placement.node?.id ?? known?.nodeId ?? null,
+      secrets: union(
+        known?.secrets.filter((one) => secrets.find(one)),
+        this.#scope.secrets.keys(),
+      ),
+      volumes: union(existing(known?.volumes), own),
+      copies: union(
+        existing(known?.copies),
+        this.#placement.services.flatMap(({ copies }) => copies),
+      ),
+    };
+    const related = [...secretSteps, ...prepared.flatMap((one) => one.related)];
+    const changes = { saved, removed: this.#obsolete(), related };
+    await services.saveProject(name, project, changes, commit.withAuditFields({ subject: name }));
+    return plan;
+  }
+
+  #throwIfRefused({ problems, permissions }: ProjectPlanView): void {
+    if (problems.length > 0) throw invalidProject(problems);
+    if (permissions.length > 0) throw missingPermissions(permissions);
+  }
+
+  #checkOwner(): void {
+    const { services, tasks } = this.#deps;
+    const { name } = this.#project;
+    const known = services.findProject(name);
+    for (const owned of [...(known ? [known] : []), ...services.inProject(name)]) {
+      if (!tasks.isOwner(this.#caller, owned)) requireRole(this.#caller, 'operator');
+      tasks.checkNoDisclosure(
+        this.#caller,
+        owned,
+        `the project ${name}`,
+        'choose another name with --project',
+      );
+    }
+    if (this.#request.adopt) return;
+    this.#attempt(this.#scope.project.root, () => checkProjectDirectory(known, this.#project));
+  }
+
+  #checkUploads(): void {
+    const { source } = this.#scope;
+    const missing = this.#placement.services
+      .flatMap(({ uploads }) => uploads)
+      .find((path) => !source.describe(path)?.files);
+    if (missing === undefined) return;
+    throw new MusterError('INVALID_ARGUMENT', `the content of ${missing} has not been uploaded`, {
+      suggestion: 'upload the paths that the plan lists in `uploads`, and deploy again',
+    });
+  }
+
+  #place(): Placement {
+    const { services, volumes, queue, ownerOf } = this.#deps;
+    const { project, drafts, volumeKeys, externalVolumes } = this.#scope;
+    const { node: selector, build_contexts: contexts = {}, allow_untrusted } = this.#request;
+    const selectorProblem = selector === undefined ? null : parseNodeSelector(selector).problem;
+    if (selectorProblem !== null)
+      throw new MusterError('INVALID_ARGUMENT', 'the node selector is not valid', {
+        details: selectorProblem,
+      });
+    if (drafts.size === 0) return { node: null, services: [], permissions: [] };
+    for (const [name, at] of externalVolumes) {
+      if (volumes.find(name) === undefined)
+        at.note(`the external volume ${name} does not exist yet, so it starts empty`);
+    }
+    const nodes = [...queue.dispatcher.nodes()].filter(({ removed }) => !removed);
+    const current = services.inProject(project.name).flatMap(({ spec }) => volumesOf(spec));
+    const known = services.findProject(project.name);
+    return placeProject(this.#scope, {
+      nodes: nodes.filter(({ online }) => online),
+      owner: ownerOf(this.#caller.principal.actor),
+      currentNodeId: known?.nodeId ?? null,
+      isTied:
+        selector === undefined &&
+        nodes.some(({ id }) => id === known?.nodeId) &&
+        // The scheduler knows where volumes are, but not which node's directories hold the data.
+        services
+          .inProject(project.name)
+          .some(({ member, spec }) => member?.isColocated && writesToShare(spec, 'local')),
+      selector,
+      adjust: (spec) => (allow_untrusted ? { ...spec, allow_untrusted } : spec),
+      surroundings: {
+        hash,
+        gatewayPorts: new Set([
+          httpPort,
+          443,
+          ...nodes.flatMap(({ registration }) => registration?.gateway_port ?? []),
+        ]),
+        buildContext: (key) => (Object.hasOwn(contexts, key) ? contexts[key] : undefined),
+        existingSeed(name) {
+          const volume = volumes.find(name);
+          if (volume === undefined || volume.isUnused === true) return undefined;
+          return current.find((mount) => mount.name === name)?.seed ?? [];
+        },
+        // Earlier versions of Muster did not prefix the volumes of a project.
+        volumeName: (name) => {
+          const earlier = volumes.find(volumeKeys.get(name) ?? '');
+          const isOwn =
+            earlier?.project !== undefined && isSameProject(this.#project, earlier.project);
+          return isOwn && volumes.find(name) === undefined ? earlier.name : name;
+        },
+      },
+    });
+  }
+
+  #privileges(): Permission[] {
+    const uses = this.#placement.services.flatMap(({ draft, spec }) => {
+      const reasons = privilegedReasons(spec);
+      return reasons.length === 0 ? [] : `${draft.key} (${reasons.join(', ')})`;
+    });
+    if (uses.length === 0) return [];
+    const reason = `power over the host is requested by ${uses.join(', ')}`;
+    const flag = { reason, node: null, command: 'muster deploy --allow-privileged' };
+    const isAdmin = hasRole(this.#caller.principal.role, 'admin');
+    return [
+      ...(this.#request.allow_privileged ? [] : [flag]),
+      ...(isAdmin ? [] : [this.#roleGrant('privileged services require the admin role', 'admin')]),
+    ];
+  }
+
+  #roleGrant(reason: string, role: ApiRole): Permission {
+    const user = userOf(this.#caller);
+    const command =
+      user === null
+        ? `muster keys create --name deploy --role ${role}`
+        : `muster users role ${user} ${role}`;
+    return { reason: `${reason}, which an admin can grant`, node: null, command };
+  }
+
+  /** Records the error of a check as a problem at the given value, or as a missing permission. */
+  #report(at: Value, error: unknown): undefined {
+    if (
+      !(error instanceof MusterError) ||
+      error.code === 'INTERNAL' ||
+      error.code === 'UNAVAILABLE'
+    )
+      throw error;
+    const { code, message, details, suggestion } = error;
+    if (code !== 'PERMISSION_DENIED')
+      return at.problem([message, details, suggestion].filter(Boolean).join('; '));
+    const role = /admin role|role admin/.test(`${message} ${details}`) ? 'admin' : 'operator';
+    const permission = this.#roleGrant(
+      `${at.at.key}: ${message}. This needs the ${role} role`,
+      role,
+    );
+    if (!this.#permissions.some(({ command }) => command === permission.command))
+      this.#permissions.push(permission);
+    return undefined;
+  }
+
+  #attempt<Result>(at: Value, check: () => Result): Result | undefined {
+    try {
+      return check();
+    } catch (error) {
+      return this.#report(at, error);
+    }
+  }
+
+  /** The project's services that the file no longer defines, or that it now gives another name. */
+  #obsolete(): readonly ServiceRecord[] {
+    const { project, drafts } = this.#scope;
+    const defined = project.root.get('services')?.entries();
+    const names = new Set([...drafts.values()].map(({ name }) => name));
+    return this.#deps.services
+      .inProject(project.name)
+      .filter(({ name, member, project: owner }) => {
+        const key = member?.key ?? name;
+        const isOwn = this.#request.adopt === true || isSameProject(this.#project, owner);
+        return isOwn && !names.has(name) && (drafts.has(key) || !defined?.has(key));
+      });
+  }
+
+  /** Validates the services. See `ServiceOperations.prepare` for the two phases. */
+  async #prepare(isPlanOnly: boolean) {
+    const { operations, services, secrets } = this.#deps;
+    const { drafts, externalVolumes } = this.#scope;
+    const records: ServiceRecord[] = [];
+    const batch: ProjectBatch = {
+      project: this.#project,
+      isPlanOnly,
+      externalVolumes: new Set(externalVolumes.keys()),
+      isNewSecret: (name) => this.#scope.secrets.has(name) && secrets.find(name) === undefined,
+      otherServices: () => {
+        const replaced = new Set([...drafts.values(), ...this.#obsolete()].map(({ name }) => name));
+        return [...services.all.filter(({ name }) => !replaced.has(name)), ...records];
+      },
+    };
+    const finishers = await Promise.all(
+      this.#placement.services.map(({ draft, spec }) => {
+        const { name, replicas, options } = draft;
+        const count = replicas === 'each' ? { each_node: true } : { replicas, each_node: false };
+        // The plan explains better than the scheduler why no node fits.
+        const checked: TaskSpec = isPlanOnly ? { ...spec, queue_if_unsatisfiable: true } : spec;
+        const request = {
+          ...options,
+          ...count,
+          name,
+          spec: checked,
+          adopt: this.#request.adopt ?? false,
+        };
+        return operations
+          .prepare(request, this.#caller, batch)
+          .catch((error: unknown) => this.#report(draft.at, error));
+      }),
+    );
+    return () => {
+      this.#checkSecrets();
+      const restarted = new Set<string>();
+      return this.#placement.services.flatMap((placed, at) => {
+        const { key, name, dependsOn } = placed.draft;
+        const prepared = this.#attempt(placed.draft.at, () => finishers[at]?.());
+        if (prepared === undefined) return [];
+        const known = services.find(name);
+        if (known === undefined) {
+          const { owner } = prepared.service;
+          this.#attempt(placed.draft.at, () =>
+            checkOwnerQuota('services', batch.otherServices(), owner, gatewayLimits.servicesMax),
+          );
+        }
+        const isSame = isPlanOnly
+          ? isDeepStrictEqual(known?.spec, placed.spec)
+          : known?.generation === prepared.service.generation;
+        const mustRestart =
+          dependsOn.some((one) => one.followsUpdates && restarted.has(one.name)) ||
+          [...this.#scope.secrets].some(
+            ([secret, value]) =>
+              known && usesSecret(known, secret) && !secrets.holds(secret, value),
+          );
+        if (!isSame || mustRestart) restarted.add(key);
+        const base =
+          isSame && isPlanOnly && known
+            ? { ...known, replicas: prepared.service.replicas }
+            : prepared.service;
+        const next =
+          isSame && mustRestart ? withNewVersion(base, base.spec, base.image ?? null) : base;
+        const service = { ...next, member: this.#memberOf(placed) };
+        records.push(service);
+        return { service, related: prepared.related };
+      });
+    };
+  }
+
+  #checkSecrets(): void {
+    const { services, secrets, tasks } = this.#deps;
+    const { root } = this.#scope.project;
+    const stored: { readonly owner: string }[] = [...secrets.all];
+    for (const name of this.#scope.secrets.keys()) {
+      const known = secrets.find(name);
+      this.#attempt(root.get('secrets') ?? root, () => {
+        if (known === undefined) {
+          const owner = this.#caller.principal.actor;
+          checkOwnerQuota('secrets', stored, owner, serviceLimits.secretsMax);
+          stored.push({ owner });
+          return;
+        }
+        if (!tasks.isOwner(this.#caller, known)) requireRole(this.#caller, 'operator');
+        tasks.checkNoDisclosure(
+          this.#caller,
+          known,
+          `the secret ${name}`,
+          'rename the secret in this file',
+        );
+        if (!this.#request.adopt) checkSecretProject(services.all, name, this.#project);
+      });
+    }
+  }
+
+  #memberOf({ draft, isColocated }: Placed): ProjectMember {
+    const { drafts } = this.#scope;
+    const dependants = [...drafts.values()]
+      .flatMap(({ dependsOn }) => dependsOn)
+      .filter(({ name }) => name === draft.key);
+    return {
+      key: draft.key,
+      dependsOn: draft.dependsOn.map(({ name, condition, isRequired }) => ({
+        name: drafts.get(name)?.name ?? name,
+        condition,
+        isRequired,
+      })),
+      isColocated,
+      isStopFirst: !draft.isStartFirst && draft.replicas === 1,
+      isOneOff: dependants.some(({ condition }) => condition === 'service_completed_successfully'),
+    };
+  }
+
+  /** @param records The services as they would be stored. Those that failed a check are missing. */
+  #view(records: readonly ServiceRecord[]): ProjectPlanView {
+    const { services } = this.#deps;
+    const { problems, notes } = this.#scope.project.diagnostics;
+    const permissions = [
+      ...Map.groupBy(this.#permissions, ({ node, command }) => `${node} ${command}`).values(),
+    ].flatMap((same) =>
+      same[0]
+        ? { ...same[0], reason: [...new Set(same.map(({ reason }) => reason))].join('; ') }
+        : [],
+    );
+    const planned = this.#placement.services.map(({ draft, spec, isColocated }) => {
+      const { key, name, replicas } = draft;
+      const [known, next] = [services.find(name), records.find((record) => record.name === name)];
+      const isKept = next?.generation === known?.generation && next?.replicas === known?.replicas;
+      const action =
+        known === undefined
+          ? ('create' as const)
+          : isKept
+            ? ('keep' as const)
+            : ('update' as const);
+      return {
+        key,
+        name,
+        action,
+        is_colocated: isColocated,
+        replicas: replicas === 'each' ? null : replicas,
+        ...summaryOf(spec),
+      };
+    });
+    const removed = (problems.length > 0 ? [] : this.#obsolete()).map(({ name, member, spec }) => ({
+      key: member?.key ?? name,
+      name,
+      action: 'remove' as const,
+      is_colocated: member?.isColocated ?? false,
+      replicas: 0,
+      ...summaryOf(spec),
+    }));
+    return {
+      name: this.#project.name,
+      verdict:
+        problems.length > 0
+          ? 'invalid'
+          : permissions.length > 0
+            ? 'needs_permissions'
+            : 'deployable',
+      node: this.#placement.node?.name ?? null,
+      services: [...planned, ...removed],
+      problems,
+      notes,
+      permissions,
+      uploads: [...new Set(this.#placement.services.flatMap(({ uploads }) => uploads))],
+    };
+  }
+}
+
+function summaryOf(spec: TaskSpec) {
+  const ports = Object.values(spec.ports ?? {}).flatMap(
+    ({ publish, publish_address, number, protocol }) =>
+      publish === undefined
+        ? []
+        : `${publish_address ? `${publish_address}:` : ''}${publish}:${number}${protocol === 'udp' ? '/udp' : ''}`,
+  );
+  return {
+    image: spec.build ? null : (spec.image ?? null),
+    is_built: spec.build !== undefined,
+    restart: spec.restart ?? 'always',
+    ports,
+    volumes: mountedVolumesOf(spec),
+  };
+}

@@ -1,0 +1,22 @@
+/** The parts of the controller that projects use. */
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { FileOperations } from '../../../tasks/controller/files.ts';
+import type { DispatcherView } from '../../../tasks/controller/reconciler.ts';
+import type { TaskOperations } from '../../../tasks/controller/tasks.ts';
+import type { OwnerOf } from '../../../tasks/model/scheduler/active-task.ts';
+import type { ServiceOperations } from '../../controller/operations.ts';
+import type { Services } from '../../controller/services.ts';
+import type { Secrets } from '../../secrets/controller.ts';
+import type { Volumes } from '../../volumes/controller.ts';
+
+export interface ProjectDeps {
+  readonly clock: Clock;
+  readonly services: Services;
+  readonly operations: ServiceOperations;
+  readonly secrets: Secrets;
+  readonly volumes: Pick<Volumes, 'find'>;
+  readonly tasks: TaskOperations;
+  readonly files: Pick<FileOperations, 'storeBlob'>;
+  readonly queue: { readonly dispatcher: DispatcherView };
+  readonly ownerOf: OwnerOf;
+}

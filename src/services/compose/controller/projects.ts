@@ -1,0 +1,144 @@
+/** Handlers for the project endpoints. */
+import type { Call } from '../../../accounts/controller/audit.ts';
+import { hasRole } from '../../../accounts/model/roles.ts';
+import { compareNames } from '../../../lib/compare-names.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
+import { noSuch } from '../../../platform/store/controller/collection.ts';
+import type { ServiceRecord, ServiceState } from '../../model/service.ts';
+import type { projects as endpoints, ProjectView } from '../api.ts';
+import type { ProjectRecord } from '../model/project.ts';
+import type { ProjectDeps } from './project-deps.ts';
+
+/** A project has the first of these states that any of its services has. */
+const statesByUrgency: readonly ServiceState[] = [
+  'failed',
+  'failing',
+  'updating',
+  'starting',
+  'running',
+  'sleeping',
+  'stopped',
+  'completed',
+];
+
+export class ProjectOperations {
+  readonly #deps: ProjectDeps;
+
+  constructor(deps: ProjectDeps) {
+    this.#deps = deps;
+  }
+
+  readonly endpoints: Operations<typeof endpoints, Call> = {
+    list: async (page) => {
+      const { items, total } = pageOf(
+        this.#deps.services.projects.toSorted((a, b) => compareNames(a.name, b.name)),
+        page,
+      );
+      return { total, items: await Promise.all(items.map((project) => this.#view(project))) };
+    },
+    show: ({ id }) => this.#view(this.#find(id)),
+    // The YAML parser is loaded on first use, because most controllers never need it.
+    plan: async (request, { caller }) => {
+      const { Deployment } = await import('./deployment.ts');
+      return await new Deployment(this.#deps, request, caller).plan();
+    },
+    deploy: async (request, { caller, commit }) => {
+      const { Deployment } = await import('./deployment.ts');
+      const plan = await new Deployment(this.#deps, request, caller).apply(commit);
+      return { plan, project: await this.#view(this.#find(plan.name)) };
+    },
+    stop: ({ id }, call) =>
+      this.#change(id, call, (service) => ({ ...service, isStopped: true, isAsleep: false })),
+    start: ({ id }, call) =>
+      this.#change(id, call, (service) => {
+        this.#deps.operations.checkStart(call.caller, service);
+        return { ...service, isStopped: false, exits: [] };
+      }),
+    remove: async ({ id }, { caller, commit }) => {
+      const { services, secrets } = this.#deps;
+      const project = this.#findAuthorised(caller, id);
+      const removed = services.inProject(id);
+      const names = new Set(removed.map(({ name }) => name));
+      const unused = project.secrets.filter((name) => {
+        const secret = secrets.find(name);
+        return (
+          secret !== undefined &&
+          this.#mayChange(caller, secret) &&
+          secrets.usersOf(name).every((user) => names.has(user))
+        );
+      });
+      const related = unused.map((name) => secrets.deletion(name));
+      await services.saveProject(id, null, { removed, related }, commit);
+      return await this.#view(
+        project,
+        removed.map((service) => ({ ...service, isStopped: true })),
+      );
+    },
+  };
+
+  async #change(
+    id: string,
+    { caller, commit }: Call,
+    change: (service: ServiceRecord) => ServiceRecord,
+  ): Promise<ProjectView> {
+    const { services } = this.#deps;
+    const project = this.#findAuthorised(caller, id);
+    await services.saveProject(id, project, { saved: services.inProject(id).map(change) }, commit);
+    return await this.#view(project);
+  }
+
+  #find(name: string): ProjectRecord {
+    const { services } = this.#deps;
+    const project = services.findProject(name);
+    if (project !== undefined) return project;
+    throw noSuch(
+      'project',
+      name,
+      services.projects.map((one) => one.name),
+    );
+  }
+
+  #mayChange(
+    caller: AuthenticatedCaller,
+    owned: Pick<ProjectRecord, 'owner' | 'createdAt'>,
+  ): boolean {
+    return this.#deps.tasks.isOwner(caller, owned) || hasRole(caller.principal.role, 'operator');
+  }
+
+  /** An operator may have added services of their own to the project, so each one is checked. */
+  #findAuthorised(caller: AuthenticatedCaller, name: string): ProjectRecord {
+    const project = this.#find(name);
+    const parts = [project, ...this.#deps.services.inProject(name)];
+    if (!parts.every((part) => this.#deps.tasks.isOwner(caller, part)))
+      requireRole(caller, 'operator');
+    return project;
+  }
+
+  async #view(
+    project: ProjectRecord,
+    records = this.#deps.services.inProject(project.name),
+  ): Promise<ProjectView> {
+    const { operations, volumes, secrets, queue } = this.#deps;
+    const { name, owner, nodeId, copies } = project;
+    const views = await operations.detailedViews(records);
+    return {
+      name,
+      state:
+        statesByUrgency.find((state) => views.some((view) => view.state === state)) ?? 'stopped',
+      node: queue.dispatcher.node(nodeId ?? '')?.name ?? null,
+      owner,
+      services: views.map((service, at) => ({
+        key: records[at]?.member?.key ?? service.name,
+        service,
+      })),
+      volumes: project.volumes
+        .filter((volume) => volumes.find(volume)?.project?.name === name)
+        .map((volume) => ({ name: volume, is_copy: copies.includes(volume) })),
+      secrets: project.secrets.filter((secret) => secrets.find(secret) !== undefined),
+      created_at: isoTime(project.createdAt),
+      deployed_at: isoTime(project.deployedAt),
+    };
+  }
+}

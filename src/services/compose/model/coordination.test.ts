@@ -1,0 +1,119 @@
+/** Tests the order in which the services of a project start, stop and roll back. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { GroupMember, ServiceRecord } from '../../model/service.ts';
+import { coordinate, mayRollBack, unmetDependency } from './coordination.ts';
+import type { Dependency } from './project.ts';
+
+const member = { key: 'app', dependsOn: [], isColocated: true, isStopFirst: true, isOneOff: false };
+const service = (fields: Partial<ServiceRecord> = {}): ServiceRecord => ({
+  ...{
+    id: '1',
+    name: 'app',
+    owner: 'local',
+    createdAt: 0,
+    replicas: 1,
+    spec: { command: [] },
+    member,
+  },
+  ...{
+    generation: 2,
+    lastGeneration: 2,
+    isStopped: false,
+    isProven: false,
+    earlier: [],
+    failure: null,
+  },
+  ...fields,
+});
+const replica = (fields: Partial<GroupMember> = {}): GroupMember => ({
+  ...{
+    taskId: 'a',
+    generation: 2,
+    state: 'running',
+    isReady: true,
+    isStopping: false,
+    mustMove: false,
+  },
+  ...{ failures: 0, reason: null, slot: null, ageMs: 0 },
+  ...fields,
+});
+const exit = (problem: string | null) => ({
+  exits: [{ taskId: 'a', nodeId: null, slot: null, problem }],
+});
+
+test('each condition waits for the current version of the dependency', () => {
+  const reason = (
+    condition: Dependency['condition'],
+    members: readonly GroupMember[],
+    fields: Partial<ServiceRecord> = {},
+    isRequired = true,
+  ) =>
+    unmetDependency(
+      service({ member: { ...member, dependsOn: [{ name: 'db', condition, isRequired }] } }),
+      () => ({ service: service(fields), members }),
+    );
+  assert.equal(
+    reason('service_started', [replica({ state: 'assigned' })]),
+    'waiting for db to start',
+  );
+  assert.equal(reason('service_started', [replica({ isReady: false })]), null);
+  assert.match(reason('service_healthy', [replica({ isReady: false })]) ?? '', /^waiting/);
+  assert.match(reason('service_healthy', [replica({ generation: 1 })]) ?? '', /^waiting/);
+  assert.equal(reason('service_healthy', [replica()]), null);
+  assert.match(reason('service_completed_successfully', [replica()]) ?? '', /^waiting/);
+  assert.equal(reason('service_completed_successfully', [], exit(null)), null);
+  assert.match(
+    reason('service_completed_successfully', [], exit('exit 1')) ?? '',
+    /^blocked.*failed/,
+  );
+  assert.equal(reason('service_completed_successfully', [], exit('exit 1'), false), null);
+});
+
+const calm = { isWaiting: false, wasLost: () => false, hasStoppingDependants: () => false };
+
+test('an update stops the old replica first, but only once the dependencies are met', () => {
+  const old = replica({ generation: 1 });
+  assert.deepEqual(coordinate(service(), [old], [], { ...calm, isWaiting: true }), {
+    mayStart: false,
+    stop: [],
+  });
+  assert.deepEqual(coordinate(service(), [old], [], calm), { mayStart: false, stop: ['a'] });
+  assert.equal(coordinate(service(), [{ ...old, isStopping: true }], [], calm).mayStart, false);
+  assert.equal(coordinate(service(), [], [], calm).mayStart, true);
+});
+
+test('a replica that was lost with its node does not start ahead of its dependencies', () => {
+  const steps = coordinate(service(), [replica({ state: 'queued' })], [], {
+    ...calm,
+    isWaiting: true,
+    wasLost: () => true,
+  });
+  assert.deepEqual(steps, { mayStart: false, stop: ['a'] });
+});
+
+test('only a writer to a shared file system waits for its replica on a silent node', () => {
+  const silent = [replica({ isStopping: true, isUnreachable: true })];
+  const spec = { command: [], mounts: [{ source: 'nas/db', target: '/db', writable: true }] };
+  assert.equal(coordinate(service(), silent, [], calm).mayStart, true);
+  assert.equal(coordinate(service({ spec }), silent, [], calm).mayStart, false);
+});
+
+test('a service stops after its dependants', () => {
+  const stopped = service({ isStopped: true });
+  assert.deepEqual(
+    coordinate(stopped, [replica()], ['a'], { ...calm, hasStoppingDependants: () => true }).stop,
+    [],
+  );
+  assert.deepEqual(coordinate(stopped, [replica()], ['a'], calm).stop, ['a']);
+});
+
+test('a service with data is never rolled back automatically', () => {
+  const broken = [replica({ isReady: false, isUnhealthy: true })];
+  assert.equal(mayRollBack(service(), broken), true);
+  assert.equal(mayRollBack(service(), [replica({ isReady: false, failures: 1 })]), false);
+  assert.equal(
+    mayRollBack(service({ spec: { command: [], volumes: { data: '/data' } } }), broken),
+    false,
+  );
+});

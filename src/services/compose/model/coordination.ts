@@ -1,0 +1,134 @@
+/** Orders the starts and stops of the services of a project. */
+import type { TaskSpec } from '../../../tasks/model/spec.ts';
+import {
+  hostMountsOf,
+  writesToShare,
+  writtenVolumesOf,
+} from '../../../tasks/model/storage-spec.ts';
+import type { GroupMember, ServiceRecord } from '../../model/service.ts';
+import type { Dependency } from './project.ts';
+
+interface Observed {
+  readonly service: ServiceRecord;
+  readonly members: readonly GroupMember[];
+}
+
+/** Describes the first dependency that keeps the service from starting, or returns null. */
+export function unmetDependency(
+  { member }: ServiceRecord,
+  find: (name: string) => Observed | undefined,
+): string | null {
+  for (const dependency of member?.dependsOn ?? []) {
+    const { name, condition, isRequired } = dependency;
+    const other = find(name);
+    const obstacle = other === undefined ? 'does not exist' : obstacleTo(dependency, other);
+    if (obstacle === null || (obstacle !== '' && !isRequired)) continue;
+    const goal = goals[condition];
+    return obstacle === ''
+      ? `waiting for ${name} to ${goal}`
+      : `${blockedPrefix}${name} ${obstacle}`;
+  }
+  return null;
+}
+
+/** Starts the reason of a service that will not start until the user repairs a dependency. */
+export const blockedPrefix = 'blocked: the dependency ';
+
+const goals = {
+  service_started: 'start',
+  service_healthy: 'become healthy',
+  service_completed_successfully: 'complete',
+} as const;
+
+/** Returns null if the condition holds, an empty text if it may yet hold, and otherwise why it cannot. */
+function obstacleTo({ condition }: Dependency, { service, members }: Observed): string | null {
+  const { exits = [], generation, replicas, isStopped } = service;
+  // A service that is scaled to zero is left out of the project, as in Docker Compose.
+  if (replicas === 0 || service.isAsleep) return null;
+  const hasFailed = exits.some(({ problem }) => problem !== null);
+  const current = members.filter(
+    (one) =>
+      one.generation === generation && !one.isStopping && !one.mustMove && !one.isUnreachable,
+  );
+  const isMet = {
+    service_started: () =>
+      exits.length > 0 ||
+      current.some(({ state, failures }) => state === 'running' || failures > 0),
+    service_healthy: () => current.filter(({ isReady }) => isReady).length >= replicas,
+    service_completed_successfully: () =>
+      !hasFailed && exits.length >= replicas && current.length === 0,
+  }[condition]();
+  if (isMet) return null;
+  if (isStopped) return 'is stopped';
+  if (hasFailed) return 'has failed';
+  if (exits.length >= replicas && current.length === 0) return 'has exited';
+  return current.some(({ isUnhealthy }) => isUnhealthy) ? 'is unhealthy' : '';
+}
+
+/** Whether the spec uses data or devices that exist only on the node where it runs. */
+export function isTiedToNode(spec: TaskSpec): boolean {
+  const { volumes, container = {} } = spec;
+  const hasHostPath = hostMountsOf(spec).some(({ source }) => source.startsWith('/'));
+  return hasHostPath || (volumes ?? container.devices ?? container.host_paths) !== undefined;
+}
+
+/** Applications often exit until their database accepts connections, so a few restarts are normal. */
+export const toleratedRestarts = 3;
+
+/** Whether a failure of the service's new replicas should roll an update back now. */
+export function mayRollBack(
+  { member, spec, generation, exits = [] }: ServiceRecord,
+  members: readonly GroupMember[],
+): boolean {
+  if (member === undefined) return true;
+  // The new version may already have migrated the data, which the old one could then corrupt.
+  const hasData =
+    writtenVolumesOf(spec).length > 0 || hostMountsOf(spec).some(({ writable }) => writable);
+  if (member.isOneOff || hasData) return false;
+  const current = members.filter((one) => one.generation === generation);
+  return (
+    exits.length > 0 ||
+    current.some(({ isUnhealthy = false, failures }) => isUnhealthy || failures > toleratedRestarts)
+  );
+}
+
+interface Circumstances {
+  /** A dependency is not met. */
+  readonly isWaiting: boolean;
+  /** Whether the replica has lost an attempt with its node. */
+  wasLost(taskId: string): boolean;
+  hasStoppingDependants(): boolean;
+}
+
+/**
+ * Adjusts the steps of the reconciler for a service of a project.
+ * @param stop The replicas that the reconciler would stop.
+ */
+export function coordinate(
+  { member, generation, isStopped, isAsleep, replicas, spec }: ServiceRecord,
+  members: readonly GroupMember[],
+  stop: readonly string[],
+  { isWaiting, wasLost, hasStoppingDependants }: Circumstances,
+): { readonly mayStart: boolean; readonly stop: readonly string[] } {
+  if (isStopped || isAsleep || replicas === 0) {
+    return { mayStart: false, stop: hasStoppingDependants() ? [] : stop };
+  }
+  const live = members.filter(({ isStopping }) => !isStopping);
+  if (isWaiting) {
+    // Running replicas stay. The scheduler would place a lost one again at once, ahead of its
+    // dependencies, so it is cancelled and replaced later.
+    const isUnplaced = ({ state }: GroupMember) => state === 'queued' || state === 'pending';
+    const lost = live.filter((one) => isUnplaced(one) && wasLost(one.taskId));
+    return { mayStart: false, stop: lost.map(({ taskId }) => taskId) };
+  }
+  if (!member?.isStopFirst || replicas > 1) return { mayStart: true, stop };
+  const old = live.filter((one) => one.generation !== generation || one.mustMove);
+  // A replica on a silent node cannot confirm that it has stopped. Only exclusive work waits for its lease.
+  const mayStillRun = ({ isUnreachable }: GroupMember) =>
+    !isUnreachable || spec.on_disconnect === 'exclusive' || writesToShare(spec, 'named');
+  const leaving = [...old, ...members.filter(({ isStopping }) => isStopping)];
+  return {
+    mayStart: !leaving.some(mayStillRun),
+    stop: [...new Set([...stop, ...old.map(({ taskId }) => taskId)])],
+  };
+}

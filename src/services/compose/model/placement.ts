@@ -1,0 +1,181 @@
+/** Chooses the node of a project, and finds the permissions that its services lack there. */
+import { hostPathOf, isInside, missingShare } from '../../../cluster/lending/model/shares.ts';
+import { consentCommand } from '../../../drivers/container/model/privileges.ts';
+import { shellWords } from '../../../lib/command-text.ts';
+import type { Candidate } from '../../../tasks/model/placement/candidate.ts';
+import { demandOf, type TaskOwner } from '../../../tasks/model/placement/demand.ts';
+import { freeMemory, rules } from '../../../tasks/model/placement/rules.ts';
+import type { TaskSpec } from '../../../tasks/model/spec.ts';
+import { hostMountsOf } from '../../../tasks/model/storage-spec.ts';
+import { directoryOf } from './loader/paths.ts';
+import { type Completed, completeSpec, type Surroundings } from './specs.ts';
+import type { Draft, Scope } from './translate/draft.ts';
+
+/** Something that a deployment needs and that a person can grant. */
+export interface Permission {
+  readonly reason: string;
+  /** The node on which the command must be run, or null for any machine. */
+  readonly node: string | null;
+  readonly command: string;
+}
+
+export interface Cluster {
+  /** The nodes that are online. */
+  readonly nodes: readonly Candidate[];
+  readonly owner: TaskOwner;
+  /** The node on which the project runs now. */
+  readonly currentNodeId: string | null;
+  /** The colocated services must stay on the current node, which has their data. */
+  readonly isTied: boolean;
+  /** A node selector that all colocated services must match. */
+  readonly selector: string | undefined;
+  readonly surroundings: Omit<Surroundings, 'sharedAs'>;
+  /** Applies the deployment's flags to a spec. */
+  adjust(spec: TaskSpec): TaskSpec;
+}
+
+export interface Placement {
+  /** Null if no service is colocated, or if there is no node. */
+  readonly node: Candidate | null;
+  readonly services: readonly (Completed & { readonly isColocated: boolean })[];
+  readonly permissions: readonly Permission[];
+}
+
+const permanentRules = rules.filter(({ isPermanent }) => isPermanent);
+
+/** The source with which a node mounts a path. A shared file system goes by its name, for failover. */
+function sourceOn({ shares = {} }: Candidate, path: string): string | undefined {
+  if (missingShare(shares, { source: path }) !== undefined) return undefined;
+  const named = Object.entries(shares.named_directories ?? {}).find(([, directory]) =>
+    isInside(path, directory),
+  );
+  return named === undefined ? path : `${named[0]}${path.slice(named[1].length)}`;
+}
+
+/** How well a group of services fits one node. */
+function evaluate(
+  node: Candidate,
+  drafts: readonly Draft[],
+  scope: Scope,
+  cluster: Cluster,
+  selector = '',
+) {
+  const sharedAs = (path: string) => sourceOn(node, path);
+  const { shares = {} } = node;
+  const permissions: Permission[] = [];
+  const obstacles: { readonly draft: Draft; readonly text: string }[] = [];
+  const reserved = { milliCpus: 0, memoryBytes: 0, gpus: 0 };
+  const services = drafts.map((draft) => {
+    const completed = completeSpec(draft, scope, { ...cluster.surroundings, sharedAs });
+    const adjusted = cluster.adjust(completed.spec);
+    const where = `${adjusted.requirements?.node ?? ''} ${selector}`.trim();
+    const spec =
+      where === ''
+        ? adjusted
+        : { ...adjusted, requirements: { ...adjusted.requirements, node: where } };
+    const demand = demandOf(spec, null, cluster.owner);
+    const grant = (reason: string, command: string) =>
+      permissions.push({
+        reason: `${draft.key} ${reason}`,
+        node: node.name,
+        command,
+      });
+    for (const rule of permanentRules.filter((one) => !one.passes(node, demand))) {
+      if (rule.name === 'mounts') {
+        for (const { source, writable = false } of hostMountsOf(spec)) {
+          if (missingShare(shares, { source, writable }) === undefined) continue;
+          const path = hostPathOf(shares, source) ?? source;
+          const isFile = scope.source.describe(path)?.type === 'file';
+          const directory = isFile ? directoryOf(path) : path;
+          grant(
+            `${writable ? 'writes to' : 'reads'} ${source}`,
+            shellWords(['muster', 'share', directory, ...(writable ? ['--write'] : [])]),
+          );
+        }
+      } else if (rule.name === 'privileged') {
+        // A missing admin role is reported for the whole project.
+        if (!node.allowsPrivileged)
+          grant('needs the consent of the node’s owner to run privileged', consentCommand);
+      } else if (rule.name === 'isolation' && draft.build) {
+        obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
+      } else obstacles.push({ draft, text: rule.describe(node, demand) });
+    }
+    if (draft.replicas === 0) return { ...completed, spec };
+    reserved.milliCpus += demand.resources.milliCpus;
+    reserved.memoryBytes += demand.resources.memoryBytes;
+    if (demand.gpus?.memoryBytes === null) reserved.gpus += demand.gpus.count;
+    const { milliCpus, memoryBytes } = node.capacity;
+    if (
+      obstacles.length === 0 &&
+      (reserved.milliCpus > milliCpus || reserved.memoryBytes > memoryBytes)
+    ) {
+      obstacles.push({
+        draft,
+        text: 'together, the services reserve more CPUs or memory than the node has',
+      });
+    } else if (obstacles.length === 0 && reserved.gpus > node.gpus.count) {
+      obstacles.push({
+        draft,
+        text: 'the node has too few GPUs; to share one, set x-muster.gpu_memory',
+      });
+    }
+    return { ...completed, spec };
+  });
+  const directMounts = services.reduce((sum, { spec }) => sum + hostMountsOf(spec).length, 0);
+  // In order of importance; lower is better.
+  const costs = [
+    obstacles.length,
+    Number(node.draining || node.closedReason !== null),
+    Number(node.id !== cluster.currentNodeId),
+    permissions.length,
+    -directMounts,
+    -freeMemory(node),
+  ];
+  return { node, services, permissions, obstacles, costs };
+}
+
+function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector?: string) {
+  const [chosen] = cluster.nodes
+    .map((node) => evaluate(node, drafts, scope, cluster, selector))
+    .toSorted((a, b) => a.costs.map((cost, at) => cost - (b.costs[at] ?? 0)).find(Boolean) ?? 0);
+  if (chosen === undefined)
+    scope.project.root.problem(
+      `${cluster.isTied ? 'the node with the project’s data is offline' : 'no worker is online'}: see muster nodes list`,
+    );
+  for (const { draft, text } of chosen?.obstacles ?? []) {
+    draft.at.problem(
+      `no node can run the service. On the closest match, ${chosen?.node.name}: ${text}`,
+    );
+  }
+  for (const service of chosen?.services ?? []) service.report();
+  return chosen;
+}
+
+/** Places the services of a project. Problems and notes go to the project's diagnostics. */
+export function placeProject(scope: Scope, cluster: Cluster): Placement {
+  const drafts = [...scope.drafts.values()];
+  const sharesNetwork = ({ key, spec }: Draft) =>
+    spec.project_network?.share !== undefined ||
+    drafts.some((other) => other.spec.project_network?.share === key);
+  const maySpread = ({ replicas, constraints }: Draft) =>
+    replicas === 'each' || replicas > 1 || constraints.length > 0;
+  const apart = drafts.filter((draft) => maySpread(draft) && !sharesNetwork(draft));
+  const together = drafts.filter((draft) => !apart.includes(draft));
+  const nodes = cluster.nodes.filter(({ id }) => !cluster.isTied || id === cluster.currentNodeId);
+  const home =
+    together.length > 0
+      ? best(together, scope, { ...cluster, nodes }, cluster.selector)
+      : undefined;
+  const groups = [home, ...apart.map((draft) => best([draft], scope, cluster))].flatMap(
+    (group) => group ?? [],
+  );
+  const completed = groups.flatMap(({ services }) => services);
+  return {
+    node: home?.node ?? null,
+    services: drafts.flatMap((draft) => {
+      const service = completed.find((one) => one.draft === draft);
+      return service ? { ...service, isColocated: together.includes(draft) } : [];
+    }),
+    permissions: groups.flatMap(({ permissions }) => permissions),
+  };
+}

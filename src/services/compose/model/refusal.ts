@@ -1,0 +1,23 @@
+/** The errors for a project that cannot be deployed. */
+import { MusterError } from '../../../lib/errors.ts';
+import { type Diagnostic, describeDiagnostic } from './loader/value.ts';
+import type { Permission } from './placement.ts';
+
+export function invalidProject(problems: readonly Diagnostic[]): MusterError {
+  const count = problems.length === 1 ? '1 problem' : `${problems.length} problems`;
+  return new MusterError('INVALID_ARGUMENT', `the Compose project has ${count}`, {
+    details: problems.map(describeDiagnostic).join('\n  '),
+    suggestion: 'nothing was deployed; docs/reference/compose.md lists the supported keys',
+  });
+}
+
+export function describePermission({ reason, node, command }: Permission): string {
+  return `${reason}. ${node === null ? 'Run' : `On ${node}, run`}: ${command}`;
+}
+
+export function missingPermissions(permissions: readonly Permission[]): MusterError {
+  return new MusterError('PERMISSION_DENIED', 'the Compose project needs more permissions', {
+    details: permissions.map(describePermission).join('\n  '),
+    suggestion: 'nothing was deployed; grant them and deploy again',
+  });
+}

@@ -1,0 +1,239 @@
+/** Completes the specs of a translated project for one node, whose shares decide how binds are mounted. */
+import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
+import { findViolation } from '../../../lib/validate.ts';
+import { checkSpec } from '../../../tasks/model/check-spec.ts';
+import {
+  type FileMount,
+  type FileRef,
+  type HostMount,
+  TaskSpec,
+  type VolumeMount,
+} from '../../../tasks/model/spec.ts';
+import { pathWithin } from './loader/paths.ts';
+import { contextInput } from './translate/deploy.ts';
+import type { Bind, Draft, Scope } from './translate/draft.ts';
+import { pathVolumeName } from './translate/names.ts';
+
+export interface Surroundings {
+  /** Returns the source with which the node mounts a host path, or undefined if it does not share it. */
+  sharedAs(path: string): string | undefined;
+  /** The seed with which the project's services mount a volume that already exists, or else undefined. */
+  existingSeed(volume: string): readonly FileRef[] | undefined;
+  /** The name to use for a named volume. */
+  volumeName(name: string): string;
+  /** The uploaded build context of a service. */
+  buildContext(key: string): Pick<FileRef, 'sha256' | 'size_bytes'> | undefined;
+  hash(text: string): string;
+  /** The gateways listen on these TCP ports themselves. */
+  readonly gatewayPorts: ReadonlySet<number>;
+}
+
+export interface Completed {
+  readonly draft: Draft;
+  readonly spec: TaskSpec;
+  /** The local paths whose content the spec needs. */
+  readonly uploads: readonly string[];
+  /** The volumes that are read-only copies of directories. */
+  readonly copies: readonly string[];
+  /** Reports the notes and problems that apply if this spec is chosen. */
+  report(): void;
+}
+
+/** Stands for content that has not been uploaded yet. */
+const pendingHash = '0'.repeat(64);
+const pendingBlob = { sha256: pendingHash, size_bytes: 0 };
+
+/** For checking a project without a cluster. */
+export const noSurroundings: Surroundings = {
+  sharedAs: () => undefined,
+  existingSeed: () => undefined,
+  volumeName: (name) => name,
+  buildContext: () => undefined,
+  hash: () => pendingHash,
+  gatewayPorts: new Set(),
+};
+
+export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): Completed {
+  const { source, project } = scope;
+  const reports: (() => void)[] = [];
+  const uploads: string[] = [];
+  const copies: string[] = [];
+  const mounts: HostMount[] = [];
+  const volumes: VolumeMount[] = draft.volumes.map((mount) => ({
+    ...mount,
+    name: around.volumeName(mount.name),
+  }));
+  const files: FileMount[] = draft.inlineFiles.map(({ target, text, mode }) => {
+    return {
+      target,
+      sha256: around.hash(text),
+      size_bytes: new TextEncoder().encode(text).length,
+      mode,
+    };
+  });
+  const shown = (path: string) => {
+    const inside = pathWithin(source.directory, path);
+    return inside === undefined ? path : `./${inside}`;
+  };
+  const isCopiedDirectory = (bind: Bind) => {
+    const local = source.describe(bind.source);
+    const isCopied =
+      bind.access === 'copied' ||
+      (bind.access === 'either' && around.sharedAs(bind.source) === undefined);
+    return isCopied && local?.type !== 'file' && !local?.is_too_large;
+  };
+
+  function mountFromNode({ at, source: path, target, isReadOnly, mayCreate, access }: Bind): void {
+    const sharedAs = around.sharedAs(path);
+    mounts.push({
+      source: sharedAs ?? path,
+      target,
+      ...(!isReadOnly && { writable: true, ...(mayCreate && { create: true }) }),
+    });
+    if (access === 'shared') return;
+    const why =
+      sharedAs === undefined
+        ? 'is too large to copy, so the node must share it'
+        : 'is shared on the node, so it is mounted directly';
+    reports.push(() => at.note(`${shown(path)} ${why}`));
+  }
+
+  function mountFile({ at, source: path, target, isReadOnly, access, mode }: Bind): void {
+    const [file] = source.describe(path)?.files ?? [];
+    const { sha256, size_bytes } = file ?? pendingBlob;
+    const own = file?.mode ?? 0;
+    // The copy has another owner than the original, so every user must be able to read it.
+    files.push({ target, sha256, size_bytes, mode: mode ?? (own & 0o100 ? 0o555 : 0o444) });
+    uploads.push(path);
+    const warning = isReadOnly
+      ? ''
+      : ', read-only. If the service writes to it, share its directory with muster share --write';
+    if (access === 'either')
+      reports.push(() => at.note(`a copy of ${shown(path)} is mounted${warning}`));
+  }
+
+  /** Binds of the same directory, or of directories inside it, share one volume. */
+  function mountCopy({ at, source: path, target, isReadOnly }: Bind): void {
+    const all = [...scope.drafts.values()].flatMap(({ binds }) => binds).filter(isCopiedDirectory);
+    const [root = path] = all
+      .flatMap((other) => (pathWithin(other.source, path) === undefined ? [] : other.source))
+      .toSorted((a, b) => a.length - b.length);
+    const users = all.filter((other) => pathWithin(root, other.source) !== undefined);
+    const local = source.describe(root);
+    // A directory that no service writes to is configuration or content, so it follows every deployment.
+    const isSnapshot = local !== undefined && users.every((other) => other.isReadOnly);
+    const version = isSnapshot
+      ? `@${around.hash(JSON.stringify(local.files ?? [])).slice(0, 8)}`
+      : '';
+    const name = pathVolumeName(project.name, `${shown(root)}${version}`);
+    const existing = isSnapshot ? undefined : around.existingSeed(name);
+    const seed = existing ?? local?.files ?? [];
+    if (local !== undefined && existing === undefined) uploads.push(root);
+    if (isSnapshot) copies.push(name);
+    const subpath = pathWithin(root, path);
+    volumes.push({
+      name,
+      target,
+      no_copy: true,
+      ...(isReadOnly && { read_only: true }),
+      ...(subpath && { subpath }),
+      ...(seed.length > 0 && { seed: [...seed] }),
+    });
+    const content =
+      existing !== undefined
+        ? 'which keeps its data'
+        : local
+          ? 'filled from that directory'
+          : 'which starts empty';
+    const text = isSnapshot
+      ? 'so a copy is mounted, which each deployment renews'
+      : `so it becomes the volume ${name}, ${content}`;
+    reports.push(() => at.note(`${shown(path)} is not shared on the node, ${text}`));
+  }
+
+  for (const bind of draft.binds) {
+    const { access, source: path, mayCreate, at } = bind;
+    if (access === 'shared' || (access === 'either' && around.sharedAs(path) !== undefined))
+      mountFromNode(bind);
+    else if (source.describe(path)?.type === 'file' && !source.describe(path)?.is_too_large)
+      mountFile(bind);
+    else if (isCopiedDirectory(bind)) {
+      if (!mayCreate && !source.describe(path))
+        reports.push(() => at.note(`${shown(path)} does not exist`));
+      mountCopy(bind);
+    } else mountFromNode(bind);
+  }
+
+  const ports = Object.entries(draft.spec.ports ?? {}).map(([name, port]) => {
+    const { publish = 0, publish_address: address, ...rest } = port;
+    if (port.protocol === 'udp' || !around.gatewayPorts.has(publish)) return [name, port] as const;
+    const advice =
+      address === undefined
+        ? 'use the HTTPS URL of the service, or another host port'
+        : 'use another host port';
+    reports.push(() =>
+      draft.at
+        .get('ports')
+        ?.note(
+          `host port ${publish} is not published, because the gateway listens on it: ${advice}`,
+        ),
+    );
+    const isAlsoPublic = Object.values(draft.spec.ports ?? {}).some(
+      (other) => other !== port && other.number === port.number,
+    );
+    return [
+      name,
+      { ...rest, ...(address !== undefined && !isAlsoPublic && { private: true }) },
+    ] as const;
+  });
+  const selector = draft.constraints.join(' ');
+  const spec: TaskSpec = {
+    ...draft.spec,
+    name: draft.name,
+    lifetime: 'service',
+    ...(ports.length > 0 && { ports: Object.fromEntries(ports) }),
+    ...(volumes.length > 0 && { volumes }),
+    ...(mounts.length > 0 && { mounts }),
+    ...(files.length > 0 && { files }),
+    ...(draft.build && {
+      inputs: [{ path: contextInput, ...(around.buildContext(draft.key) ?? pendingBlob) }],
+    }),
+    ...(selector !== '' && { requirements: { ...draft.spec.requirements, node: selector } }),
+    ...(privilegedReasons({ ...draft.spec, allow_privileged: true }).length > 0 && {
+      allow_privileged: true,
+    }),
+  };
+  const report = () => {
+    for (const one of reports) one();
+    if (volumes.some((mount) => !mount.read_only) && draft.replicas !== 1 && draft.replicas !== 0)
+      draft.at.note('each replica gets volumes of its own');
+    if (spec.command.length > 0 || spec.image !== undefined) reportInvalidSpec(draft, spec);
+  };
+  return { draft, spec, uploads, copies, report };
+}
+
+/** The Compose keys of the spec fields that have another name. */
+const keysByField = new Map([
+  ['env', 'environment'],
+  ['mounts', 'volumes'],
+  ['files', 'volumes'],
+  ['host_paths', 'volumes'],
+  ['health', 'healthcheck'],
+  ['workdir', 'working_dir'],
+  ['project_network', 'networks'],
+  ['shm_bytes', 'shm_size'],
+]);
+
+/** Reports a violation of the rules for all specs at the key that caused it. */
+function reportInvalidSpec({ at }: Draft, spec: TaskSpec): void {
+  const violation = findViolation(TaskSpec, spec);
+  const error = violation ? undefined : checkSpec(spec);
+  if (!violation && !error) return;
+  const path = violation?.path.slice(1) ?? /the field (\S+)/.exec(error?.message ?? '')?.[1] ?? '';
+  const [field = ''] = path.replace(/^container\//, '').split('/');
+  const rule =
+    violation && `${violation.keyword} ${JSON.stringify(violation.schema[violation.keyword])}`;
+  (at.get(keysByField.get(field) ?? field) ?? at).problem(
+    error?.details ?? `the resulting spec field ${path} violates the rule ${rule}`,
+  );
+}

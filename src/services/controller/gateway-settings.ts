@@ -1,0 +1,110 @@
+/**
+ * Applies and validates the gateway settings of a service: sign-in, domains, idle timeout, sticky sessions.
+ */
+
+import { hasRole } from '../../accounts/model/roles.ts';
+import { isPrivateDomain, isWithin } from '../../cluster/pki/model/certificates.ts';
+import { gatewayLimits } from '../../gateway/limits.ts';
+import type { GatewaySettings } from '../../gateway/model/settings.ts';
+import { isDomainName } from '../../lib/domain-name.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Wire } from '../../lib/schema.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
+import { publicPortNames } from '../../tasks/model/port-spec.ts';
+import { isRoutedPort, publishedPortsOf } from '../model/published-ports.ts';
+import { gatewaySettingsOf, type ServiceRecord } from '../model/service.ts';
+
+/** Returns the service with the settings that the request names. The others keep their values. */
+export function withGatewaySettings(
+  service: ServiceRecord,
+  { sticky, auth, domains, idle_ms: idleMs }: Partial<Wire<typeof GatewaySettings>>,
+): ServiceRecord {
+  const current = gatewaySettingsOf(service);
+  const rule = auth && { ...auth, ...(auth.users && { users: [...auth.users] }) };
+  const gateway = {
+    sticky: sticky ?? current.sticky,
+    // The request type is read-only, and `rule` is a deep copy.
+    auth: rule === undefined ? current.auth : (rule as GatewaySettings['auth']),
+    domains: domains ? [...new Set(domains.map((one) => one.toLowerCase()))] : current.domains,
+    idle_ms: idleMs === undefined ? current.idle_ms : idleMs,
+  };
+  return { ...service, gateway };
+}
+
+/**
+ * Throws if the settings cannot be honoured for the service's ports, or if the caller may not use a domain.
+ * @param stored All stored services, which may include an earlier state of this one.
+ */
+export function checkGatewaySettings(
+  caller: AuthenticatedCaller,
+  service: ServiceRecord,
+  stored: readonly ServiceRecord[],
+): void {
+  const { name, spec } = service;
+  const { auth, domains, idle_ms: idleMs } = gatewaySettingsOf(service);
+  const [routedPort] = publicPortNames(spec);
+  if (routedPort === undefined && (auth !== null || domains.length > 0)) {
+    const flag = auth === null ? 'domain' : 'auth';
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `--${flag} needs an HTTP port, but ${name} has none`,
+      {
+        suggestion: `add --port, or use --no-${flag}`,
+      },
+    );
+  }
+  if (idleMs !== null && spec.ports === undefined) {
+    throw new MusterError('INVALID_ARGUMENT', `--idle needs a port, but ${name} has none`, {
+      details: 'no client could start the service again',
+      suggestion: 'add --port, or use --no-idle',
+    });
+  }
+  const published = publishedPortsOf(spec).find((port) => isRoutedPort(spec, port.name))?.port;
+  if (auth !== null && published !== undefined) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `the published port ${published} would bypass --auth`,
+      {
+        details: `it leads to the same port of ${name} as the gateway route`,
+        suggestion: 'do not publish that port, and use the URL of the service',
+      },
+    );
+  }
+  checkDomains(caller, service, stored);
+}
+
+function checkDomains(
+  caller: AuthenticatedCaller,
+  service: ServiceRecord,
+  stored: readonly ServiceRecord[],
+): void {
+  const owners = new Map(
+    stored.flatMap((one) => gatewaySettingsOf(one).domains.map((domain) => [domain, one.name])),
+  );
+  const { domains } = gatewaySettingsOf(service);
+  for (const domain of domains.filter((one) => owners.get(one) !== service.name)) {
+    if (!isDomainName(domain) || isPrivateDomain(domain) || isWithin(domain, 'localhost')) {
+      throw new MusterError('INVALID_ARGUMENT', `'${domain}' is not a public host name`, {
+        suggestion: `use a name such as app.example.org; ${service.name}.local needs no --domain`,
+      });
+    }
+    if (!hasRole(caller.principal.role, 'operator')) {
+      throw new MusterError('PERMISSION_DENIED', '--domain requires the operator role', {
+        suggestion: `an operator can run: muster services update ${service.name} --domain ${domain}`,
+      });
+    }
+    const owner = owners.get(domain);
+    if (owner !== undefined) {
+      throw new MusterError('CONFLICT', `the service ${owner} already uses the domain ${domain}`, {
+        suggestion: `release it first: muster services update ${owner} --no-domain`,
+      });
+    }
+  }
+  const others = [...owners.values()].filter((name) => name !== service.name);
+  if (others.length + domains.length > gatewayLimits.domainsMax) {
+    throw new MusterError('RESOURCE_EXHAUSTED', 'too many domains', {
+      details: `the limit is ${gatewayLimits.domainsMax}`,
+      suggestion: 'set gateway.domain and upload a wildcard certificate instead',
+    });
+  }
+}

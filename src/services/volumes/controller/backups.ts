@@ -1,0 +1,486 @@
+/** Backs up volumes with restic, on request and on their schedules, and restores them. */
+import { createHash } from 'node:crypto';
+import { hasRole } from '../../../accounts/model/roles.ts';
+import { missingShare } from '../../../cluster/lending/model/shares.ts';
+import { findNode } from '../../../cluster/nodes/controller/operations.ts';
+import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
+import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
+import { errorText, MusterError } from '../../../lib/errors.ts';
+import { printable } from '../../../lib/printable.ts';
+import { Type } from '../../../lib/schema.ts';
+import { matches } from '../../../lib/validate.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
+import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import {
+  type AuditedCommit,
+  Collection,
+  commitWith,
+} from '../../../platform/store/controller/collection.ts';
+import type { Store } from '../../../platform/store/ports.ts';
+import { checkPrivilegedAccess } from '../../../tasks/controller/privileged-access.ts';
+import { nextRun } from '../../../tasks/schedules/model/schedule.ts';
+import { serviceLimits } from '../../limits.ts';
+import { usesVolume } from '../../model/service.ts';
+import type { Secrets } from '../../secrets/controller.ts';
+import type {
+  BackupRequest,
+  RepositoryOptions,
+  RestoreRequest,
+  SnapshotView,
+  VolumeView,
+} from '../api.ts';
+import type { VolumeRecord } from '../controller.ts';
+import {
+  type BackupRecord,
+  backupStatus,
+  dueAt,
+  parseDestination,
+  type RepositoryRef,
+  type SecretRef,
+} from '../model/backup.ts';
+import type { Operation, TransferDeps, VolumeTransfers } from './transfers.ts';
+
+interface BackupDeps extends TransferDeps {
+  readonly store: Store;
+  readonly clusterId: string;
+  readonly transfers: VolumeTransfers;
+  readonly secrets: Pick<Secrets, 'find' | 'open'>;
+}
+
+const checkMs = 15_000;
+/** After a start of the controller, scheduled backups wait this long for the nodes to reconnect. */
+const firstCheckMs = 60_000;
+
+const ResticSnapshots = Type.Array(
+  Type.Object({
+    id: Type.String({ pattern: '^[0-9a-f]{64}$' }),
+    time: Type.String(),
+    paths: Type.Array(Type.String()),
+  }),
+);
+
+export class VolumeBackups {
+  readonly #deps: BackupDeps;
+  readonly #records = new Collection<BackupRecord>('volume_backups');
+  /** The end of the last backup to each repository. Pruning needs the repository for itself. */
+  readonly #turns = new Map<string, Promise<unknown>>();
+  #cancelCheck = () => {};
+
+  constructor(deps: BackupDeps) {
+    this.#deps = deps;
+  }
+
+  async start(): Promise<void> {
+    await this.#records.load(this.#deps.store);
+    this.#checkIn(this.#records.size > 0 ? firstCheckMs : checkMs);
+  }
+
+  stop(): void {
+    this.#cancelCheck();
+  }
+
+  #checkIn(delayMs: number): void {
+    const { clock, transfers, queue } = this.#deps;
+    this.#cancelCheck = clock.after(delayMs, () => {
+      this.#checkIn(checkMs);
+      for (const { record, volume } of this.#active()) {
+        const isDue = (dueAt(record) ?? Infinity) <= clock.wallNow();
+        const isOnline = queue.links.get(volume.nodeId) !== undefined;
+        if (isDue && isOnline && !transfers.isBusy(volume.name)) this.#start(record, volume);
+      }
+    });
+  }
+
+  /** The settings whose volume exists, and has not been created again by another user. */
+  #active() {
+    return this.#records.all().flatMap(([name, record]) => {
+      const volume = this.#deps.volumes.find(name);
+      return volume?.owner === record.owner ? [{ record, volume }] : [];
+    });
+  }
+
+  /** The state of each volume's backup, for alerts. */
+  get statuses() {
+    const wallMs = this.#deps.clock.wallNow();
+    return this.#active().map(({ record }) => ({
+      name: record.name,
+      ...backupStatus(record, wallMs),
+    }));
+  }
+
+  viewOf({ name, owner }: VolumeRecord): VolumeView['backup'] {
+    const record = this.#records.get(name);
+    if (record?.owner !== owner) return null;
+    const { repository, schedule, succeededAt, error = null } = record;
+    const { kind, location, nodeId } = repository;
+    const node = this.#deps.queue.nodes().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
+    const nextAt = dueAt(record);
+    return {
+      to: { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind],
+      schedule: schedule?.cron ?? null,
+      state: backupStatus(record, this.#deps.clock.wallNow()).state,
+      error,
+      succeeded_at: succeededAt === undefined ? null : isoTime(succeededAt),
+      next_at: nextAt === null ? null : isoTime(nextAt),
+    };
+  }
+
+  /** Saves the settings in the request, if it has any, and starts a backup. */
+  async backUp(
+    { id: name, ...request }: BackupRequest,
+    caller: AuthenticatedCaller,
+    commit: AuditedCommit,
+  ) {
+    const { transfers, store } = this.#deps;
+    const volume = transfers.authorised(caller, name);
+    transfers.assertNotBusy(name);
+    const { to } = request;
+    if (to === undefined) {
+      if (Object.keys(request).length > 0) throw needsDestination('--to');
+      const record = this.#saved(caller, name);
+      if (record.owner !== volume.owner) throw needsDestination('--to');
+      return this.#start(record, volume);
+    }
+    const record = this.#recordOf(caller, volume, { ...request, to });
+    const known = this.#records.get(name);
+    if (known?.schedule && known.owner === volume.owner && !record.schedule) {
+      throw new MusterError(
+        'CONFLICT',
+        `the new settings would end the scheduled backups of ${name}`,
+        {
+          suggestion: `pass --schedule too, or first run: muster volumes backup ${name} --off`,
+        },
+      );
+    }
+    const excess =
+      known || this.#records.size < serviceLimits.volumeBackupsMax ? [] : this.#records.all();
+    const unused = excess.find(([other]) => this.#deps.volumes.find(other) === undefined);
+    const evicted = unused ? [this.#records.delete(unused[0])] : [];
+    await commit.commit(store, [], [...evicted, this.#records.put(name, record)]);
+    return this.#start(record, volume);
+  }
+
+  async forget(name: string, caller: AuthenticatedCaller, commit: AuditedCommit): Promise<void> {
+    this.#saved(caller, name);
+    await commit.commit(this.#deps.store, [], [this.#records.delete(name)]);
+  }
+
+  #saved(caller: AuthenticatedCaller, name: string): BackupRecord {
+    const record = this.#records.get(name);
+    if (record === undefined) {
+      throw new MusterError('NOT_FOUND', `the volume ${name} has no backup settings`, {
+        suggestion:
+          'name the repository: --to for a backup, or --from to list or restore snapshots',
+      });
+    }
+    if (!this.#deps.tasks.isOwner(caller, record)) requireRole(caller, 'operator');
+    return record;
+  }
+
+  #recordOf(
+    caller: AuthenticatedCaller,
+    volume: VolumeRecord,
+    request: Omit<BackupRequest, 'id'> & { readonly to: string },
+  ): BackupRecord {
+    const { clock, transfers } = this.#deps;
+    const { to, schedule: cron, time_zone: zone = 'UTC', pre_command: command } = request;
+    const { keep = serviceLimits.snapshotsDefault, stop: stops = false } = request;
+    const { name, owner, createdAt } = volume;
+    const configuredAt = clock.wallNow();
+    if (cron !== undefined) nextRun({ cron, zone }, configuredAt);
+    if (stops) transfers.checkStop(caller, name, true);
+    if (request.service !== undefined && command === undefined)
+      throw new MusterError('INVALID_ARGUMENT', '--service requires --pre-command');
+    return {
+      ...{ name, owner, createdAt, configuredAt, keep, stops },
+      repository: this.#repositoryOf(caller, to, request, volume),
+      ...(cron !== undefined && { schedule: { cron, zone } }),
+      ...(command !== undefined && {
+        preCommand: {
+          command,
+          serviceId: this.#serviceOf(caller, name, request.service),
+          isByAdmin: hasRole(caller.principal.role, 'admin'),
+        },
+      }),
+    };
+  }
+
+  /** Returns the id of the service in which the pre-backup command runs. */
+  #serviceOf(caller: AuthenticatedCaller, volume: string, name: string | undefined): string {
+    const users = this.#deps.services.all.filter((service) => usesVolume(service, volume));
+    const [service, other] = users.filter((it) => name === undefined || it.name === name);
+    if (service === undefined || other !== undefined) {
+      throw new MusterError(
+        'INVALID_ARGUMENT',
+        'the pre-backup command needs one service that uses the volume',
+        {
+          details: `services that use it: ${users.map((it) => it.name).join(', ') || 'none'}`,
+          suggestion: 'choose one with --service',
+        },
+      );
+    }
+    if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
+    checkPrivilegedAccess(caller, service.spec);
+    return service.id;
+  }
+
+  #repositoryOf(
+    caller: AuthenticatedCaller,
+    text: string,
+    options: RepositoryOptions,
+    volume: Pick<VolumeRecord, 'name' | 'owner'> & { readonly nodeId?: string | undefined },
+  ): RepositoryRef {
+    const { transfers, queue } = this.#deps;
+    const destination = parseDestination(text);
+    const { kind } = destination;
+    const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner);
+    const password = secretOf(options.password_secret ?? 'RESTIC_PASSWORD');
+    const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
+    if (kind === 's3') {
+      // restic connects from the node's own network.
+      requireRole(caller, 'operator');
+      const s3 = {
+        keyId: secretOf(keyId ?? 'AWS_ACCESS_KEY_ID'),
+        key: secretOf(key ?? 'AWS_SECRET_ACCESS_KEY'),
+        ...(region !== undefined && { region }),
+      };
+      return { kind, location: destination.url, password, s3 };
+    }
+    if ((region ?? keyId ?? key) !== undefined)
+      throw new MusterError('INVALID_ARGUMENT', 'the S3 options require an s3: repository');
+    const node = destination.node ?? volume.nodeId;
+    if (node === undefined)
+      throw new MusterError('INVALID_ARGUMENT', `name the node of the repository: NODE:${text}`);
+    const nodeId = transfers.storageNode(node);
+    if (kind === 'managed') {
+      const account = createHash('sha256').update(volume.owner).digest('hex').slice(0, 12);
+      return { kind, location: `${volume.name}-${account}`, nodeId, password };
+    }
+    const { name, lending } = findNode(queue, nodeId);
+    const command = missingShare(lending?.rules ?? {}, {
+      source: destination.path,
+      writable: true,
+    });
+    if (command === undefined) return { kind, location: destination.path, nodeId, password };
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `${name} does not share ${destination.path} for writing`,
+      {
+        suggestion: `on ${name}: ${command}`,
+      },
+    );
+  }
+
+  #secretOf(caller: AuthenticatedCaller, name: string, volumeOwner: string): SecretRef {
+    const secret = this.#deps.secrets.find(name);
+    if (secret === undefined) {
+      throw new MusterError('NOT_FOUND', `the repository needs the secret ${name}`, {
+        suggestion: `run \`muster secrets set ${name}\`, and keep a copy of the value outside the cluster`,
+      });
+    }
+    if (!this.#deps.tasks.isOwner(caller, secret)) requireRole(caller, 'operator');
+    // Any user can claim a default name such as RESTIC_PASSWORD, and could then read the backups.
+    if (secret.owner !== volumeOwner) {
+      const advice =
+        'set a secret of your own, and name it with an option such as --password-secret';
+      this.#deps.tasks.checkNoDisclosure(caller, secret, `the secret ${name}`, advice);
+    }
+    return { name, createdAt: secret.createdAt };
+  }
+
+  #opened({ kind, location, password, s3 }: RepositoryRef): Repository {
+    const { secrets } = this.#deps;
+    const open = ({ name, createdAt }: SecretRef) => {
+      // Another user could have created a secret with the same name.
+      if (secrets.find(name)?.createdAt === createdAt) return secrets.open(name);
+      throw new MusterError('NOT_FOUND', `the secret ${name} has been removed`, {
+        details: 'set it again, and name the repository again with --to or --from',
+      });
+    };
+    const keys = s3 && { access_key_id: open(s3.keyId), secret_access_key: open(s3.key) };
+    const region = s3?.region === undefined ? {} : { region: s3.region };
+    return { kind, location, password: open(password), ...keys, ...region };
+  }
+
+  #start(record: BackupRecord, volume: VolumeRecord): Operation {
+    const key = `${record.repository.nodeId} ${record.repository.location}`;
+    return this.#deps.transfers.start('backup', record.name, async () => {
+      const work = Promise.resolve(this.#turns.get(key)).then(() => this.#run(record, volume));
+      const turn = work.catch(() => undefined);
+      this.#turns.set(key, turn);
+      try {
+        await work;
+        await this.#recordEnd(record, undefined);
+      } catch (error) {
+        if (!this.#deps.stopping.aborted)
+          await this.#recordEnd(record, printable(errorText(error)));
+        throw error;
+      } finally {
+        if (this.#turns.get(key) === turn) this.#turns.delete(key);
+      }
+    });
+  }
+
+  async #recordEnd(record: BackupRecord, error: string | undefined): Promise<void> {
+    const { clock, store } = this.#deps;
+    if (this.#records.get(record.name) !== record) return;
+    const { error: _earlier, ...rest } = record;
+    const endedAt = clock.wallNow();
+    const result = error === undefined ? { succeededAt: endedAt } : { error };
+    await commitWith().commit(
+      store,
+      [],
+      [this.#records.put(record.name, { ...rest, endedAt, ...result })],
+    );
+  }
+
+  async #run(record: BackupRecord, volume: VolumeRecord): Promise<void> {
+    const { jobs, transfers, stopping, clusterId } = this.#deps;
+    const { name, keep, stops } = record;
+    const { nodeId = volume.nodeId } = record.repository;
+    const common = {
+      name,
+      repository: this.#opened(record.repository),
+      host: `muster-${clusterId.slice(0, 8)}`,
+    };
+    const isRemote = nodeId !== volume.nodeId;
+    const backup = { nodeId, job: { action: 'backup', ...common, has_input: isRemote } } as const;
+    const source = {
+      nodeId: volume.nodeId,
+      job: { action: 'export', name, must_be_idle: false },
+    } as const;
+    const save = () =>
+      isRemote ? jobs.pipe(source, backup, stopping) : jobs.run(backup, stopping);
+    await this.#runPreCommand(record);
+    await (stops ? transfers.exclusively(name, save) : save());
+    await jobs
+      .run({ nodeId, job: { action: 'forget', ...common, keep } }, stopping)
+      .catch((error: unknown) => {
+        throw new MusterError(
+          'CONFLICT',
+          'the snapshot was saved, but old ones could not be deleted',
+          {
+            details: errorText(error),
+          },
+        );
+      });
+  }
+
+  async #runPreCommand({ name, preCommand }: BackupRecord): Promise<void> {
+    const { services, volumes, queue, jobs, stopping } = this.#deps;
+    // The files of a stopped or removed service are consistent without the command.
+    const service = services.all.find(({ id }) => id === preCommand?.serviceId);
+    if (preCommand === undefined || service === undefined || service.isStopped) return;
+    const users = volumes.locations.usersOf(name).map((id) => queue.dispatcher.task(id));
+    const replica = users.find(
+      (task) => task?.group?.id === service.id && task.state === 'running',
+    );
+    if (!replica?.nodeId)
+      throw new MusterError(
+        'UNAVAILABLE',
+        `${service.name} has no running replica for the pre-backup command`,
+      );
+    if (!preCommand.isByAdmin && privilegedReasons(replica.spec).length > 0) {
+      throw new MusterError('PERMISSION_DENIED', `${service.name} has become privileged`, {
+        details: 'an admin must set the pre-backup command again',
+      });
+    }
+    const { id: task_id, attempt, nodeId } = replica;
+    await jobs.run(
+      { nodeId, job: { action: 'exec', task_id, attempt, command: preCommand.command } },
+      stopping,
+    );
+  }
+
+  /** Returns the repository that a request names, or else the one in the volume's settings. */
+  #sourceOf(
+    caller: AuthenticatedCaller,
+    request: RestoreRequest,
+    nodeId: string | undefined,
+  ): RepositoryRef {
+    const { id: name, from, password_secret, s3_region, s3_key_id_secret, s3_key_secret } = request;
+    if (from === undefined) {
+      if ((password_secret ?? s3_region ?? s3_key_id_secret ?? s3_key_secret) !== undefined)
+        throw needsDestination('--from');
+      return this.#saved(caller, name).repository;
+    }
+    const known = this.#deps.volumes.find(name);
+    const { owner = caller.principal.actor } = known ?? this.#records.get(name) ?? {};
+    return this.#repositoryOf(caller, from, request, { name, owner, nodeId });
+  }
+
+  /** Lists a volume's snapshots, oldest first. */
+  async snapshots(
+    caller: AuthenticatedCaller,
+    request: RestoreRequest,
+  ): Promise<readonly SnapshotView[]> {
+    const { volumes, queue } = this.#deps;
+    const workers = queue
+      .nodes()
+      .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
+    const home = workers.find(({ id }) => id === volumes.find(request.id)?.nodeId) ?? workers[0];
+    const source = this.#sourceOf(caller, request, home?.id);
+    const found = await this.#listSnapshots(request.id, source, home?.id ?? '');
+    return found.map(({ id, atMs }) => ({ id: id.slice(0, 8), created_at: isoTime(atMs) }));
+  }
+
+  async #listSnapshots(name: string, source: RepositoryRef, defaultNodeId: string) {
+    const { jobs, stopping } = this.#deps;
+    const job = { action: 'snapshots', name, repository: this.#opened(source) } as const;
+    const text = await jobs.read({ nodeId: source.nodeId ?? defaultNodeId, job }, stopping);
+    const parsed: unknown = await Promise.try((): unknown => JSON.parse(text) ?? []).catch(
+      () => undefined,
+    );
+    if (!matches(ResticSnapshots, parsed))
+      throw new MusterError('UNAVAILABLE', 'the node sent an invalid list of snapshots');
+    return parsed
+      .map(({ id, time, paths }) => ({
+        id,
+        atMs: Date.parse(time),
+        isArchive: paths.includes(snapshotPaths.archive),
+      }))
+      .filter(({ atMs }) => atMs >= 0)
+      .toSorted((a, b) => a.atMs - b.atMs);
+  }
+
+  /** Checks the request and the snapshot before it stops any service. */
+  async restore(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Operation> {
+    const { transfers, jobs, stopping, volumes } = this.#deps;
+    const { id: original, into: name = original, snapshot: wanted = '' } = request;
+    const plan = () => transfers.planReplacement(caller, name, request);
+    const { nodeId } = plan();
+    const source = this.#sourceOf(caller, request, volumes.find(original)?.nodeId ?? nodeId);
+    const all = await this.#listSnapshots(original, source, nodeId);
+    const snapshot = all.findLast(({ id }) => wanted === 'latest' || id.startsWith(wanted));
+    if (snapshot === undefined) {
+      throw new MusterError(
+        'NOT_FOUND',
+        `the repository has no such snapshot of volume ${original}`,
+        {
+          suggestion: `see: muster volumes snapshots ${original}`,
+        },
+      );
+    }
+    const repository = this.#opened(source);
+    const dump = {
+      action: 'dump',
+      repository,
+      snapshot: snapshot.id,
+      is_archive: snapshot.isArchive,
+    } as const;
+    // The volume may have changed while the snapshots were listed.
+    const volume = plan();
+    const from = { nodeId: source.nodeId ?? volume.nodeId, job: dump };
+    const to = {
+      nodeId: volume.nodeId,
+      job: { action: 'import', name, is_snapshot: true },
+    } as const;
+    return transfers.replace('restore', volume, () => jobs.pipe(from, to, stopping));
+  }
+}
+
+function needsDestination(flag: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `these backup options require ${flag}`, {
+    details: `${flag} replaces all saved settings`,
+  });
+}

@@ -1,0 +1,115 @@
+/** Runs volume jobs on nodes, and connects the output of one job to the input of another. */
+import { PassThrough, type Readable } from 'node:stream';
+import {
+  JobOutputDecoder,
+  keepAliveMs,
+  type VolumeJob,
+} from '../../../drivers/volumes/model/jobs.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { unexpectedCallbackError } from '../../../platform/link/controller/links.ts';
+import type { Logs } from '../../../tasks/controller/logs/logs.ts';
+
+export interface PlacedJob {
+  readonly nodeId: string;
+  readonly job: VolumeJob;
+}
+
+export interface JobStreams {
+  readonly input?: Readable;
+  readonly output?: (chunk: Buffer) => Promise<void>;
+}
+
+/** A node that sends nothing for this long has failed. */
+const silenceMsMax = 12 * keepAliveMs;
+const textBytesMax = 8 << 20;
+
+export class NodeJobs {
+  readonly #logs: Pick<Logs, 'receive'>;
+  readonly #clock: Clock;
+  /** The inputs that nodes have yet to open, by stream id. */
+  readonly #inputs = new Map<string, { readonly nodeId: string; readonly input: Readable }>();
+
+  constructor(logs: Pick<Logs, 'receive'>, clock: Clock) {
+    this.#logs = logs;
+    this.#clock = clock;
+  }
+
+  /** Rejects with the job's error, or with UNAVAILABLE if the node does not finish it. */
+  async run({ nodeId, job }: PlacedJob, signal: AbortSignal, { input, output }: JobStreams = {}) {
+    const decoder = new JobOutputDecoder();
+    const silent = new AbortController();
+    const watch = () => this.#clock.after(silenceMsMax, () => silent.abort());
+    let cancel = watch();
+    let streamId = '';
+    const request = (id: string) => {
+      streamId = id;
+      if (input) this.#inputs.set(id, { nodeId, input });
+      return { message_type: 'volume_job', data: { job, stream_id: id } } as const;
+    };
+    try {
+      await this.#logs.receive(
+        nodeId,
+        request,
+        AbortSignal.any([signal, silent.signal]),
+        async (chunk) => {
+          cancel();
+          for (const data of decoder.push(chunk)) await output?.(data);
+          cancel = watch();
+        },
+      );
+    } catch (error) {
+      // Any other error is that of an interrupted connection, which `end` reports.
+      if (error instanceof MusterError) throw error;
+    } finally {
+      cancel();
+      this.#inputs.delete(streamId);
+    }
+    decoder.end();
+  }
+
+  /** Returns the output of a job as text. */
+  async read(job: PlacedJob, signal: AbortSignal): Promise<string> {
+    const chunks: Buffer[] = [];
+    let bytes = 0;
+    const output = async (chunk: Buffer) => {
+      bytes += chunk.length;
+      if (bytes > textBytesMax)
+        throw new MusterError('PAYLOAD_TOO_LARGE', 'the node’s response is too long');
+      chunks.push(chunk);
+    };
+    await this.run(job, signal, { output });
+    return String(Buffer.concat(chunks));
+  }
+
+  /** Passes the output of one job to another. The input of `to` ends only if `from` has succeeded. */
+  async pipe(from: PlacedJob, to: PlacedJob, signal: AbortSignal): Promise<void> {
+    const input = new PassThrough();
+    const failed = new AbortController();
+    const either = AbortSignal.any([signal, failed.signal]);
+    let resume = () => {};
+    input.on('error', () => {}).on('drain', () => resume());
+    either.addEventListener('abort', () => {
+      input.destroy(new Error('the transfer failed'));
+      resume();
+    });
+    const output = async (chunk: Buffer) => {
+      if (!either.aborted && !input.write(chunk))
+        await new Promise<void>((resolve) => (resume = resolve));
+    };
+    const jobs = [
+      this.run(from, either, { output }).then(() => input.end()),
+      this.run(to, either, { input }),
+    ];
+    await Promise.all(jobs.map((job) => job.catch((error: unknown) => failed.abort(error))));
+    failed.signal.throwIfAborted();
+  }
+
+  /** Returns the input of a job to the node that runs it. Throws NOT_FOUND. */
+  openInput(streamId: string, nodeId: string): Readable {
+    const pending = this.#inputs.get(streamId);
+    if (pending?.nodeId !== nodeId) throw unexpectedCallbackError();
+    this.#inputs.delete(streamId);
+    return pending.input;
+  }
+}

@@ -1,0 +1,44 @@
+/** Node module that runs the controller's jobs on this node's volumes. */
+import { Readable } from 'node:stream';
+import type { Shares } from '../../cluster/lending/model/shares.ts';
+import {
+  encodeFailure,
+  hasInput,
+  withResolvedRepository,
+} from '../../drivers/volumes/model/jobs.ts';
+import { toMusterError } from '../../lib/errors.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import type { ControllerClient } from '../../tasks/ports/controller-client.ts';
+
+export function volumeJobsModule(
+  { log }: NodeContext,
+  { volumeJobs, sharedDirectories }: NodeWorkerDeps,
+  { client, shares }: { readonly client: ControllerClient; readonly shares: () => Shares },
+): NodeModule {
+  async function start({ job, stream_id: streamId }: DataOf<'volume_job'>): Promise<Readable> {
+    const resolved = await withResolvedRepository(job, (mount) =>
+      sharedDirectories.find(mount, shares(), false),
+    );
+    const input = hasInput(job) ? await client.openVolumeInput(streamId) : Readable.from([]);
+    return await volumeJobs.run(resolved.job, input, resolved.share);
+  }
+
+  /** Never rejects: on failure, the controller sees the stream end early. */
+  async function run(request: DataOf<'volume_job'>): Promise<void> {
+    const output = await start(request).catch((error: unknown) =>
+      Readable.from([encodeFailure(toMusterError(error))]),
+    );
+    try {
+      await client.sendOutput(request.stream_id, output, 0);
+    } catch (error) {
+      const problem = toMusterError(error).message;
+      log.debug('a volume job ended early', { action: request.job.action, problem });
+    } finally {
+      output.destroy();
+    }
+  }
+
+  return { linkHandlers: { volume_job: (request) => void run(request) } };
+}

@@ -1,0 +1,51 @@
+/** Tests how probe results change the health of an attempt. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { applyProbe, firstProbeMs, type Health, healthSettings, unknownHealth } from './health.ts';
+import type { TaskSpec } from './spec.ts';
+
+/** Applies one probe per second (`+` passes, `-` fails), and returns the state after each. */
+function states(health: NonNullable<TaskSpec['health']>, results: string): string {
+  let current: Health = unknownHealth;
+  const after = results.split('').map((result, index) => {
+    const verdict = applyProbe(
+      current,
+      result === '+' ? null : 'refused',
+      (index + 1) * 1000,
+      healthSettings({ health }),
+    );
+    current = verdict;
+    if (verdict.stopReason !== null) return 'restart';
+    return verdict.isReady ? 'ready' : verdict.isUnhealthy ? 'unhealthy' : 'starting';
+  });
+  return after.join(' ');
+}
+
+test('by default, an attempt is restarted if it starts late or fails three checks', () => {
+  assert.equal(states({ start_ms: 2000 }, '--'), 'starting restart');
+  assert.equal(states({}, '-+---'), 'starting ready ready ready restart');
+});
+
+test('an attempt that only becomes unready is never restarted, and can recover', () => {
+  assert.equal(
+    states({ retries: 2, on_unhealthy: 'unready' }, '+---+'),
+    'ready ready unhealthy unhealthy ready',
+  );
+});
+
+test('failures count only after the start period, or after the first success', () => {
+  const health = { start_period_ms: 3000, retries: 2, on_unhealthy: 'unready' } as const;
+  assert.equal(states(health, '----'), 'starting starting starting unhealthy');
+  assert.equal(states({ ...health, start_period_ms: 60_000 }, '+--'), 'ready ready unhealthy');
+});
+
+test('on the schedule of Docker, the first check waits for one interval', () => {
+  const first = (health: NonNullable<TaskSpec['health']>) =>
+    firstProbeMs(healthSettings({ health }));
+  assert.equal(first({ interval_ms: 30_000 }), 0);
+  assert.equal(first({ interval_ms: 30_000, start_period_ms: 0 }), 30_000);
+  assert.equal(
+    first({ interval_ms: 30_000, start_period_ms: 60_000, start_interval_ms: 2000 }),
+    2000,
+  );
+});

@@ -1,0 +1,50 @@
+/** Decides whether a node can apply a task's container settings, and may run it if it is privileged. */
+import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
+import { consentCommand, privilegedReasons } from '../../../drivers/container/model/privileges.ts';
+import {
+  type OciFeature,
+  ociFeaturesOf,
+  ociRequirements,
+} from '../../../drivers/oci/model/oci-features.ts';
+import { isolationLevels, type TaskSpec } from '../spec.ts';
+import type { Candidate } from './candidate.ts';
+import { chooseLevel } from './node-policy.ts';
+
+export interface ContainerDemand {
+  /** What a node needs if it runs the task without a container engine. */
+  readonly ociFeatures: readonly OciFeature[];
+  readonly isPrivileged: boolean;
+}
+
+interface Demanded {
+  readonly container: ContainerDemand | null;
+  readonly role: ApiRole;
+  readonly isolationLevels: readonly number[] | null;
+}
+
+/** Returns null if the task has no container settings and is not privileged. */
+export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
+  if (spec.image === undefined) return null;
+  const isPrivileged = privilegedReasons(spec).length > 0;
+  if (spec.container === undefined && !isPrivileged) return null;
+  return { ociFeatures: ociFeaturesOf(spec.container ?? {}), isPrivileged };
+}
+
+/** Returns why the node cannot apply the container settings, or null if it can. */
+export function containerRefusal(node: Candidate, demand: Demanded): string | null {
+  if (demand.container === null) return null;
+  if (chooseLevel(node.isolationLevels, demand.isolationLevels) >= isolationLevels.container)
+    return null;
+  const { oci_features: available = [] } = node.policy;
+  const missing = demand.container.ociFeatures.find((name) => !available.includes(name));
+  if (missing === undefined) return null;
+  return `container settings need Docker, Podman or ${ociRequirements[missing]}: run muster doctor on the node`;
+}
+
+/** Returns why the task may not run on the node with its privileges, or null if it may. */
+export function privilegeRefusal(node: Candidate, { container, role }: Demanded): string | null {
+  if (!container?.isPrivileged) return null;
+  if (!hasRole(role, 'admin')) return 'the owner of a privileged workload must have the admin role';
+  if (node.allowsPrivileged) return null;
+  return `the node's owner has not allowed privileged workloads: run on that node: ${consentCommand}`;
+}

@@ -1,0 +1,142 @@
+/** End-to-end tests of writable shared directories, and of failover on a shared file system. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { chown, mkdir, readFile, stat } from 'node:fs/promises';
+import { join } from 'node:path';
+import { describe, test } from 'node:test';
+import type { ServiceView } from '../../src/services/api.ts';
+import { until } from '../support/until.ts';
+import type { MusterNode } from './support/muster-node.ts';
+import { type TestBed, useTestBed } from './support/test-bed.ts';
+
+const owner = 12_345;
+
+describe('shared directories', () => {
+  let bed: TestBed;
+  let controller: MusterNode;
+  let first: MusterNode;
+  let second: MusterNode;
+  let photos: string;
+
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    [controller, first, second] = await bed.cluster(['controller', 'first', 'second']);
+    photos = await privateDirectory('photos');
+  });
+
+  async function privateDirectory(name: string): Promise<string> {
+    const path = join(bed.directory, name);
+    await mkdir(path, 0o755);
+    await chown(path, owner, owner);
+    return path;
+  }
+  const run = (mount: string, script: string) =>
+    controller.muster(['run', '--mount', mount, '--', 'sh', '-ec', script]);
+  const untilRuns = (mount: string, script: string) =>
+    until('the share is known', async () => (await run(mount, script)).exitCode === 0);
+
+  test('a task writes only to a directory that is shared with --write, as its owner', async () => {
+    await first.expect('share', photos);
+    const refused = await run(`${photos}:/photos:rw`, 'true');
+    assert.ok(refused.stderr.includes(`muster share ${photos} --write`), refused.stderr);
+    assert.match(await first.expect('share', photos, '--write'), /write/);
+    await untilRuns(`${photos}:/photos:rw`, 'echo 1 >/photos/a; ! chmod u+s /photos/a');
+    const { uid, gid, mode } = await stat(join(photos, 'a'));
+    assert.deepEqual([uid, gid, mode & 0o7777], [owner, owner, 0o644]);
+    const { stdout, stderr } = await run(`${photos}/a:/file:ro`, 'cat /file; echo 2 >/file');
+    assert.equal(stdout, '1\n');
+    assert.match(stderr, /Read-only file system/);
+    const unknown = await run(`${photos}:/photos:rw,z`, 'true');
+    assert.deepEqual(
+      [unknown.exitCode, /unknown mount option "z"/.test(unknown.stderr)],
+      [2, true],
+    );
+  });
+
+  test('the daemon cannot make a directory writable without the approval of root', async () => {
+    const models = await privateDirectory('models');
+    await first.expect('share', models);
+    const change = { writable_directories: [photos, models] };
+    await assert.rejects((await first.client()).request('POST /node/lending', change), {
+      code: 'PERMISSION_DENIED',
+    });
+  });
+
+  test('a service stays on the node whose directory it has written to', async () => {
+    const deploy = (text: string) => {
+      const script = `echo ${text} $MUSTER_NODE >>/p/log; exec sleep 1000`;
+      return controller.expect(
+        'deploy',
+        'album',
+        '--mount',
+        `${photos}:/p:rw`,
+        '--',
+        'sh',
+        '-c',
+        script,
+      );
+    };
+    await deploy('one');
+    await second.expect('share', photos, '--write');
+    await deploy('two');
+    const [task] = await (await controller.client()).all('GET /tasks', { state: 'running' });
+    assert.ok((await controller.task(task?.id ?? '')).spec?.requirements?.node);
+    assert.equal(await readFile(join(photos, 'log'), 'utf8'), 'one first\ntwo first\n');
+    await controller.expect('services', 'remove', 'album', '--yes');
+  });
+
+  test('two services use one volume at the same time', async () => {
+    const deploy = (name: string, other: string) => {
+      const script = `umask 077; echo ${name} >/v/${name}; until cat /v/${other}; do sleep 0.1; done; touch /v/${name}.done; exec sleep 1000`;
+      return controller.expect('deploy', name, '--volume', 'both:/v', '--', 'sh', '-c', script);
+    };
+    await deploy('a', 'b');
+    await deploy('b', 'a');
+    const check = ['run', '--volume', 'both:/v:ro', '--', 'cat', '/v/a.done', '/v/b.done'];
+    await until(
+      'each has read the other',
+      async () => (await controller.muster(check)).exitCode === 0,
+    );
+    for (const name of ['a', 'b']) await controller.expect('services', 'remove', name, '--yes');
+  });
+
+  test('a service that writes to a shared file system fails over, and never runs twice', async (t) => {
+    if (spawnSync('bindfs', ['--version']).error) return t.skip('needs bindfs');
+    const server = await privateDirectory('server');
+    for (const node of [first, second]) {
+      const mountPoint = await privateDirectory(`mount-${node.name}`);
+      await node.machine.expect('bindfs', server, mountPoint);
+      await node.expect('share', mountPoint, '--as', 'apps', '--write');
+    }
+    await untilRuns('apps/db:/data:rw,create', 'true');
+    const script = 'umask 077; while echo $MUSTER_NODE >>/data/log; do sleep 0.1; done';
+    await controller.expect(
+      'deploy',
+      'db',
+      '--mount',
+      'apps/db:/data:rw',
+      '--',
+      'sh',
+      '-c',
+      script,
+    );
+    const writers = async () => {
+      const lines = (await readFile(join(server, 'db', 'log'), 'utf8').catch(() => '')).split('\n');
+      return lines.filter((line, index) => line !== '' && line !== lines[index - 1]);
+    };
+    const [before] = await until(
+      'the service writes',
+      async () => (await writers()).length > 0 && writers(),
+    );
+    const [old, other] = before === 'first' ? [first, second] : [second, first];
+    await bed.lan.cut(old.machine);
+    await until('the other node writes', async () => (await writers()).length > 1);
+    assert.deepEqual(old.machine.busyRunners(), []);
+    await bed.lan.heal(old.machine);
+    await until('the service is ready', async () => {
+      return (await controller.json<ServiceView>('services', 'show', 'db')).ready === 1;
+    });
+    assert.deepEqual(await writers(), [old.name, other.name]);
+    assert.equal((await stat(join(server, 'db', 'log'))).uid, owner);
+  });
+});

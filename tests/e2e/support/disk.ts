@@ -1,0 +1,67 @@
+/** A test machine's own disk: an ext4 image that the machine mounts through a loop device. */
+import { mkdir, rm, symlink } from 'node:fs/promises';
+import { join } from 'node:path';
+import { cutPowerCommand } from '../../../src/platform/store/testing/disk.ts';
+import { until } from '../../support/until.ts';
+import { execute } from './execute.ts';
+
+/** The image is sparse, so it uses only the space that is written. */
+const imageSize = '2G';
+/**
+ * A journal commit every ten minutes instead of every five seconds, so that a missing fsync loses
+ * data however slowly a test runs.
+ */
+const mountOptions = 'loop,commit=600';
+
+/**
+ * The disk is mounted only in the machine's mount namespace, so it is released when the machine
+ * dies. On the host, `directory` is a symbolic link into that namespace.
+ */
+export class Disk {
+  /** A directory on the disk. The path is valid on the machine and on the host while it is on. */
+  readonly directory: string;
+  readonly #image: string;
+  readonly #mountPoint: string;
+
+  private constructor(parent: string) {
+    this.#image = join(parent, 'disk.img');
+    this.#mountPoint = join(parent, 'disk');
+    this.directory = join(this.#mountPoint, 'files');
+  }
+
+  /** Creates and formats a disk whose image is in `parent`. */
+  static async create(parent: string): Promise<Disk> {
+    const disk = new Disk(parent);
+    await mkdir(disk.#mountPoint);
+    await run('mkfs.ext4', '-q', '-E', 'lazy_journal_init=1', disk.#image, imageSize);
+    return disk;
+  }
+
+  /** Mounts the disk in the machine whose init process has this host PID. */
+  async mount(firstPid: number): Promise<void> {
+    const script = 'mount -o "$1" "$2" "$3" && mkdir -p -m 711 "$4" && sync -f "$4"';
+    const args = [mountOptions, this.#image, this.#mountPoint, this.directory];
+    await run('nsenter', `--target=${firstPid}`, '--mount', 'sh', '-c', script, 'sh', ...args);
+    await rm(this.directory, { force: true });
+    await symlink(join(`/proc/${firstPid}/root`, this.directory), this.directory);
+  }
+
+  /** Discards all unsynced data. The disk rejects writes until it is mounted again. */
+  async discardUnsynced(): Promise<void> {
+    await run(...cutPowerCommand(this.directory));
+  }
+
+  /** Waits until the kernel has unmounted the disk of a machine that is off. */
+  async untilDetached(): Promise<void> {
+    await until(
+      `${this.#image} is detached`,
+      async () => (await run('losetup', '--associated', this.#image)) === '',
+    );
+  }
+}
+
+async function run(program: string, ...args: readonly string[]): Promise<string> {
+  const { exitCode, stdout, stderr } = await execute(program, args);
+  if (exitCode !== 0) throw new Error(`${program} ${args.join(' ')}: ${stderr}`);
+  return stdout;
+}
