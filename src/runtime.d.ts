@@ -103,6 +103,8 @@ declare namespace Bun {
     readonly target: 'bun';
     readonly format: 'esm';
     readonly splitting: boolean;
+    /** Whether an ES module that is loaded with `require` gets its own chunk. Default: true. */
+    readonly splitRequire?: boolean;
     readonly minify?: Readonly<
       Record<'whitespace' | 'syntax' | 'identifiers' | 'keepNames', boolean>
     >;

@@ -113,6 +113,8 @@ async function bundle(directory: string): Promise<void> {
     target: 'bun',
     format: 'esm',
     splitting: true,
+    // `compile` bundles these chunks again, and does not update the path of a chunk that `require` loads.
+    splitRequire: false,
     minify: { whitespace: true, syntax: true, identifiers: true, keepNames: true },
     plugins: [leanCommander],
   });
