@@ -18,6 +18,9 @@ class _Api:
         self.requests.append(f"{method} {path}")
         return {"id": f"task{next(self._ids)}", "state": "queued"}
 
+    def submit(self, task: object) -> dict[str, str]:
+        return self.json("POST", "/tasks", task)
+
 
 class Workers(unittest.TestCase):
     def setUp(self) -> None:

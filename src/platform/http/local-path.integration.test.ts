@@ -1,7 +1,7 @@
 /** Tests of `localPath`, which prevents open redirects after sign-in. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { localPath } from './page.ts';
+import { localPath, localPathLengthMax } from './page.ts';
 
 test('same-origin paths are kept, with their query', () => {
   for (const path of ['/', '/docs', '/nodes/nas?tab=gpus&sort=1', '/text/devices']) {
@@ -24,7 +24,7 @@ test('any other target is replaced with /', () => {
     ' /docs',
     '/docs\r\nset-cookie: x=y',
     'javascript:alert(1)',
-    `/${'x'.repeat(600)}`,
+    `/${'x'.repeat(localPathLengthMax)}`,
   ];
   for (const path of unsafe) assert.equal(localPath(path), '/', path);
 });

@@ -128,13 +128,13 @@ services:
     user: ann
     labels: {a: b}
     healthcheck: {test: [CMD, a], retries: 5}
-    depends_on: {db: {condition: service_healthy}}`)}  db: {image: db, ports: ["1:1"], expose: ["2"]}
+    depends_on: {db: {condition: service_healthy}}`)}  db: {image: db, ports: ["1:1"], expose: ["2"], environment: {A: 1, B: 2}}
   gone: {image: gone}
 `,
       'sub/override.yaml': `services:
   app:
     command: c
-    environment: {B: 4, C: !reset null, D: 5}
+    environment: {B: 4, D: 5}
     ports: ["81:81", "82:80"]
     volumes: ["./two:/data:ro"]
     dns: 192.0.2.2
@@ -143,7 +143,7 @@ services:
     labels: !override [c=d]
     healthcheck: {test: b}
     depends_on: [cache]
-  db: {ports: !override ["3:3"], expose: !reset []}
+  db: {ports: !override ["3:3"], expose: !reset [], environment: {B: !reset null}}
   cache: {image: cache}
   gone: !reset null
 `,
