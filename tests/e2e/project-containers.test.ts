@@ -1,54 +1,13 @@
 /** End-to-end tests of project networks with images: without an engine, with Docker and with Podman. */
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
-import { mkdir, writeFile } from 'node:fs/promises';
-import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { ServiceView } from '../../src/services/api.ts';
 import { makeImage } from '../support/images.ts';
 import { until } from '../support/until.ts';
-import type { Machine } from './support/machine.ts';
+import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
 const serve = 'exec busybox httpd -f -p 80 -h /work';
-
-/** Each function prepares the machine, and returns the environment of its node. */
-const runtimes: Readonly<Record<string, (machine: Machine) => Promise<Record<string, string>>>> = {
-  runc: () => Promise.resolve({}),
-  async dockerd(machine) {
-    const directory = join(machine.directory, 'docker');
-    await mkdir(directory);
-    await machine.expect('mount', '-t', 'tmpfs', 'engine', directory);
-    const env = { DOCKER_HOST: `unix://${directory}/socket` };
-    machine.start('dockerd', [
-      ...[`--data-root=${directory}/data`, `--exec-root=${directory}/exec`],
-      ...[`--pidfile=${directory}/pid`, `--host=${env.DOCKER_HOST}`],
-      '--exec-opt=native.cgroupdriver=cgroupfs',
-    ]);
-    await until(
-      'Docker responds',
-      async () => (await machine.execute('docker', ['info'], { env })).exitCode === 0,
-    );
-    return { ...env, MUSTER_WORKER_ISOLATION_MAX: 'container' };
-  },
-  async podman(machine) {
-    const directory = join(machine.directory, 'podman');
-    await mkdir(directory);
-    await machine.expect('mount', '-t', 'tmpfs', 'engine', directory);
-    const [settings, storage] = [`${directory}.conf`, `${directory}-storage.conf`];
-    const ulimits = 'default_ulimits = ["nofile=1024:1024", "nproc=1024:1024"]';
-    const engine = `cgroup_manager = "cgroupfs"\nevents_logger = "file"\nruntime = "runc"\ntmp_dir = "${directory}/work"`;
-    await writeFile(settings, `[containers]\n${ulimits}\n[engine]\n${engine}\n`);
-    const paths = `graphroot = "${directory}/root"\nrunroot = "${directory}/run"`;
-    await writeFile(storage, `[storage]\ndriver = "vfs"\n${paths}\n`);
-    return {
-      CONTAINERS_CONF: settings,
-      CONTAINERS_STORAGE_CONF: storage,
-      DOCKER_HOST: `unix://${directory}/none`,
-      MUSTER_WORKER_ISOLATION_MAX: 'container',
-    };
-  },
-};
 
 describe('project networks with images', () => {
   let bed: TestBed;
@@ -58,8 +17,7 @@ describe('project networks with images', () => {
   });
 
   for (const [runtime, prepare] of Object.entries(runtimes)) {
-    const isInstalled = ['/usr/bin', '/usr/sbin'].some((path) => existsSync(join(path, runtime)));
-    const skip = !isInstalled && `${runtime} is not installed`;
+    const skip = runtimeSkipReason(runtime);
     test(`a container reaches its peers from its first instruction with ${runtime}`, {
       skip,
     }, async (t) => {
