@@ -55,6 +55,6 @@ export async function runUpgradeStep(
   if (child.exitCode === 0) return;
   throw new MusterError(
     'INVALID_ARGUMENT',
-    output.trim().slice(0, 2000) || 'the upgrade was interrupted',
+    output.trim().replaceAll(/\s+/g, ' ').slice(0, 2000) || 'the upgrade was interrupted',
   );
 }

@@ -7,7 +7,7 @@ import type { Host } from '../host.ts';
 
 export function createUpgrader(host: Host, restart: () => void): Upgrader {
   return {
-    obstacle: () => host.upgrades.obstacle(),
+    obstacle: async () => (await host.upgrades.obstacle()) ?? (await missingKeyObstacle()),
     async platform() {
       const current = await (await import('../../install/runtimes.ts')).currentPlatform();
       return platforms.find((platform) => platform === current) ?? null;
@@ -17,6 +17,15 @@ export function createUpgrader(host: Host, restart: () => void): Upgrader {
     install: (executable) => host.upgrades.install(executable),
     restart,
   };
+}
+
+async function missingKeyObstacle(): Promise<string | null> {
+  const { readPinnedKey } = await import('../../install/pinned-key.ts');
+  // If the key cannot be read here, the installation step reports the reason.
+  const key = await readPinnedKey(installedPath).catch(() => undefined);
+  return key === null
+    ? 'it has no signing key to verify an upgrade with; run there: muster signing-key pin KEY'
+    : null;
 }
 
 /**
