@@ -79,6 +79,8 @@ export async function makeImage(
     os: 'linux',
     config: { Env: ['PATH=/bin'], Cmd: ['echo', 'its own'], ...image.config },
     rootfs: { type: 'layers', diff_ids: [`sha256:${layer}`] },
+    // Podman cannot build on an image whose history does not list every layer.
+    history: [{ created_by: 'makeImage' }],
   };
   const entries = await (image.isOci ? writeOci : writeSaved)(
     directory,

@@ -28,7 +28,10 @@ export async function writeBuildContext(
     for (const entry of (await readdir(join(directory, parent))).toSorted()) {
       const name = join(parent, entry);
       const path = join(directory, name);
-      const isIgnored = rules.ignores(name) && !`${inside}/`.startsWith(`${name}/`);
+      // Like Docker's CLI, always send these two files. The engine hides them from COPY if they are ignored.
+      const isNeeded =
+        `${inside}/`.startsWith(`${name}/`) || (name === '.dockerignore' && ownRules === undefined);
+      const isIgnored = rules.ignores(name) && !isNeeded;
       if (isIgnored && !rules.hasExceptions) continue;
       const stats = await lstat(path);
       const header = { name, mtime, mode: stats.mode & 0o777 };
