@@ -18,6 +18,10 @@ export const serviceLimits = {
   copiedBytesMax: 1 << 30,
   /** Size of one Compose file or environment file. */
   composeFileBytesMax: 1 << 20,
+  /** YAML tokens in one Compose file. A typical line has about eight. A larger file is rejected. */
+  composeTokensMax: 50_000,
+  /** Items in a list of a Compose service, except `command` and `entrypoint`. A longer list is rejected. */
+  composeListItemsMax: 1024,
   /** Replicas per service. */
   serviceReplicasMax: 100,
   /**

@@ -211,6 +211,48 @@ describe('Compose projects', () => {
     await assert.rejects(forced, { code: 'PERMISSION_DENIED' });
   });
 
+  test('an unchanged file gains sign-in, which its published port cannot bypass', async () => {
+    const server = `import http.server as s, socket
+socket.getfqdn = str # The lookup would wait for a DNS server, which the test bed lacks.
+s.test(s.SimpleHTTPRequestHandler, port=80)`;
+    const file = {
+      services: { notes: { command: ['python3', '-c', server], ports: ['8080:80'] } },
+    };
+    const status = async (url: string, ...flags: string[]) => {
+      const resolve = ['--resolve', `${new URL(url).hostname}:443:127.0.0.1`];
+      const output = ['-o', '/dev/null', '-w', '%{http_code}'];
+      const args = ['-sk', '--max-time', '10', ...output, ...resolve, ...flags, url];
+      return (await controller.machine.execute('curl', args)).stdout;
+    };
+    const [direct, url] = ['http://127.0.0.1:8080/', 'https://notes.example.org/'];
+    await deployed('notes', file);
+    await until('the port is published', async () => (await status(direct)) === '200');
+
+    const flags = ['--auth-role', 'viewer', '--domain', 'notes.example.org'];
+    const output = await deployed('notes', file, flags);
+    assert.match(output, /notes: https:\/\/notes.example.org\S* \(sign-in admits/);
+    assert.match(output, /host port 8080 is not published, because it would bypass the sign-in/);
+    await until('the port is closed', async () => (await status(direct)) === '000');
+    await until('sign-in is required', async () => (await status(url)) === '401');
+    const key = (
+      await controller.expect('keys', 'create', '--name', 'notes', '--role', 'viewer', '--quiet')
+    ).trim();
+    await until(
+      'the key is admitted',
+      async () => (await status(url, '-H', `X-API-Key: ${key}`)) === '200',
+    );
+
+    const planned = async (...more: string[]) => {
+      const { stdout } = await deploy('notes', file, ['--dry-run', '--format', 'json', ...more]);
+      const [service] = (JSON.parse(stdout) as ProjectPlanView).services;
+      return [service?.action, service?.auth, service?.ports];
+    };
+    assert.deepEqual(await planned(), ['keep', { role: 'viewer' }, []]);
+    assert.deepEqual(await planned('--auth'), ['update', {}, []]);
+    assert.deepEqual(await planned('--no-auth'), ['update', null, ['8080:80']]);
+    await controller.expect('projects', 'remove', 'notes', '--yes');
+  });
+
   test('an unhealthy service keeps running, and blocks its dependants', async () => {
     const db = {
       command: idle(),

@@ -1,4 +1,7 @@
-/** The text that the CLI and the console show for the access rule of a service. */
+/** Describes the gateway settings of a service for the CLI and the console. */
+import { formatDuration } from '../../lib/duration.ts';
+import type { Wire } from '../../lib/schema.ts';
+import type { GatewaySettings } from './settings.ts';
 
 /** Describes a rule for users, as in "operator role or higher, alice". */
 export function describeAccess({
@@ -10,4 +13,15 @@ export function describeAccess({
 }): string {
   const parts = [...(role === undefined ? [] : [`${role} role or higher`]), ...users];
   return parts.length === 0 ? 'any signed-in user or API key' : parts.join(', ');
+}
+
+/** Summarises the settings in one line, for example in the plan of a Compose project. */
+export function describeGatewaySettings(settings: Wire<typeof GatewaySettings>): string {
+  const { auth, domains, idle_ms: idleMs, sticky } = settings;
+  return [
+    auth === null ? 'no sign-in' : `sign-in admits ${describeAccess(auth)}`,
+    ...(domains.length > 1 ? [`domains ${domains.join(', ')}`] : []),
+    ...(idleMs === null ? [] : [`scales to zero after ${formatDuration(idleMs)}`]),
+    ...(sticky ? ['sticky sessions'] : []),
+  ].join('; ');
 }

@@ -216,6 +216,7 @@ function defineDeploy(program: MusterCommand, run: Run): void {
     ['muster deploy db --expose 5432 -- ./db', 'private: reachable with --link db:5432'],
     ['muster deploy bot --env TOKEN -- ./bot', 'a service without ports'],
     ['muster deploy -f compose.yaml', 'all services of a Compose file, or the named ones'],
+    ['muster deploy -f compose.yaml --auth', 'require sign-in for its web services'],
     ['muster deploy -f compose.yaml --dry-run', 'print the plan and the missing permissions'],
   ]);
   defineService(command);

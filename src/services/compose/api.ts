@@ -1,4 +1,5 @@
 /** API schemas and endpoints for Compose projects. */
+import { GatewaySettings } from '../../gateway/model/settings.ts';
 import { nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   actionEndpointsFor,
@@ -76,6 +77,10 @@ export const ProjectPlan = namedObject('ProjectPlan', {
       restart: Type.String(),
       ports: Type.Array(Type.String(), { description: 'published ports, as in Compose' }),
       volumes: Texts,
+      url: nullable(
+        Type.String({ description: 'null if the service has no public port, or has a problem' }),
+      ),
+      ...GatewaySettings.properties,
     }),
     { description: 'in the order in which they start' },
   ),
@@ -170,6 +175,11 @@ const source = {
       minLength: 1,
       maxLength: 256,
       description: 'name or selector of the node for the project',
+    }),
+    gateway: Type.Object(optional(GatewaySettings.properties), {
+      ...closed,
+      description:
+        'settings for the services that serve HTTP, which take precedence over `x-muster`; `domains` needs exactly one such service',
     }),
     allow_privileged: Type.Boolean({
       description: 'allow builds and the keys that give power over the host',

@@ -232,6 +232,12 @@ export class ServiceOperations {
     this.#checkRecord(caller, { ...service, isStopped: false });
   }
 
+  /** Returns null if the service has no public port. */
+  urlOf(service: ServiceRecord): string | null {
+    if (publicPortNames(service.spec).length === 0) return null;
+    return this.#deps.hosts.urlOf({ name: service.name, ...gatewaySettingsOf(service) });
+  }
+
   /** Builds the views of services, each with its replicas. */
   async detailedViews(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
     const views = await this.#viewsWithPorts(services);
@@ -431,7 +437,7 @@ export class ServiceOperations {
       replicas,
       each_node: service.isEach ?? false,
       ...settings,
-      url: named && hosts.urlOf(named),
+      url: this.urlOf(service),
       private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
         port.private ? String(port.number ?? name) : [],
       ),

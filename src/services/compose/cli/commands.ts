@@ -1,9 +1,10 @@
 /** Command definitions for Compose projects. */
 import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import type { GatewayFlags } from '../../cli/gateway-flags.ts';
 
 /** The flags of `muster deploy` that apply to a Compose project. */
-export interface ComposeOptions {
+export interface ComposeOptions extends GatewayFlags {
   readonly file?: readonly string[];
   readonly project?: string;
   readonly profile?: readonly string[];

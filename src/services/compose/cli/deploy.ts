@@ -6,9 +6,11 @@ import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf } from '../../../cli/render/column.ts';
 import { renderTable } from '../../../cli/render/table.ts';
 import { describeFile } from '../../../client/files.ts';
+import { describeGatewaySettings } from '../../../gateway/model/access-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { collectInputs, type Input, uploadInputs } from '../../../tasks/cli/inputs.ts';
+import { gatewayFields } from '../../cli/gateway-flags.ts';
 import type { ProjectPlanView } from '../api.ts';
 import { describeDiagnostic } from '../model/loader/value.ts';
 import { describePermission, invalidProject, missingPermissions } from '../model/refusal.ts';
@@ -36,6 +38,7 @@ const acceptedOptions = new Set([
     'allowPrivileged',
     'allowUntrusted',
   ],
+  ...['auth', 'authRole', 'authUser', 'domain', 'idle', 'sticky'],
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
 
@@ -80,6 +83,7 @@ export async function deployCompose(
     files: Object.fromEntries(source.files),
     environment: Object.fromEntries(source.variables),
     paths: Object.fromEntries(source.paths),
+    gateway: gatewayFields(options),
     allow_privileged: options.allowPrivileged ?? false,
     allow_untrusted: options.allowUntrusted ?? false,
     adopt: options.adopt ?? false,
@@ -187,9 +191,15 @@ function planText(cli: Cli, plan: ProjectPlanView): string {
       plan.services.flatMap((service) => (service.action === 'remove' ? [] : service.volumes)),
     ),
   ];
+  const urls = plan.services.flatMap((service) =>
+    service.url === null
+      ? []
+      : `${service.key}: ${service.url} (${describeGatewaySettings(service)})`,
+  );
   return [
     `Project ${plan.name}${plan.node === null ? '' : ` on ${plan.node}`}\n\n`,
     renderTable(planColumns, plan.services, { paint: cli.paint, width: cli.out.columns }),
+    section('URLs', urls),
     section('Volumes', volumes),
     section('Differences from Docker Compose', plan.notes.map(describeDiagnostic)),
     section('Missing permissions', plan.permissions.map(describePermission)),

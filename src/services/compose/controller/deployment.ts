@@ -5,6 +5,7 @@ import { isDeepStrictEqual } from 'node:util';
 import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { gatewayLimits } from '../../../gateway/limits.ts';
+import { defaultGatewaySettings } from '../../../gateway/model/settings.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import {
   type AuthenticatedCaller,
@@ -21,14 +22,20 @@ import type { TaskSpec } from '../../../tasks/model/spec.ts';
 import { mountedVolumesOf, volumesOf, writesToShare } from '../../../tasks/model/storage-spec.ts';
 import type { ProjectBatch } from '../../controller/operations.ts';
 import { serviceLimits } from '../../limits.ts';
-import { type ServiceRecord, usesSecret, withNewVersion } from '../../model/service.ts';
+import {
+  gatewaySettingsOf,
+  type ServiceRecord,
+  usesSecret,
+  withNewVersion,
+} from '../../model/service.ts';
 import type { projects as endpoints, ProjectPlanView } from '../api.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Value } from '../model/loader/value.ts';
 import { type Permission, type Placement, placeProject } from '../model/placement.ts';
 import { type ComposeProject, isSameProject, type ProjectMember } from '../model/project.ts';
 import { invalidProject, missingPermissions } from '../model/refusal.ts';
-import type { Scope } from '../model/translate/draft.ts';
+import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
+import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
 import { translateProject } from '../model/translate/translate.ts';
 import { checkProjectDirectory, checkSecretProject, volumeNamesOf } from './conflicts.ts';
 import type { ProjectDeps } from './project-deps.ts';
@@ -86,6 +93,9 @@ export class Deployment {
     });
     const { project } = this.#scope;
     this.#project = { name: project.name, ...(project.isNameDerived && { directory }) };
+    // The request type is read-only, so a deep copy is safe to treat as mutable.
+    applyGatewayOptions(this.#scope, structuredClone(request.gateway ?? {}) as ServiceOptions);
+    reportGatewayGaps(this.#scope, (service) => deps.services.find(service)?.gateway);
     this.#placement = this.#place();
     this.#permissions.push(...this.#privileges(), ...this.#placement.permissions);
   }
@@ -229,6 +239,7 @@ export class Deployment {
           ...nodes.flatMap(({ registration }) => registration?.gateway_port ?? []),
         ]),
         buildContext: (key) => (Object.hasOwn(contexts, key) ? contexts[key] : undefined),
+        storedOptions: (name) => services.find(name)?.gateway,
         existingSeed(name) {
           const volume = volumes.find(name);
           if (volume === undefined || volume.isUnused === true) return undefined;
@@ -371,7 +382,11 @@ export class Deployment {
         if (!isSame || mustRestart) restarted.add(key);
         const base =
           isSame && isPlanOnly && known
-            ? { ...known, replicas: prepared.service.replicas }
+            ? {
+                ...known,
+                replicas: prepared.service.replicas,
+                gateway: gatewaySettingsOf(prepared.service),
+              }
             : prepared.service;
         const next =
           isSame && mustRestart ? withNewVersion(base, base.spec, base.image ?? null) : base;
@@ -427,7 +442,7 @@ export class Deployment {
 
   /** @param records The services as they would be stored. Those that failed a check are missing. */
   #view(records: readonly ServiceRecord[]): ProjectPlanView {
-    const { services } = this.#deps;
+    const { services, operations } = this.#deps;
     const { problems, notes } = this.#scope.project.diagnostics;
     const permissions = [
       ...Map.groupBy(this.#permissions, ({ node, command }) => `${node} ${command}`).values(),
@@ -439,7 +454,12 @@ export class Deployment {
     const planned = this.#placement.services.map(({ draft, spec, isColocated }) => {
       const { key, name, replicas } = draft;
       const [known, next] = [services.find(name), records.find((record) => record.name === name)];
-      const isKept = next?.generation === known?.generation && next?.replicas === known?.replicas;
+      const before = known ? gatewaySettingsOf(known) : defaultGatewaySettings;
+      const gateway = next ? gatewaySettingsOf(next) : { ...before, ...draft.options };
+      const isKept =
+        next?.generation === known?.generation &&
+        next?.replicas === known?.replicas &&
+        isDeepStrictEqual(gateway, before);
       const action =
         known === undefined
           ? ('create' as const)
@@ -453,6 +473,8 @@ export class Deployment {
         is_colocated: isColocated,
         replicas: replicas === 'each' ? null : replicas,
         ...summaryOf(spec),
+        url: next ? operations.urlOf(next) : null,
+        ...gateway,
       };
     });
     const removed = (problems.length > 0 ? [] : this.#obsolete()).map(({ name, member, spec }) => ({
@@ -462,6 +484,8 @@ export class Deployment {
       is_colocated: member?.isColocated ?? false,
       replicas: 0,
       ...summaryOf(spec),
+      url: null,
+      ...defaultGatewaySettings,
     }));
     return {
       name: this.#project.name,

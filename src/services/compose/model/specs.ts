@@ -2,6 +2,7 @@
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { findViolation } from '../../../lib/validate.ts';
 import { checkSpec } from '../../../tasks/model/check-spec.ts';
+import { publicPortNames } from '../../../tasks/model/port-spec.ts';
 import {
   type FileMount,
   type FileRef,
@@ -11,7 +12,8 @@ import {
 } from '../../../tasks/model/spec.ts';
 import { pathWithin } from './loader/paths.ts';
 import { contextInput } from './translate/deploy.ts';
-import type { Bind, Draft, Scope } from './translate/draft.ts';
+import type { Bind, Draft, Scope, ServiceOptions } from './translate/draft.ts';
+import { routedPortOf } from './translate/gateway.ts';
 import { pathVolumeName } from './translate/names.ts';
 
 export interface Surroundings {
@@ -23,6 +25,8 @@ export interface Surroundings {
   volumeName(name: string): string;
   /** The uploaded build context of a service. */
   buildContext(key: string): Pick<FileRef, 'sha256' | 'size_bytes'> | undefined;
+  /** The gateway settings that a service has from an earlier deployment. */
+  storedOptions(name: string): ServiceOptions | undefined;
   hash(text: string): string;
   /** The gateways listen on these TCP ports themselves. */
   readonly gatewayPorts: ReadonlySet<number>;
@@ -49,6 +53,7 @@ export const noSurroundings: Surroundings = {
   existingSeed: () => undefined,
   volumeName: (name) => name,
   buildContext: () => undefined,
+  storedOptions: () => undefined,
   hash: () => pendingHash,
   gatewayPorts: new Set(),
 };
@@ -164,22 +169,24 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     } else mountFromNode(bind);
   }
 
+  const { auth = around.storedOptions(draft.name)?.auth } = draft.options;
   const ports = Object.entries(draft.spec.ports ?? {}).map(([name, port]) => {
-    const { publish = 0, publish_address: address, ...rest } = port;
-    if (port.protocol === 'udp' || !around.gatewayPorts.has(publish)) return [name, port] as const;
+    const { publish, publish_address: address, ...rest } = port;
+    if (port.protocol === 'udp' || publish === undefined) return [name, port] as const;
+    const bypassesSignIn = Boolean(auth) && port.number === routedPortOf(draft);
+    if (!bypassesSignIn && !around.gatewayPorts.has(publish)) return [name, port] as const;
     const advice =
       address === undefined
         ? 'use the HTTPS URL of the service, or another host port'
         : 'use another host port';
+    const why = bypassesSignIn
+      ? 'it would bypass the sign-in: use the HTTPS URL of the service'
+      : `the gateway listens on it: ${advice}`;
     reports.push(() =>
-      draft.at
-        .get('ports')
-        ?.note(
-          `host port ${publish} is not published, because the gateway listens on it: ${advice}`,
-        ),
+      draft.at.get('ports')?.note(`host port ${publish} is not published, because ${why}`),
     );
-    const isAlsoPublic = Object.values(draft.spec.ports ?? {}).some(
-      (other) => other !== port && other.number === port.number,
+    const isAlsoPublic = publicPortNames(draft.spec).some(
+      (other) => draft.spec.ports?.[other]?.number === port.number,
     );
     return [
       name,

@@ -2,7 +2,8 @@
 import type { LoadOptions } from '../model/loader/load.ts';
 import { describeDiagnostic } from '../model/loader/value.ts';
 import { completeSpec, noSurroundings, type Surroundings } from '../model/specs.ts';
-import type { ProjectSource } from '../model/translate/draft.ts';
+import type { ProjectSource, ServiceOptions } from '../model/translate/draft.ts';
+import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
 import { translateProject } from '../model/translate/translate.ts';
 
 export const directory = '/home/ann/shop';
@@ -39,18 +40,23 @@ export function translated(
   {
     files = {},
     around = {},
+    gateway = {},
     ...options
   }: Partial<Omit<LoadOptions, 'files'>> & {
     files?: Record<string, string>;
     around?: Partial<Surroundings>;
+    gateway?: ServiceOptions;
   } = {},
 ) {
   const scope = translateProject(sourceOf({ 'compose.yaml': compose, ...files }), {
     files: ['compose.yaml'],
     ...options,
   });
+  const surroundings = { ...noSurroundings, ...around };
+  applyGatewayOptions(scope, gateway);
+  reportGatewayGaps(scope, (name) => surroundings.storedOptions(name));
   const completed = [...scope.drafts.values()].map((draft) =>
-    completeSpec(draft, scope, { ...noSurroundings, ...around }),
+    completeSpec(draft, scope, surroundings),
   );
   for (const service of completed) service.report();
   const { problems, notes } = scope.project.diagnostics;

@@ -11,6 +11,7 @@ import {
   type Scalar,
   visit,
 } from 'yaml';
+import { serviceLimits } from '../../../limits.ts';
 import { unsetNote } from './env-file.ts';
 import { interpolate } from './interpolate.ts';
 import { type Diagnostics, type Location, type MergeTag, Value } from './value.ts';
@@ -42,8 +43,8 @@ export interface ParseContext {
 const depthMax = 64;
 /** Text of this length costs as much as one value. */
 const charactersPerValue = 32;
-/** The parser's time grows with the number of tokens. A line of a typical file has about eight. */
-const tokensMax = 50_000;
+/** The parser's time grows with the number of tokens. */
+const tokensMax = serviceLimits.composeTokensMax;
 const tokensPerValue = 4;
 /** Creating a syntax error takes as long as converting this many values. */
 const valuesPerError = 4;

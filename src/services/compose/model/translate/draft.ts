@@ -1,4 +1,5 @@
 /** A Compose service while it is translated, before a node is chosen for it. */
+import type { GatewaySettings } from '../../../../gateway/model/settings.ts';
 import type { FileRef, TaskSpec, VolumeMount } from '../../../../tasks/model/spec.ts';
 import type { LoadedProject, Workspace } from '../loader/load.ts';
 import type { Value } from '../loader/value.ts';
@@ -39,10 +40,8 @@ export interface BuildContext {
   readonly dockerfile: { readonly path: string } | { readonly text: string };
 }
 
-/** The fields of `POST /services` that `x-muster` sets. An absent field keeps its value in the cluster. */
-export interface ServiceOptions {
-  sticky?: boolean;
-}
+/** The gateway settings of a service. An absent field keeps its value in the cluster. */
+export type ServiceOptions = Partial<GatewaySettings>;
 
 export interface Draft {
   /** The name in the Compose file. */

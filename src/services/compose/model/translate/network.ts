@@ -80,11 +80,14 @@ export const readExpose: KeyReader = (value, draft) => {
   }
 };
 
-/** Ports of well-known protocols other than plain HTTP. */
+const httpsPorts = new Set([443, 8443, 9443]);
+/** Ports of well-known protocols other than HTTP and HTTPS. */
 const otherProtocols = new Set([
-  21, 22, 25, 53, 110, 143, 389, 443, 445, 465, 587, 636, 853, 993, 995, 1433, 1883, 1935, 2222,
-  3306, 5432, 5672, 6379, 6881, 8443, 8554, 9092, 9443, 11_211, 22_000, 25_565, 27_017,
+  21, 22, 25, 53, 110, 143, 389, 445, 465, 587, 636, 853, 993, 995, 1433, 1883, 1935, 2222, 3306,
+  5432, 5672, 6379, 6881, 8554, 9092, 11_211, 22_000, 25_565, 27_017,
 ]);
+
+export const isOtherProtocol = (port: number): boolean => otherProtocols.has(port);
 
 /** Puts the port that serves the service's URL first: `x-muster.port`, or else the likeliest HTTP port. */
 export function orderPorts(draft: Draft): void {
@@ -92,12 +95,14 @@ export function orderPorts(draft: Draft): void {
   const isChosen = (port: Port) => port.number === chosen && port.protocol === undefined;
   const rank = (port: Port) =>
     port.private || port.publish_address || port.protocol
-      ? 3
+      ? 4
       : isChosen(port)
         ? 0
-        : otherProtocols.has(port.number ?? 0)
-          ? 2
-          : 1;
+        : isOtherProtocol(port.number ?? 0)
+          ? 3
+          : httpsPorts.has(port.number ?? 0)
+            ? 2
+            : 1;
   const listed = Object.entries(draft.spec.ports ?? {}).filter(
     ([, port]) => !(isChosen(port) && port.private),
   );

@@ -13,6 +13,7 @@ import {
   setLimit,
 } from './deploy.ts';
 import { assign, type ContainerOptions, type KeyReader, textEntries } from './draft.ts';
+import { gatewayKeys, readGatewayKeys } from './gateway.ts';
 import { readExpose, readPorts } from './network.ts';
 import {
   hasImage,
@@ -111,9 +112,9 @@ const readDevices: KeyReader = (value, draft) => {
 
 /** Muster's own settings of a service. `port` is read by `orderPorts`. */
 const readExtension: KeyReader = (value, draft) => {
-  const fields = value.fields('name', 'node', 'port', 'sticky', 'gpu_memory');
+  const fields = value.fields('name', 'node', 'port', 'gpu_memory', ...gatewayKeys);
   assign(draft, 'name', fields.name?.text());
-  assign(draft.options, 'sticky', fields.sticky?.boolean());
+  readGatewayKeys(fields, draft);
   const selector = fields.node?.text();
   if (selector !== undefined) draft.constraints.push(selector);
   const gpuBytes = fields.gpu_memory?.bytes();

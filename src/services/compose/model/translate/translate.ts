@@ -5,13 +5,14 @@ import { dependenciesOf, type LoadOptions, loadProject } from '../loader/load.ts
 import type { Value } from '../loader/value.ts';
 import { dependencyConditions } from '../project.ts';
 import type { Draft, ProjectSource, Scope } from './draft.ts';
+import { checkGatewayKeys } from './gateway.ts';
 import { serviceName } from './names.ts';
 import { joinNetworks, orderPorts } from './network.ts';
 import { serviceKeys } from './service-keys.ts';
 import { hasImage } from './storage.ts';
 
 /** Several keys compare each item with the earlier ones. No spec could hold more items than this. */
-const itemsMax = 1024;
+const itemsMax = serviceLimits.composeListItemsMax;
 const commandKeys = ['command', 'entrypoint'];
 
 /** Loads and translates a project. Problems and notes are in `project.diagnostics` of the result. */
@@ -84,6 +85,7 @@ function translateService(key: string, at: Value, scope: Scope): Draft {
     );
   }
   orderPorts(draft);
+  checkGatewayKeys(draft);
   joinNetworks(draft, scope);
   readDependencies(draft, scope);
   applyContainerOptions(draft);
