@@ -4,7 +4,7 @@ import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { useContext, useEffect, useId, useRef } from 'preact/hooks';
 import { toApiError } from '../api/api.ts';
 import { useAction } from '../api/use-action.ts';
-import { sanitise } from '../model/format.ts';
+import { sanitise, size } from '../model/format.ts';
 import { ErrorMessage } from './feedback.tsx';
 
 /** A validation error for the named field. */
@@ -36,8 +36,8 @@ export function Form({
   readonly isLocked?: boolean;
   readonly children: ComponentChildren;
   /**
-   * Submits the form. It must close the form on success, because that is the only confirmation
-   * shown.
+   * Submits the form. On success it must close the form or show a result, because the form shows no
+   * confirmation.
    */
   readonly onSubmit: () => Promise<unknown>;
   readonly onCancel: () => void;
@@ -281,5 +281,30 @@ export function Checkbox({
       />{' '}
       {label}
     </label>
+  );
+}
+
+/** A selected file, as a list item with a button that removes it. */
+export function FileLine({
+  name,
+  bytes,
+  onRemove,
+}: {
+  readonly name: string;
+  readonly bytes: number;
+  readonly onRemove: () => void;
+}) {
+  return (
+    <li>
+      {sanitise(name)} <span class="muted">{size(bytes)}</span>{' '}
+      <button
+        type="button"
+        class="small"
+        aria-label={`Remove ${sanitise(name)}`}
+        onClick={onRemove}
+      >
+        ✕
+      </button>
+    </li>
   );
 }

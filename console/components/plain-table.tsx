@@ -7,6 +7,8 @@ const rowsMax = 500;
 
 export interface PlainColumn<Row> {
   readonly title: string;
+  /** The text may be long, so it wraps, and has a line of its own on a phone. */
+  readonly isLong?: boolean;
   readonly cell: (row: Row) => ComponentChildren;
 }
 
@@ -50,8 +52,8 @@ export function PlainTable<Row>({
         <tbody>
           {rows.slice(0, rowsMax).map((row) => (
             <tr key={keyOf(row)}>
-              {columns.map(({ title, cell }) => (
-                <td key={title} data-title={title}>
+              {columns.map(({ title, isLong, cell }) => (
+                <td key={title} data-title={title} class={isLong ? 'long' : undefined}>
                   {cell(row)}
                 </td>
               ))}

@@ -28,6 +28,7 @@ const badges: Readonly<Record<string, readonly [level: Level, sign: string]>> = 
   firing: ['danger', '▲'],
   resolved: ['off', '✓'],
   ok: ['ok', '●'],
+  stale: ['warning', '▲'],
   failing: ['danger', '✗'],
   unused: ['off', '○'],
   starting: ['warning', '…'],

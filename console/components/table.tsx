@@ -242,6 +242,7 @@ function Cell<Row>({
   const share = isRepeated ? null : (column.share?.(row) ?? null);
   const classes = [
     column.isNumber ? 'number' : '',
+    column.isLong ? 'long' : '',
     column.level?.(row) ?? '',
     isRepeated ? 'repeated' : '',
     value === null ? 'unknown' : '',
@@ -314,6 +315,8 @@ export interface Column<Row> {
   /** Header tooltip: one sentence, including any warning threshold. */
   readonly tooltip: string;
   readonly isNumber?: boolean;
+  /** The text may be long, so it has a line of its own on a phone. */
+  readonly isLong?: boolean;
   /** Hidden by default. */
   readonly isHiddenByDefault?: boolean;
   /** The value is the same for all rows of a group and is shown only in the first. */

@@ -2,25 +2,28 @@
 import { apiRoles } from '../../src/accounts/model/roles.ts';
 import type { ServiceView } from '../../src/client/client.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
+import { type Parsed, parseField } from './task-form.ts';
 
 type Settings = Pick<ServiceView, 'auth' | 'domains' | 'idle_ms' | 'sticky'>;
 
 export interface GatewayForm {
-  /** `open`, `signed-in`, `named`, or the lowest role that is admitted. */
+  /** `open`, `signed-in`, `named`, or the lowest role that is admitted. Empty if not set. */
   readonly access: string;
   readonly users: string;
   readonly domains: string;
   readonly idle: string;
-  /** `least-requests` or `sticky`. */
+  /** `least-requests` or `sticky`. Empty if not set. */
   readonly balancing: string;
 }
 
-export const emptyGatewayForm = gatewayFormOf({
-  auth: null,
-  domains: [],
-  idle_ms: null,
-  sticky: false,
-});
+/** The initial values for a deployment, which change no setting. */
+export const unsetGatewayForm: GatewayForm = {
+  access: '',
+  users: '',
+  domains: '',
+  idle: '',
+  balancing: '',
+};
 
 export function gatewayFormOf({ auth, domains, idle_ms: idleMs, sticky }: Settings): GatewayForm {
   const unnamed = auth?.role === 'viewer' || (auth?.role ?? auth?.users) === undefined;
@@ -35,35 +38,39 @@ export function gatewayFormOf({ auth, domains, idle_ms: idleMs, sticky }: Settin
   };
 }
 
-/** Throws INVALID_ARGUMENT if the idle timeout is not a duration. */
+/** Returns all settings. A field that is not set has its default value. */
 export function gatewaySettingsOf({
   access,
   users,
   domains,
   idle,
   balancing,
-}: GatewayForm): Settings {
+}: GatewayForm): Parsed<Settings> {
   const role = apiRoles.find((one) => one === access);
   const names = wordsOf(users);
   // An empty list is sent for `named`, so that the API rejects it instead of admitting every user.
   const hasNames = access === 'named' || (role !== undefined && names.length > 0);
-  return {
-    auth: access === 'open' ? null : { ...(role && { role }), ...(hasNames && { users: names }) },
+  const isOpen = access === 'open' || access === '';
+  return parseField('idle_ms', () => ({
+    auth: isOpen ? null : { ...(role && { role }), ...(hasNames && { users: names }) },
     domains: wordsOf(domains),
-    idle_ms: idle.trim() === '' ? null : parseDuration(idle),
+    idle_ms: idle.trim() === '' ? null : parseDuration(idle.trim()),
     sticky: balancing === 'sticky',
-  };
+  }));
 }
 
-/** Like `gatewaySettingsOf`, without the settings that have their default values. */
-export function changedSettings(form: GatewayForm): Partial<Settings> {
-  const { auth, domains, idle_ms: idleMs, sticky } = gatewaySettingsOf(form);
-  return {
-    ...(auth !== null && { auth }),
+/** Returns only the settings that are set, so that deploying again does not turn off the sign-in. */
+export function changedSettings(form: GatewayForm): Parsed<Partial<Settings>> {
+  const all = gatewaySettingsOf(form);
+  if (!all.ok) return all;
+  const { auth, domains, idle_ms: idleMs, sticky } = all.value;
+  const value = {
+    ...(form.access !== '' && { auth }),
     ...(domains.length > 0 && { domains }),
     ...(idleMs !== null && { idle_ms: idleMs }),
-    ...(sticky && { sticky }),
+    ...(form.balancing !== '' && { sticky }),
   };
+  return { ok: true, value };
 }
 
 function wordsOf(text: string): string[] {

@@ -1,32 +1,21 @@
 /** Templates that prefill the deploy form for popular services. */
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
-
-/** The initial values of the deploy form. */
-export const emptyService = {
-  name: '',
-  image: '',
-  command: '',
-  port: 'http',
-  health: '',
-  replicas: '1',
-  memory: '',
-  node: '',
-  secrets: '',
-  volume: '',
-  expose: '',
-  publish: '',
-};
+import type { GatewayForm } from './gateway-form.ts';
+import type { ServiceForm } from './service-form.ts';
 
 /** A template for the deploy form. */
 export interface ServiceTemplate {
   readonly title: string;
   /** Setup notes, shown in the form. */
   readonly setupNotes: string;
+  /** The command that the notes end with. */
+  readonly setupCommand?: string;
   /** URL of the upstream documentation that the template follows, if any. */
   readonly source?: string;
-  readonly form: Partial<typeof emptyService>;
+  readonly form: Partial<ServiceForm>;
+  readonly gateway?: Partial<GatewayForm>;
   /** Spec fields that the form does not expose. */
-  readonly extraSpec?: Pick<TaskSpec, 'grace_ms' | 'isolation'>;
+  readonly extraSpec?: Pick<TaskSpec, 'grace_ms'>;
 }
 
 /** The built-in templates. Keep each one in line with its `source`. */
@@ -34,18 +23,51 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
   {
     title: 'Static site',
     setupNotes:
-      'Upload the files first: muster run --volume site:/site --input public -- sh -c "cp -r public/. /site"',
+      'Serves a directory of a node that has Python. First share the directory on that node:',
+    setupCommand: 'muster share /srv/site',
     form: {
       name: 'site',
       command: 'exec python3 -m http.server $PORT --bind $HOST --directory /site',
-      port: 'http',
-      volume: '/site',
+      mounts: '/srv/site:/site',
     },
+  },
+  {
+    title: 'JupyterLab',
+    setupNotes:
+      'Muster’s sign-in replaces Jupyter’s token, so do not turn it off: every admitted user can run code. To admit a user who is not an operator, add them to Named users.',
+    source: 'https://jupyter-docker-stacks.readthedocs.io',
+    form: {
+      name: 'jupyter',
+      image: 'quay.io/jupyter/minimal-notebook',
+      command: 'start-notebook.py --IdentityProvider.token= --ServerApp.allow_remote_access=True',
+      port: '8888',
+      health: '/api',
+      memory: '4g',
+      volumes: '/home/jovyan/work',
+    },
+    gateway: { access: 'operator' },
+  },
+  {
+    title: 'Ollama',
+    setupNotes:
+      'Runs language models, and frees the GPU when it is idle. To use the CPU instead, clear GPUs. Clients send a Muster API key as their bearer token. To download a model, run this with the ID of the replica:',
+    setupCommand: 'muster attach TASK -- ollama pull llama3.2',
+    source: 'https://docs.ollama.com/docker',
+    form: {
+      name: 'ollama',
+      image: 'ollama/ollama',
+      port: '11434',
+      memory: '8g',
+      gpus: '1',
+      volumes: '/root/.ollama',
+    },
+    gateway: { access: 'signed-in', idle: '30m' },
   },
   {
     title: 'Jellyfin',
     setupNotes:
-      'Media server. On the node that has your media, run: muster shares create /srv/media. Then run: muster services update jellyfin --mount /srv/media',
+      'A media server. It has its own accounts, because its apps cannot use Muster’s sign-in. First share your media on the node that has them:',
+    setupCommand: 'muster share /srv/media',
     source: 'https://jellyfin.org/docs/general/installation/container',
     form: {
       name: 'jellyfin',
@@ -53,40 +75,30 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
       port: '8096',
       health: '/health',
       memory: '2g',
-      volume: '/config',
-    },
-  },
-  {
-    title: 'Ollama',
-    setupNotes:
-      'Runs language models. To download a model: muster attach TASK -- ollama pull llama3.2. To use a GPU: muster services update ollama --gpus 1',
-    source: 'https://docs.ollama.com/docker',
-    form: {
-      name: 'ollama',
-      image: 'ollama/ollama',
-      port: '11434',
-      memory: '8g',
-      volume: '/root/.ollama',
+      volumes: '/config\njellyfin-cache:/cache',
+      mounts: '/srv/media:/media',
     },
   },
   {
     title: 'Home Assistant',
     setupNotes:
-      'Requires a node with Docker. Add devices by IP address, because network discovery does not work inside a container.',
-    source: 'https://www.home-assistant.io/installation/linux',
+      'Open http://NODE:8123 for the setup. The HTTPS URL works after you set use_x_forwarded_for and trusted_proxies in its HTTP settings. Device discovery needs the host network; for that, deploy its Compose file as a project.',
+    source: 'https://www.home-assistant.io/integrations/http/#reverse-proxies',
     form: {
       name: 'home',
       image: 'ghcr.io/home-assistant/home-assistant:stable',
+      variables: 'TZ=Etc/UTC',
       port: '8123',
+      publish: '8123',
       memory: '2g',
-      volume: '/config',
+      volumes: '/config',
     },
-    extraSpec: { isolation: 'container', grace_ms: 60_000 },
+    extraSpec: { grace_ms: 60_000 },
   },
   {
     title: 'PostgreSQL',
-    setupNotes:
-      'Create the secret POSTGRES_PASSWORD first. To connect, run: muster forward db 5432',
+    setupNotes: 'First create the secret POSTGRES_PASSWORD. To connect afterwards, run:',
+    setupCommand: 'muster forward db 5432',
     source: 'https://hub.docker.com/_/postgres',
     form: {
       name: 'db',
@@ -95,7 +107,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
       expose: '5432',
       memory: '1g',
       secrets: 'POSTGRES_PASSWORD',
-      volume: '/var/lib/postgresql/data',
+      volumes: '/var/lib/postgresql/data',
     },
     extraSpec: { grace_ms: 60_000 },
   },

@@ -2,6 +2,7 @@
 
 import type { TaskSpec } from '../../src/client/client.ts';
 import { shellWords, splitWords } from '../../src/lib/command-text.ts';
+import { MusterError } from '../../src/lib/errors.ts';
 import { durationOf, numberOf, sizeOf, sizeUnits, timeUnits, withUnit } from './amounts.ts';
 import { type ContainerForm, containerFormOf, containerOptionsOf } from './container-form.ts';
 
@@ -75,6 +76,19 @@ export interface FormError {
 }
 
 export type SpecResult = { readonly ok: true; readonly spec: TaskSpec } | FormError;
+
+export type Parsed<Value> = { readonly ok: true; readonly value: Value } | FormError;
+
+/** Runs a parser that the CLI also uses, and converts its error to one of the given field. */
+export function parseField<Value>(field: string, parse: () => Value): Parsed<Value> {
+  try {
+    return { ok: true, value: parse() };
+  } catch (error) {
+    if (!(error instanceof MusterError)) throw error;
+    const problem = [error.details ?? error.message, error.suggestion].filter(Boolean).join('; ');
+    return { ok: false, field, problem };
+  }
+}
 
 const variableLine = /^\s*([A-Za-z_][\w.-]*)=(.*)$/;
 

@@ -1,18 +1,27 @@
 /** The form fields for a service's gateway settings, and the form that changes them. */
 import { type Signal, useSignal } from '@preact/signals';
 import type { ServiceView } from '../../src/client/client.ts';
-import { request } from '../api/api.ts';
+import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { bindField, Form, SelectField, TextField } from '../components/form.tsx';
 import { type GatewayForm, gatewayFormOf, gatewaySettingsOf } from '../model/gateway-form.ts';
 
-export function GatewayFields({ draft }: { readonly draft: Signal<GatewayForm> }) {
+/** @param isOptional Offers to leave the settings unset, as a deployment can. */
+export function GatewayFields({
+  draft,
+  isOptional = false,
+}: {
+  readonly draft: Signal<GatewayForm>;
+  readonly isOptional?: boolean;
+}) {
+  const unset = isOptional ? ([['', 'Not set']] as const) : [];
   return (
     <div class="grid">
       <SelectField
         label="Access"
         value={bindField(draft, 'access')}
         options={[
+          ...unset,
           ['open', 'No sign-in'],
           ['signed-in', 'Any user'],
           ['submitter', 'Submitters'],
@@ -21,7 +30,7 @@ export function GatewayFields({ draft }: { readonly draft: Signal<GatewayForm> }
           ['named', 'Named only'],
         ]}
       />
-      {draft.value.access === 'open' || draft.value.access === 'signed-in' ? null : (
+      {['', 'open', 'signed-in'].includes(draft.value.access) ? null : (
         <TextField
           label="Named users"
           name="users"
@@ -47,10 +56,7 @@ export function GatewayFields({ draft }: { readonly draft: Signal<GatewayForm> }
       <SelectField
         label="Load balancing"
         value={bindField(draft, 'balancing')}
-        options={[
-          ['least-requests', 'Least busy'],
-          ['sticky', 'Sticky sessions'],
-        ]}
+        options={[...unset, ['least-requests', 'Least busy'], ['sticky', 'Sticky sessions']]}
       />
     </div>
   );
@@ -66,7 +72,7 @@ export function GatewaySettingsForm({
 }) {
   const draft = useSignal(gatewayFormOf(service));
   const save = async () => {
-    const settings = gatewaySettingsOf(draft.value);
+    const settings = unwrapForm(gatewaySettingsOf(draft.value)).value;
     await request('POST /services/:id/update', { id: service.name, ...settings });
     onChanged();
   };

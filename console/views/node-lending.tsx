@@ -140,7 +140,7 @@ function LendingRulesDialog({ node, lending: { rules }, onClose }: LendingProps 
         {fields.map(([key, name, label, placeholder]) => (
           <TextField
             key={key}
-            class={key === 'hours' ? 'wide' : ''}
+            class={key === 'hours' ? 'full' : ''}
             required={false}
             value={bindField(form, key)}
             {...{ name, label, placeholder }}

@@ -1,20 +1,15 @@
 /** The form that deploys a service. */
 
 import { signal } from '@preact/signals';
-import { withPublishedPorts } from '../../src/services/model/publish-option.ts';
 import { request, unwrapForm } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { navigate } from '../api/location.ts';
 import { bindField, Form, TextField } from '../components/form.tsx';
 import { Panel } from '../components/panel.tsx';
-import { changedSettings, emptyGatewayForm } from '../model/gateway-form.ts';
-import { portsOf } from '../model/service-ports.ts';
-import {
-  emptyService,
-  type ServiceTemplate,
-  serviceTemplates,
-} from '../model/service-templates.ts';
-import { emptyForm, specOf } from '../model/task-form.ts';
+import { CopyText } from '../components/share.tsx';
+import { changedSettings, unsetGatewayForm } from '../model/gateway-form.ts';
+import { emptyService, serviceSpecOf } from '../model/service-form.ts';
+import { type ServiceTemplate, serviceTemplates } from '../model/service-templates.ts';
 import { GatewayFields } from './gateway-fields.tsx';
 import { AllowUntrusted } from './node-trust.tsx';
 
@@ -24,25 +19,63 @@ import { AllowUntrusted } from './node-trust.tsx';
  */
 const draft = signal(emptyService);
 const allowUntrusted = signal(false);
-const gatewayDraft = signal(emptyGatewayForm);
+const gatewayDraft = signal(unsetGatewayForm);
 const field = (key: keyof typeof emptyService) => bindField(draft, key);
 
-/** The optional fields: form key, API field name, label and hint. */
-const optionalFields = [
+/** Optional fields: form key, API field name, label and hint. */
+type Fields = readonly (readonly [
+  key: keyof typeof emptyService,
+  name: string,
+  label: string,
+  hint: string,
+])[];
+
+const portFields: Fields = [
   [
     'port',
     'ports',
     'Port',
-    'A number, or a name to get a free port in $PORT. Leave empty for no public port.',
+    'A number, or a name to get a free port in $PORT. Leave empty for no URL.',
   ],
   ['expose', 'expose', 'Private ports', 'e.g. 5432. Reachable only by linked services.'],
   ['publish', 'publish', 'Published ports', 'e.g. 2222:22 53/udp. Open on every node.'],
   ['health', 'health', 'Health check', 'HTTP path, e.g. /ready'],
+];
+const resourceFields: Fields = [
   ['memory', 'memory_bytes', 'Memory', 'e.g. 2g'],
+  ['gpus', 'gpus', 'GPUs', 'For each replica, e.g. 1'],
+  ['gpuMemory', 'gpu_memory_bytes', 'GPU memory', 'e.g. 8g, to share a GPU with other workloads.'],
   ['node', 'node', 'Node', 'Leave empty for any node.'],
-  ['secrets', 'secrets', 'Secrets', 'Secret names, passed as environment variables.'],
-  ['volume', 'volumes', 'Volume', 'Mount path, e.g. /data. The volume is named after the service.'],
-] as const;
+];
+const storageFields: Fields = [
+  [
+    'volumes',
+    'volumes',
+    'Volumes',
+    'One NAME:/path per line. A path alone, e.g. /data, mounts a volume that is named after the service.',
+  ],
+  [
+    'mounts',
+    'mounts',
+    'Mounts',
+    'One directory of the node per line, e.g. /srv/photos:/photos. Add :rw to write to it. The node must share it with muster share.',
+  ],
+];
+
+function OptionalFields({ fields, rows }: { readonly fields: Fields; readonly rows?: number }) {
+  return (
+    <>
+      {fields.map(([key, name, label, hint]) => (
+        <TextField
+          key={key}
+          value={field(key)}
+          required={false}
+          {...{ name, label, hint, ...(rows && { rows }) }}
+        />
+      ))}
+    </>
+  );
+}
 
 /** The most recently selected template. */
 const selectedTemplate = signal<ServiceTemplate | null>(null);
@@ -51,28 +84,22 @@ function applyTemplate(template: ServiceTemplate): void {
   selectedTemplate.value = template;
   const { replicas, node } = draft.value;
   draft.value = { ...emptyService, replicas, node, ...template.form };
+  gatewayDraft.value = { ...unsetGatewayForm, ...template.gateway };
 }
 
 async function deploy(): Promise<void> {
-  const { name, port, expose, publish, health, replicas, secrets, volume, ...task } = draft.value;
-  // Do not wrap the command in `sh -c` for a container image, because some images have no shell.
-  const parsed = specOf({ ...emptyForm, ...task, isShell: task.image === '' });
-  const ports = withPublishedPorts(portsOf(port, expose), publish.split(/[\s,]+/).filter(Boolean));
-  const spec = {
-    ...unwrapForm(parsed).spec,
-    ...(selectedTemplate.value?.form.image === task.image && selectedTemplate.value.extraSpec),
-    ...(Object.keys(ports).length > 0 && { ports }),
-    ...(secrets !== '' && { secrets: secretsOf(secrets) }),
-    ...(volume !== '' && { volumes: { [name]: volume } }),
+  const { name, image, replicas } = draft.value;
+  const template = selectedTemplate.value;
+  const extraSpec = {
+    ...(template?.form.image === image && template.extraSpec),
     ...(allowUntrusted.value && { allow_untrusted: true }),
-    ...(health !== '' && { health: { http: health } }),
   };
-  // Untouched fields are omitted, so that redeploying a service does not turn off its sign-in.
-  const settings = changedSettings(gatewayDraft.value);
+  const { spec } = unwrapForm(serviceSpecOf(draft.value, extraSpec));
+  const settings = unwrapForm(changedSettings(gatewayDraft.value)).value;
   await request('POST /services', { name, replicas: Number(replicas), ...settings, spec });
   draft.value = emptyService;
   allowUntrusted.value = false;
-  gatewayDraft.value = emptyGatewayForm;
+  gatewayDraft.value = unsetGatewayForm;
   selectedTemplate.value = null;
   navigate(`/services/${name}`);
 }
@@ -103,10 +130,35 @@ export function DeployPanel() {
           required={draft.value.image === ''}
           hint="e.g. python3 -m http.server $PORT. Runs in a shell unless an image is set. Leave empty to use the image’s command."
         />
+        <TextField
+          label="Environment variables"
+          name="env"
+          value={field('variables')}
+          required={false}
+          rows={2}
+          hint="One NAME=value per line. For passwords, use secrets."
+        />
+        <TextField
+          label="Secrets"
+          name="secrets"
+          value={field('secrets')}
+          required={false}
+          hint="Secret names, passed as environment variables."
+        />
+        <h3>Ports and access</h3>
         <div class="grid">
-          {optionalFields.map(([key, name, label, hint]) => (
-            <TextField key={key} value={field(key)} required={false} {...{ name, label, hint }} />
-          ))}
+          <OptionalFields fields={portFields} />
+        </div>
+        <GatewayFields draft={gatewayDraft} isOptional />
+        <small class="muted">
+          Unless you set Access, a new service requires no sign-in, and an existing one keeps its
+          setting.
+        </small>
+        <h3>Storage</h3>
+        <OptionalFields fields={storageFields} rows={2} />
+        <h3>Resources</h3>
+        <div class="grid">
+          <OptionalFields fields={resourceFields} />
           <TextField
             label="Replicas"
             name="replicas"
@@ -115,7 +167,6 @@ export function DeployPanel() {
             pattern="\d+"
           />
         </div>
-        <GatewayFields draft={gatewayDraft} />
         <AllowUntrusted
           isOn={allowUntrusted.value}
           onChange={(isOn) => {
@@ -132,29 +183,35 @@ function Templates() {
   const template = selectedTemplate.value;
   return (
     <>
-      <p class="muted">Start from a template, or fill in the form:</p>
+      <p class="muted">
+        Start from a template, fill in the form, or{' '}
+        <a href="/projects/_new">deploy a Compose file</a>.
+      </p>
       <div class="buttons">
         {serviceTemplates.map((option) => (
-          <button type="button" key={option.title} onClick={() => applyTemplate(option)}>
+          <button
+            type="button"
+            key={option.title}
+            aria-pressed={option === template}
+            onClick={() => applyTemplate(option)}
+          >
             {option.title}
           </button>
         ))}
       </div>
       {template === null ? null : (
-        <p>
-          {template.setupNotes}{' '}
+        <div class="notice">
+          {template.setupNotes}
+          {template.setupCommand === undefined ? null : <CopyText text={template.setupCommand} />}
           {template.source === undefined ? null : (
-            <a href={template.source} target="_blank" rel="noreferrer">
-              Documentation
-            </a>
+            <div>
+              <a href={template.source} target="_blank" rel="noreferrer">
+                {template.title} documentation
+              </a>
+            </div>
           )}
-        </p>
+        </div>
       )}
     </>
   );
-}
-
-function secretsOf(text: string): Record<string, string> {
-  const names = text.split(/[\s,]+/).filter((name) => name !== '');
-  return Object.fromEntries(names.map((name) => [name, name]));
 }

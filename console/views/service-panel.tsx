@@ -58,7 +58,16 @@ export function ServicePanel({ name }: { readonly name: string }) {
           ...(service.private_ports.length === 0
             ? []
             : [['Private ports', service.private_ports.join(', ')] as const]),
-          ...(service.project === null ? [] : [['Compose project', service.project] as const]),
+          ...(service.project === null
+            ? []
+            : [
+                [
+                  'Project',
+                  <a key="project" href={`/projects/${service.project}`}>
+                    {service.project}
+                  </a>,
+                ] as const,
+              ]),
           ...(url === null
             ? []
             : [
@@ -102,6 +111,16 @@ export function ServicePanel({ name }: { readonly name: string }) {
   );
 }
 
+/** A link to a service's URL, or a dash. */
+export function ServiceLink({ url }: { readonly url: string | null }) {
+  if (url === null) return <>–</>;
+  return (
+    <a href={url} target="_blank" rel="noreferrer">
+      {url.replace('https://', '')}
+    </a>
+  );
+}
+
 const tabs = [
   ['replicas', 'Replicas'],
   ['log', 'Logs'],
@@ -138,7 +157,7 @@ function Replicas({ tasks }: { readonly tasks: Replicas }) {
 }
 
 /** The log of one replica; by default, the newest. */
-function ServiceLog({ tasks }: { readonly tasks: Replicas }) {
+export function ServiceLog({ tasks }: { readonly tasks: Replicas }) {
   const selectedId = useSignal('');
   const [newest] = tasks.filter(({ node }) => node !== null).toReversed();
   const shown = tasks.find(({ id }) => id === selectedId.value) ?? newest;

@@ -11,7 +11,7 @@ import { sanitise } from '../model/format.ts';
 import { Certificates } from './certificates.tsx';
 import { SecretsAndVolumes } from './secrets.tsx';
 import { DeployPanel } from './service-form.tsx';
-import { ServicePanel } from './service-panel.tsx';
+import { ServiceLink, ServicePanel } from './service-panel.tsx';
 
 const columns: readonly Column<ServiceView>[] = [
   {
@@ -38,20 +38,21 @@ const columns: readonly Column<ServiceView>[] = [
   {
     key: 'url',
     title: 'URL',
+    isLong: true,
     tooltip: 'The service’s URL at the gateway.',
     value: ({ url }) => url,
-    cell: ({ url }) =>
-      url === null ? (
-        '–'
-      ) : (
-        <a href={url} target="_blank" rel="noreferrer">
-          {url.replace('https://', '')}
-        </a>
-      ),
+    cell: ({ url }) => <ServiceLink url={url} />,
+  },
+  {
+    key: 'project',
+    title: 'Project',
+    tooltip: 'The Compose project that the service belongs to.',
+    value: ({ project }) => project,
   },
   {
     key: 'reason',
     title: 'Reason',
+    isLong: true,
     tooltip: 'Why the service is not running as expected.',
     value: ({ reason }) => reason,
     cell: ({ reason }) => sanitise(reason ?? ''),
@@ -86,6 +87,9 @@ export function Services({ name }: { readonly name: string | undefined }) {
       <main>
         <div class="title">
           <h1>Services</h1>
+          <a class="button narrow" href="/projects">
+            Projects
+          </a>
           <a class="button primary" href={`/services/${deploySegment}`}>
             Deploy service
           </a>

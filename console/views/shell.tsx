@@ -28,6 +28,7 @@ const navItems = [
   ['nodes', '⬡', 'Nodes'],
   ['tasks', '≡', 'Tasks'],
   ['services', '◎', 'Services'],
+  ['projects', '▣', 'Projects'],
   ['memory', '▤', 'Memory'],
   ['terminal', '❯', 'Terminal'],
   ['events', '◷', 'Events'],
@@ -37,6 +38,7 @@ const navItems = [
 
 const Members = lazy(async () => (await import('./members.tsx')).Members);
 const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
+const Projects = lazy(async () => (await import('./projects/projects.tsx')).Projects);
 const Services = lazy(async () => (await import('./services.tsx')).Services);
 const Settings = lazy(async () => (await import('./settings.tsx')).Settings);
 const Terminal = lazy(async () => (await import('./terminal.tsx')).Terminal);
@@ -81,7 +83,7 @@ export function Shell() {
           <a
             key={key}
             href={`/${key}`}
-            class={key === 'memory' ? 'wide' : ''}
+            class={key === 'memory' || key === 'projects' ? 'wide' : ''}
             aria-current={(secondaryPages[view]?.[1] ?? view) === key ? 'page' : undefined}
           >
             <span aria-hidden="true">{icon}</span>
@@ -128,6 +130,8 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
       return <Alerts />;
     case 'services':
       return <Services name={id} />;
+    case 'projects':
+      return <Projects name={id} />;
     case 'memory':
       return <Memory />;
     case 'terminal':

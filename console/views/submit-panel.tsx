@@ -13,12 +13,13 @@ import {
   Checkbox,
   Field,
   type FieldValue,
+  FileLine,
   Form,
   SelectField,
   TextField,
 } from '../components/form.tsx';
 import { Panel } from '../components/panel.tsx';
-import { sanitise, size } from '../model/format.ts';
+import { sanitise } from '../model/format.ts';
 import { emptyForm, formOf, specOf, type TaskForm, taskCountOf } from '../model/task-form.ts';
 import { groupHref } from './groups.tsx';
 import { AllowUntrusted } from './node-trust.tsx';
@@ -299,30 +300,6 @@ function Files({ form, files }: { readonly form: TaskForm; readonly files: reado
         ))}
       </ul>
     </>
-  );
-}
-
-function FileLine({
-  name,
-  bytes,
-  onRemove,
-}: {
-  readonly name: string;
-  readonly bytes: number;
-  readonly onRemove: () => void;
-}) {
-  return (
-    <li>
-      {sanitise(name)} <span class="muted">{size(bytes)}</span>{' '}
-      <button
-        type="button"
-        class="small"
-        aria-label={`Remove ${sanitise(name)}`}
-        onClick={onRemove}
-      >
-        ✕
-      </button>
-    </li>
   );
 }
 

@@ -6,6 +6,7 @@ import { useLive } from '../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
 import { Checkbox, Field, SelectField, TextField } from '../components/form.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
+import { State } from '../components/state.tsx';
 import { ago, sanitise, size } from '../model/format.ts';
 
 interface DialogProps {
@@ -16,11 +17,21 @@ interface DialogProps {
 const stopLabel = 'Stop the services that use the volume for the duration';
 const archivePath = (name: string) => `/volumes/${encodeURIComponent(name)}/archive`;
 
-function backupText({ backup }: VolumeView): string {
+/** The state of a volume's backups, with the time of the last success and any error. */
+export function BackupState({ volume: { backup } }: Pick<DialogProps, 'volume'>) {
+  if (backup === null) return <>none</>;
+  const { state, error, succeeded_at: succeededAt } = backup;
+  return (
+    <div>
+      <State state={state} {...(succeededAt !== null && { note: ago(succeededAt, Date.now()) })} />
+      {error === null ? null : <div>{sanitise(error)}</div>}
+    </div>
+  );
+}
+
+function backupTarget({ backup }: VolumeView): string {
   if (backup === null) return '–';
-  const { state, to, error, succeeded_at: succeededAt } = backup;
-  const detail = error ?? (succeededAt === null ? '' : ago(succeededAt, Date.now()));
-  return sanitise(`${state} (${to}) ${detail}`);
+  return sanitise(backup.schedule === null ? backup.to : `${backup.to} (${backup.schedule})`);
 }
 
 function operationText({ operation }: VolumeView): string {
@@ -54,16 +65,17 @@ export function Volumes({
         rows={volumes}
         keyOf={({ name }) => name}
         columns={[
-          { title: 'Name', cell: ({ name }) => name },
+          { title: 'Name', isLong: true, cell: ({ name }) => name },
           {
             title: 'Node',
             cell: ({ node, is_reachable: isReachable }) =>
               `${node ?? '–'}${isReachable ? '' : ' (unreachable)'}`,
           },
           { title: 'Size', cell: ({ size_bytes: bytes }) => size(bytes) },
-          { title: 'Used by', cell: ({ used_by: users }) => users.join(', ') || '–' },
-          { title: 'Backup', cell: backupText },
-          { title: 'Last operation', cell: operationText },
+          { title: 'Used by', isLong: true, cell: ({ used_by: users }) => users.join(', ') || '–' },
+          { title: 'Backup', isLong: true, cell: (volume) => <BackupState volume={volume} /> },
+          { title: 'Repository', isLong: true, cell: backupTarget },
+          { title: 'Last operation', isLong: true, cell: operationText },
         ]}
         actions={(volume) => (
           <>
@@ -143,7 +155,7 @@ function Move({ volume: { name: id }, onClose }: DialogProps) {
   );
 }
 
-function BackUp({ volume: { name: id, backup }, onClose }: DialogProps) {
+export function BackUp({ volume: { name: id, backup }, onClose }: DialogProps) {
   const choice = useSignal<'saved' | 'new' | 'off'>(backup === null ? 'new' : 'saved');
   const to = useSignal(backup?.to ?? '');
   const schedule = useSignal(backup?.schedule ?? '');

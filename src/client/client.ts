@@ -64,6 +64,7 @@ export type {
   TableUpdate,
 } from '../platform/http/model/live-table.ts';
 export type { AccessLogEntryView, ServiceView } from '../services/api.ts';
+export type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
 export type { SecretView } from '../services/secrets/api.ts';
 export type { VolumeView } from '../services/volumes/api.ts';
 export type { LogEventView, OutputStreamName, StateEventView } from '../tasks/api/logs.ts';

@@ -1,7 +1,7 @@
 /** Browser tests for services, secrets, volumes and certificates. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { mkdtemp, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { request } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -64,6 +64,11 @@ test('exports a volume, imports it under another name and backs it up', async ()
   await dialog.getByLabel('Archive').setInputFiles(archive);
   await dialog.getByRole('button', { name: 'Import' }).click();
   const row = table.getByRole('row', { name: /^copy .*KiB.*import succeeded/ });
+  const clipped = await row
+    .getByRole('cell')
+    .last()
+    .evaluate((it) => it.scrollWidth - it.clientWidth);
+  assert.equal(clipped, 0, 'all actions are visible');
   await row.getByRole('button', { name: 'Back up…' }).click();
   await dialog.getByLabel('Repository').fill('/mnt/usb');
   await dialog.getByRole('button', { name: 'Back up' }).click();
@@ -186,15 +191,38 @@ test('uploads and removes a custom certificate', async (t) => {
   assert.deepEqual(pageErrors, []);
 });
 
-test('a template prefills the form and deploys successfully', async () => {
+test('a template prefills the form, which deploys variables, mounts and sign-in', async (t) => {
+  const directory = await mkdtemp(join(tmpdir(), 'muster-site-'));
+  t.after(() => rm(directory, { recursive: true, force: true }));
+  await chmod(directory, 0o755);
+  await muster.muster('share', directory);
   await page.goto(`${muster.origin}/services/_new`);
+  await page.getByRole('button', { name: 'JupyterLab' }).click();
+  assert.equal(await page.getByLabel(/^Access/).inputValue(), 'operator');
   await page.getByRole('button', { name: 'PostgreSQL' }).click();
   const image = page.getByRole('textbox', { name: /^Container image/ });
   assert.equal(await image.inputValue(), 'postgres:17');
   await page.getByRole('button', { name: 'Static site' }).click();
   assert.equal(await image.inputValue(), '');
-  await page.getByRole('button', { name: 'Deploy', exact: true }).click();
+  const mounts = page.getByRole('textbox', { name: /^Mounts/ });
+  const deploy = page.getByRole('button', { name: 'Deploy', exact: true });
+  await mounts.fill(`${directory}:/site:z`);
+  await deploy.click();
+  await page
+    .locator('label', { hasText: 'Mounts' })
+    .getByText('unknown mount option "z"')
+    .waitFor();
+  await mounts.fill(`${directory}:/site`);
+  await page.getByRole('textbox', { name: /^Environment variables/ }).fill('LEVEL=debug');
+  await page.getByLabel(/^Access/).selectOption('Operators');
+  await deploy.click();
   await page.getByText('1 of 1 ready').waitFor();
+  const output = await muster.muster('services', 'show', 'site', '--format', 'json');
+  const { spec, auth } = JSON.parse(output);
+  assert.deepEqual(
+    [spec.env, spec.mounts, auth],
+    [{ LEVEL: 'debug' }, [{ source: directory, target: '/site' }], { role: 'operator' }],
+  );
   assert.deepEqual(pageErrors, []);
 });
 

@@ -33,9 +33,13 @@ export class ServiceHosts {
 
   /** The service's URL, with the lowest gateway port in the cluster. Null if no node runs a gateway. */
   urlOf(service: NamedService): string | null {
+    return this.#deps.gatewayPorts().length === 0 ? null : this.expectedUrlOf(service);
+  }
+
+  /** Like `urlOf`, but assumes port 443 until the first service has caused a gateway to start. */
+  expectedUrlOf(service: NamedService): string {
     const ports = this.#deps.gatewayPorts();
-    if (ports.length === 0) return null;
-    const port = Math.min(...ports);
+    const port = ports.length === 0 ? 443 : Math.min(...ports);
     const [host = `${service.name}.local`] = this.publicNames(service);
     return `https://${host}${port === 443 ? '' : `:${port}`}`;
   }

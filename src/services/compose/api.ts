@@ -78,7 +78,10 @@ export const ProjectPlan = namedObject('ProjectPlan', {
       ports: Type.Array(Type.String(), { description: 'published ports, as in Compose' }),
       volumes: Texts,
       url: nullable(
-        Type.String({ description: 'null if the service has no public port, or has a problem' }),
+        Type.String({
+          description:
+            'null if the service has no public port, or is removed; assumes port 443 if no gateway runs yet',
+        }),
       ),
       ...GatewaySettings.properties,
     }),

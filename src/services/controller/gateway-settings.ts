@@ -66,7 +66,9 @@ export function checkGatewaySettings(
       `the published port ${published} would bypass --auth`,
       {
         details: `it leads to the same port of ${name} as the gateway route`,
-        suggestion: 'do not publish that port, and use the URL of the service',
+        suggestion: service.project
+          ? 'deploy the Compose file again with --auth or x-muster.auth, which stops publishing that port'
+          : 'do not publish that port, and use the URL of the service',
       },
     );
   }

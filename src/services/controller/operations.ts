@@ -232,10 +232,14 @@ export class ServiceOperations {
     this.#checkRecord(caller, { ...service, isStopped: false });
   }
 
-  /** Returns null if the service has no public port. */
-  urlOf(service: ServiceRecord): string | null {
-    if (publicPortNames(service.spec).length === 0) return null;
-    return this.#deps.hosts.urlOf({ name: service.name, ...gatewaySettingsOf(service) });
+  /** The URL that a planned service will have, or null if it has no public port. */
+  expectedUrlOf({
+    name,
+    spec,
+    gateway,
+  }: Pick<ServiceRecord, 'name' | 'spec' | 'gateway'>): string | null {
+    if (publicPortNames(spec).length === 0) return null;
+    return this.#deps.hosts.expectedUrlOf({ name, domains: gateway?.domains ?? [] });
   }
 
   /** Builds the views of services, each with its replicas. */
@@ -437,7 +441,7 @@ export class ServiceOperations {
       replicas,
       each_node: service.isEach ?? false,
       ...settings,
-      url: this.urlOf(service),
+      url: named && hosts.urlOf(named),
       private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
         port.private ? String(port.number ?? name) : [],
       ),

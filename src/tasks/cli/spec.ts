@@ -7,6 +7,7 @@ import type { Environment } from '../../cli/environment.ts';
 import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { parseHandle } from '../../memory/model/frames.ts';
+import { parseMount, parseVolume } from '../model/mount-options.ts';
 import type {
   DependencyCondition,
   FileRef,
@@ -16,7 +17,6 @@ import type {
 } from '../model/spec.ts';
 import type { ScheduleView } from '../schedules/api.ts';
 import { type ContainerFlags, containerOptionsOf } from './container-flags.ts';
-import { parseMount, parseVolume } from './mount-flags.ts';
 import { normalizeGlob } from './outputs.ts';
 
 /** The parsed flags of `muster run`. */

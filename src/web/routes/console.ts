@@ -14,6 +14,7 @@ const consolePaths = [
   '/nodes',
   '/tasks',
   '/services',
+  '/projects',
   '/memory',
   '/terminal',
   '/events',

@@ -4,6 +4,7 @@ import { type Cli, listing } from '../../../cli/cli.ts';
 import { confirm } from '../../../cli/prompt.ts';
 import { ago, columnsOf, columnsWithin, viewOf } from '../../../cli/render/column.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
+import { deleteProject, stopProjectAndWait } from '../../../client/projects.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { ServiceView } from '../../api.ts';
@@ -134,24 +135,8 @@ export async function startProject(cli: Cli, [id = '']: Arguments): Promise<numb
   );
 }
 
-/** Stops a project, and waits for its replicas to end unless the project's node is offline. */
-async function stop(client: MusterClient, id: string): Promise<ProjectView> {
-  let project = await client.request('POST /projects/:id/stop', { id });
-  for (;;) {
-    const active = project.services
-      .flatMap(({ service }) => (service.state === 'stopped' ? (service.tasks ?? []) : []))
-      .filter((task) => task.state !== 'completed' && task.state !== 'failed');
-    if (active.length === 0) return project;
-    const online = (await client.all('GET /nodes')).filter((node) => node.state === 'online');
-    if (!active.some(({ node }) => node === null || online.some(({ name }) => name === node)))
-      return project;
-    await delay(pollMs);
-    project = await client.request('GET /projects/:id', { id });
-  }
-}
-
 export async function stopProject(cli: Cli, [id = '']: Arguments): Promise<void> {
-  await printProject(cli, await stop(await cli.client(), id));
+  await printProject(cli, await stopProjectAndWait(await cli.client(), id));
 }
 
 export async function removeProject(
@@ -165,24 +150,10 @@ export async function removeProject(
   const deletion = withData && data !== null ? `, and delete the data in ${data}` : '';
   const question = `Permanently remove the project ${id} and its ${services.length} services${deletion}?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
-  await stop(client, id);
-  const removed = await client.request('DELETE /projects/:id', { id });
-  for (const { name, is_copy } of removed.volumes) {
-    if (is_copy) await deleteCopy(client, name);
-    else if (withData) await client.request('DELETE /volumes/:id', { id: name });
-  }
-  await cli.showOne(projectView, {
-    ...removed,
-    volumes: withData ? [] : removed.volumes.filter(({ is_copy }) => !is_copy),
-  });
+  await cli.showOne(projectView, await deleteProject(client, id, withData));
   if (!withData && data !== null)
     await cli.note(`The volumes remain. To delete one, run: muster volumes remove NAME`);
   return 0;
-}
-
-/** Deletes the copy of a directory, unless a service or its previous version still uses it. */
-export async function deleteCopy(client: MusterClient, name: string): Promise<void> {
-  await client.request('DELETE /volumes/:id', { id: name }).catch(() => undefined);
 }
 
 export async function projectLogs(

@@ -6,6 +6,7 @@ import type { Cli } from '../../../cli/cli.ts';
 import { columnsOf } from '../../../cli/render/column.ts';
 import { renderTable } from '../../../cli/render/table.ts';
 import { describeFile } from '../../../client/files.ts';
+import { deleteUnusedCopies } from '../../../client/projects.ts';
 import { describeGatewaySettings } from '../../../gateway/model/access-text.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -17,7 +18,7 @@ import { describePermission, invalidProject, missingPermissions } from '../model
 import { completeSpec, noSurroundings } from '../model/specs.ts';
 import type { Scope } from '../model/translate/draft.ts';
 import { translateProject } from '../model/translate/translate.ts';
-import { deleteCopy, printProject, showUntilReady } from './actions.ts';
+import { printProject, showUntilReady } from './actions.ts';
 import { writeBuildContext } from './build-context.ts';
 import { type ComposeOptions, flagName } from './commands.ts';
 import { findComposeFiles, LocalSource, overrideOf } from './local-source.ts';
@@ -111,9 +112,7 @@ export async function deployCompose(
     const { plan, project } = await client.request('POST /projects', request);
     await rm(scratch, { recursive: true });
     await cli.note(planText(cli, plan));
-    const used = plan.services.flatMap(({ volumes }) => volumes);
-    for (const volume of project.volumes)
-      if (volume.is_copy && !used.includes(volume.name)) await deleteCopy(client, volume.name);
+    await deleteUnusedCopies(client, { plan, project });
     if (!options.detach)
       return await showUntilReady(cli, client, project, [...scope.drafts.keys()]);
     await printProject(cli, project);

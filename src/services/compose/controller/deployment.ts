@@ -32,7 +32,12 @@ import type { projects as endpoints, ProjectPlanView } from '../api.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Value } from '../model/loader/value.ts';
 import { type Permission, type Placement, placeProject } from '../model/placement.ts';
-import { type ComposeProject, isSameProject, type ProjectMember } from '../model/project.ts';
+import {
+  allowPrivilegedCommand,
+  type ComposeProject,
+  isSameProject,
+  type ProjectMember,
+} from '../model/project.ts';
 import { invalidProject, missingPermissions } from '../model/refusal.ts';
 import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
 import { applyGatewayOptions, reportGatewayGaps } from '../model/translate/gateway.ts';
@@ -263,7 +268,7 @@ export class Deployment {
     });
     if (uses.length === 0) return [];
     const reason = `power over the host is requested by ${uses.join(', ')}`;
-    const flag = { reason, node: null, command: 'muster deploy --allow-privileged' };
+    const flag = { reason, node: null, command: allowPrivilegedCommand };
     const isAdmin = hasRole(this.#caller.principal.role, 'admin');
     return [
       ...(this.#request.allow_privileged ? [] : [flag]),
@@ -473,7 +478,7 @@ export class Deployment {
         is_colocated: isColocated,
         replicas: replicas === 'each' ? null : replicas,
         ...summaryOf(spec),
-        url: next ? operations.urlOf(next) : null,
+        url: operations.expectedUrlOf({ name, spec, gateway }),
         ...gateway,
       };
     });

@@ -20,6 +20,9 @@ export interface ProjectRecord extends ComposeProject {
   readonly copies: readonly string[];
 }
 
+/** The command of the permission that the deployment itself gives. The console shows its checkbox instead. */
+export const allowPrivilegedCommand = 'muster deploy --allow-privileged';
+
 export const dependencyConditions = [
   'service_started',
   'service_healthy',

@@ -1,19 +1,28 @@
-/** Parses the values of `--volume` and `--mount`. */
-import { invalidFlagValue } from '../../cli/command.ts';
-import type { HostMount, VolumeMount } from '../model/spec.ts';
+/** Parses the values of `--volume` and `--mount`, and of the same fields in the console. */
+import { type ErrorExtras, MusterError } from '../../lib/errors.ts';
+import type { HostMount, VolumeMount } from './spec.ts';
+
+type Kind = 'volume' | 'mount';
+
+const invalid = (kind: Kind, value: string, extras: ErrorExtras) =>
+  new MusterError(
+    'INVALID_ARGUMENT',
+    `invalid ${kind} ${JSON.stringify(value.slice(0, 80))}`,
+    extras,
+  );
 
 /** Parses `NAME[/SUBPATH]:PATH[:OPTIONS]`. */
 export function parseVolume(value: string): VolumeMount {
   const [, name, subpath, target, text] =
     /^([A-Za-z0-9][^:/]*)(?:\/([^:]+))?:(\/[^:]*)(?::(.*))?$/s.exec(value) ?? [];
   if (name === undefined || target === undefined) {
-    throw invalidFlagValue('--volume', value, {
+    throw invalid('volume', value, {
       details:
-        'expected a volume name and an absolute mount path; for a host directory, use --mount',
-      suggestion: 'use the form --volume data:/data',
+        'expected a volume name and an absolute mount path; a host directory needs a mount (--mount)',
+      suggestion: 'use a form such as data:/data',
     });
   }
-  const options = optionsOf('--volume', value, text, ['ro', 'rw', 'nocopy']);
+  const options = optionsOf('volume', value, text, ['ro', 'rw', 'nocopy']);
   return {
     name,
     target,
@@ -28,14 +37,13 @@ export function parseMount(value: string): HostMount {
   const [, source, target = source, text] =
     /^([/A-Za-z0-9][^:]*?)\/*(?::(\/[^:]*))?(?::(.*))?$/s.exec(value) ?? [];
   if (source === undefined || !target?.startsWith('/')) {
-    throw invalidFlagValue('--mount', value, {
+    throw invalid('mount', value, {
       details:
         'expected the absolute path of a shared directory, or a share name and a path; see: muster shares',
-      suggestion:
-        'use --mount /mnt/models, --mount /srv/photos:/photos:rw or --mount apps:/data:rw',
+      suggestion: 'use a form such as /mnt/models, /srv/photos:/photos:rw or apps:/data:rw',
     });
   }
-  const options = optionsOf('--mount', value, text, ['ro', 'rw', 'create']);
+  const options = optionsOf('mount', value, text, ['ro', 'rw', 'create']);
   return {
     source,
     target,
@@ -44,16 +52,11 @@ export function parseMount(value: string): HostMount {
   };
 }
 
-function optionsOf(
-  flag: string,
-  value: string,
-  text: string | undefined,
-  known: readonly string[],
-) {
+function optionsOf(kind: Kind, value: string, text: string | undefined, known: readonly string[]) {
   const options = text?.split(',') ?? [];
   const unknown = options.find((option) => !known.includes(option));
   if (unknown === undefined && !(options.includes('ro') && options.includes('rw'))) return options;
-  throw invalidFlagValue(flag, value, {
+  throw invalid(kind, value, {
     details:
       unknown === undefined
         ? 'ro contradicts rw'

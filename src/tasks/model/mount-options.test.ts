@@ -1,7 +1,7 @@
 /** Tests for the values of `--volume` and `--mount`. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseMount, parseVolume } from './mount-flags.ts';
+import { parseMount, parseVolume } from './mount-options.ts';
 
 test('mounts and volumes accept their options', () => {
   assert.deepEqual(['/a/', '/a:rw', 'nfs/b:/c:rw,create', '/a:/b:ro'].map(parseMount), [

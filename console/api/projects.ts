@@ -1,0 +1,90 @@
+/** Plans, deploys and removes Compose projects. */
+import type { ProjectPlanView, ProjectView } from '../../src/client/client.ts';
+import type { MusterClient } from '../../src/client/muster-client.ts';
+import { deleteProject, deleteUnusedCopies } from '../../src/client/projects.ts';
+import { serviceLimits } from '../../src/services/limits.ts';
+import { changedSettings, type GatewayForm } from '../model/gateway-form.ts';
+import { request, unwrapForm } from './api.ts';
+import { upload } from './files.ts';
+
+/** The values of the form that deploys a project. */
+export interface ProjectForm {
+  readonly name: string;
+  readonly compose: string;
+  /** The text of `.env`. */
+  readonly variables: string;
+  /** Further files of the project directory. */
+  readonly files: readonly File[];
+  readonly directory: string;
+  readonly profiles: string;
+  readonly node: string;
+  readonly allowPrivileged: boolean;
+  readonly allowUntrusted: boolean;
+}
+
+/** The names under which the text areas appear in the plan. */
+export const pastedFiles = { compose: 'compose.yaml', variables: '.env' } as const;
+
+const client: Pick<MusterClient, 'request'> = {
+  request: (route, ...[input]) => request(route, input),
+};
+
+async function sourceOf(form: ProjectForm, gateway: GatewayForm) {
+  const [directory, node] = [form.directory.trim(), form.node.trim()];
+  const profiles = form.profiles.split(/[\s,]+/).filter(Boolean);
+  const texts = new Map<string, string>();
+  for (const file of form.files) {
+    if (file.size <= serviceLimits.composeFileBytesMax) texts.set(file.name, await file.text());
+  }
+  texts.set(pastedFiles.compose, form.compose).set(pastedFiles.variables, form.variables);
+  return {
+    name: form.name.trim(),
+    files: Object.fromEntries(texts),
+    paths: Object.fromEntries(filesOf(form).map(({ name }) => [name, { type: 'file' as const }])),
+    gateway: unwrapForm(changedSettings(gateway)).value,
+    allow_privileged: form.allowPrivileged,
+    allow_untrusted: form.allowUntrusted,
+    ...(directory !== '' && { directory }),
+    ...(node !== '' && { node }),
+    ...(profiles.length > 0 && { profiles }),
+  };
+}
+
+/** The files that a service can mount. */
+const filesOf = ({ files, variables }: ProjectForm) =>
+  variables === '' ? files : [...files, new File([variables], pastedFiles.variables)];
+
+/** A plan, and the request that deploys it. */
+export interface PlannedProject {
+  readonly plan: ProjectPlanView;
+  deploy(): Promise<ProjectView>;
+}
+
+/** Plans a deployment. If the project is deployable, this also uploads the files that it mounts. */
+export async function planProject(
+  form: ProjectForm,
+  gateway: GatewayForm,
+): Promise<PlannedProject> {
+  const base = await sourceOf(form, gateway);
+  const first = await request('POST /projects/plan', base);
+  const needed = filesOf(form).filter(
+    ({ name }) =>
+      first.verdict === 'deployable' && first.uploads.some((path) => path.endsWith(`/${name}`)),
+  );
+  const uploaded = await Promise.all(
+    needed.map(async (file) => [file.name, { type: 'file', files: [await upload(file)] }] as const),
+  );
+  const source = { ...base, paths: { ...base.paths, ...Object.fromEntries(uploaded) } };
+  return {
+    // With the hashes of the content, the plan shows which services change.
+    plan: needed.length === 0 ? first : await request('POST /projects/plan', source),
+    deploy: async () => {
+      const deployed = await request('POST /projects', source);
+      await deleteUnusedCopies(client, deployed);
+      return deployed.project;
+    },
+  };
+}
+
+export const removeProject = (name: string, withData: boolean): Promise<ProjectView> =>
+  deleteProject(client, name, withData);

@@ -1,0 +1,72 @@
+/** Converts the form that deploys a service to a task spec. */
+import type { TaskSpec } from '../../src/client/client.ts';
+import { withPublishedPorts } from '../../src/services/model/publish-option.ts';
+import { parseMount, parseVolume } from '../../src/tasks/model/mount-options.ts';
+import { portsOf } from './service-ports.ts';
+import { emptyForm, parseField, type SpecResult, specOf } from './task-form.ts';
+
+/** The initial values of the form. */
+export const emptyService = {
+  name: '',
+  image: '',
+  command: '',
+  /** One `NAME=value` per line. */
+  variables: '',
+  port: 'http',
+  health: '',
+  replicas: '1',
+  memory: '',
+  gpus: '',
+  gpuMemory: '',
+  node: '',
+  secrets: '',
+  /** One value of `--volume` per line. A path alone mounts the volume that is named after the service. */
+  volumes: '',
+  /** One value of `--mount` per line. */
+  mounts: '',
+  expose: '',
+  publish: '',
+};
+export type ServiceForm = typeof emptyService;
+
+const wordsOf = (text: string) => text.split(/[\s,]+/).filter(Boolean);
+const linesOf = (text: string) => text.split('\n').flatMap((line) => line.trim() || []);
+
+/** Builds the spec, or returns a validation error. The controller validates it further. */
+export function serviceSpecOf(form: ServiceForm, extraSpec: Partial<TaskSpec> = {}): SpecResult {
+  const { name, port, expose, publish, health, secrets, volumes, mounts, ...task } = form;
+  // Do not wrap the command in `sh -c` for a container image, because some images have no shell.
+  const base = specOf({ ...emptyForm, ...task, isShell: task.image === '', extraSpec });
+  if (!base.ok) return base;
+  const ports = parseField('publish', () =>
+    withPublishedPorts(portsOf(port, expose), wordsOf(publish)),
+  );
+  if (!ports.ok) return ports;
+  const mounted = parseField('volumes', () =>
+    linesOf(volumes).map((line) =>
+      parseVolume(/^\/[^:]*(:[^/]*)?$/.test(line) ? `${name}:${line}` : line),
+    ),
+  );
+  if (!mounted.ok) return mounted;
+  if (linesOf(volumes).filter((line) => line.startsWith('/')).length > 1) {
+    const problem =
+      'only one volume can be named after the service; write the others as NAME:/path';
+    return { ok: false, field: 'volumes', problem };
+  }
+  const shared = parseField('mounts', () => linesOf(mounts).map(parseMount));
+  if (!shared.ok) return shared;
+  const secretNames = wordsOf(secrets);
+  return {
+    ok: true,
+    spec: {
+      ...base.spec,
+      ...(Object.keys(ports.value).length > 0 && { ports: ports.value }),
+      ...(secretNames.length > 0 && {
+        secrets: Object.fromEntries(secretNames.map((secret) => [secret, secret])),
+      }),
+      ...(mounted.value.length > 0 && { volumes: mounted.value }),
+      ...(shared.value.length > 0 && { mounts: shared.value }),
+      ...(health !== '' && { health: { http: health } }),
+    },
+  };
+}

@@ -1,0 +1,259 @@
+/** The detail panel of a Compose project. */
+import { useSignal } from '@preact/signals';
+import type { ProjectView } from '../../../src/client/client.ts';
+import { request } from '../../api/api.ts';
+import { closePanel } from '../../api/keyboard.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { query, search } from '../../api/location.ts';
+import { removeProject } from '../../api/projects.ts';
+import { useAction } from '../../api/use-action.ts';
+import { Confirm, DialogButton } from '../../components/dialog.tsx';
+import { ErrorMessage, LoadingOrError } from '../../components/feedback.tsx';
+import { Checkbox } from '../../components/form.tsx';
+import { Panel, PropertyList } from '../../components/panel.tsx';
+import { PlainTable } from '../../components/plain-table.tsx';
+import { State } from '../../components/state.tsx';
+import { ago, escapeInvisible, sanitise, size } from '../../model/format.ts';
+import { ServiceLink, ServiceLog } from '../service-panel.tsx';
+import { BackUp, BackupState } from '../volumes.tsx';
+
+interface ProjectProps {
+  readonly project: ProjectView;
+}
+
+const tabs = [
+  ['services', 'Services', Members],
+  ['log', 'Logs', Logs],
+  ['volumes', 'Volumes', ProjectVolumes],
+] as const;
+
+/** A project's actions and properties, with tabs for its services, logs and volumes. */
+export function ProjectPanel({ name }: { readonly name: string }) {
+  const { data, error, refresh } = useEndpoint('GET /projects/:id', { id: name });
+  const project = data.value;
+  // The dialog outlives the project, so that it can report a volume that could not be deleted.
+  const toRemove = useSignal<ProjectView | null>(null);
+  return (
+    <Panel title={sanitise(name)} subtitle={project && <State state={project.state} />}>
+      {project === null ? (
+        <LoadingOrError error={error.value} />
+      ) : (
+        <>
+          <ProjectActions
+            project={project}
+            onChanged={refresh}
+            onRemove={() => (toRemove.value = project)}
+          />
+          <Details project={project} />
+        </>
+      )}
+      {toRemove.value && (
+        <Remove project={toRemove.value} onClose={() => (toRemove.value = null)} />
+      )}
+    </Panel>
+  );
+}
+
+function Details({ project }: ProjectProps) {
+  const [tab, , Content] = tabs.find(([key]) => key === query.value.get('tab')) ?? tabs[0];
+  return (
+    <>
+      <PropertyList
+        facts={[
+          ['Node', sanitise(project.node ?? 'any')],
+          ['Deployed', ago(project.deployed_at, Date.now())],
+          ...(project.secrets.length === 0
+            ? []
+            : [['Secrets', project.secrets.join(', ')] as const]),
+          ['Owner', sanitise(project.owner)],
+        ]}
+      />
+      <nav class="tabs" aria-label="Project details">
+        {tabs.map(([key, label]) => (
+          <a
+            key={key}
+            href={`${location.pathname}${search({ tab: key })}`}
+            aria-current={tab === key}
+          >
+            {label}
+          </a>
+        ))}
+      </nav>
+      <Content project={project} />
+    </>
+  );
+}
+
+function ProjectActions({
+  project,
+  onChanged,
+  onRemove,
+}: ProjectProps & { readonly onChanged: () => void; readonly onRemove: () => void }) {
+  const { error, isBusy, run } = useAction();
+  const states = project.services.map(({ service }) => service.state);
+  const hasEnded = states.some((it) => it === 'stopped' || it === 'failed');
+  const actions = [
+    ['start', 'Start', hasEnded || project.state === 'completed' || project.state === 'sleeping'],
+    ['stop', 'Stop', states.some((it) => it !== 'stopped')],
+  ] as const;
+  return (
+    <>
+      <div class="buttons">
+        {actions.map(([action, label, isOffered]) =>
+          isOffered ? (
+            <button
+              key={action}
+              type="button"
+              disabled={isBusy}
+              onClick={() =>
+                void run(() => request(`POST /projects/:id/${action}`, { id: project.name })).then(
+                  onChanged,
+                )
+              }
+            >
+              {label}
+            </button>
+          ) : null,
+        )}
+        <a class="button" href={`/projects/_new?name=${project.name}`}>
+          Deploy again…
+        </a>
+        <button type="button" class="dangerous" onClick={onRemove}>
+          Remove…
+        </button>
+      </div>
+      <ErrorMessage error={error} />
+    </>
+  );
+}
+
+function Remove({
+  project: { name, volumes },
+  onClose,
+}: ProjectProps & { readonly onClose: () => void }) {
+  const withData = useSignal(false);
+  const data = volumes.flatMap((volume) => (volume.is_copy ? [] : volume.name));
+  return (
+    <Confirm
+      title={`Remove ${name}?`}
+      action="Remove"
+      name={name}
+      onClose={onClose}
+      onConfirm={() => removeProject(name, withData.value).then(closePanel)}
+    >
+      <p>This stops and deletes the project’s services and secrets. This cannot be undone.</p>
+      {data.length === 0 ? null : (
+        <Checkbox
+          label={`Also delete its volumes and their data: ${data.join(', ')}`}
+          isOn={withData.value}
+          onChange={(isOn) => (withData.value = isOn)}
+        />
+      )}
+    </Confirm>
+  );
+}
+
+function Members({ project: { services } }: ProjectProps) {
+  return (
+    <>
+      <PlainTable
+        label="Services of the project"
+        rows={services}
+        keyOf={({ service }) => service.name}
+        columns={[
+          {
+            title: 'Service',
+            cell: ({ key, service }) => <a href={`/services/${service.name}`}>{key}</a>,
+          },
+          { title: 'State', cell: ({ service }) => <State state={service.state} /> },
+          { title: 'Ready', cell: ({ service }) => `${service.ready}/${service.replicas}` },
+          {
+            title: 'URL',
+            isLong: true,
+            cell: ({ service: { url, auth } }) => (
+              <span>
+                <ServiceLink url={url} />
+                {url === null ? null : (
+                  <span class="muted state"> {auth ? '(sign-in)' : '(no sign-in)'}</span>
+                )}
+              </span>
+            ),
+          },
+        ]}
+        empty={<p class="muted">No services.</p>}
+      />
+      {services.map(({ key, service: { reason, failure } }) =>
+        reason === null && failure === null ? null : (
+          <p key={key} class="notice">
+            <b>{key}:</b>{' '}
+            {escapeInvisible(
+              reason ??
+                `version ${failure?.version} failed and was rolled back: ${failure?.reason}`,
+            )}
+          </p>
+        ),
+      )}
+    </>
+  );
+}
+
+function Logs({ project: { services } }: ProjectProps) {
+  const selected = useSignal('');
+  const shown = services.find(({ key }) => key === selected.value) ?? services[0];
+  if (shown === undefined) return <p class="muted">No services.</p>;
+  return (
+    <>
+      <div class="buttons" role="group" aria-label="Service">
+        {services.map(({ key }) => (
+          <button
+            key={key}
+            type="button"
+            aria-pressed={key === shown.key}
+            onClick={() => (selected.value = key)}
+          >
+            {key}
+          </button>
+        ))}
+      </div>
+      <ServiceLog key={shown.key} tasks={shown.service.tasks ?? []} />
+    </>
+  );
+}
+
+function ProjectVolumes({ project }: ProjectProps) {
+  const { data, error, refresh } = useEndpoint('GET /volumes', {});
+  if (data.value === null) return <LoadingOrError error={error.value} />;
+  const own = (name: string) => project.volumes.find((volume) => volume.name === name);
+  const volumes = data.value.filter(({ name }) => own(name));
+  if (volumes.length === 0) return <p class="muted">The project has no volumes.</p>;
+  return (
+    <>
+      <PlainTable
+        label="Volumes of the project"
+        rows={volumes}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Name', isLong: true, cell: ({ name }) => name },
+          { title: 'Node', cell: ({ node }) => sanitise(node ?? '–') },
+          { title: 'Size', cell: ({ size_bytes: bytes }) => size(bytes) },
+          {
+            title: 'Backup',
+            isLong: true,
+            cell: (it) =>
+              own(it.name)?.is_copy ? 'not needed for a copy' : <BackupState volume={it} />,
+          },
+        ]}
+        actions={(volume) =>
+          own(volume.name)?.is_copy ? null : (
+            <DialogButton label="Back up…" onClosed={refresh}>
+              {(onClose) => <BackUp volume={volume} onClose={onClose} />}
+            </DialogButton>
+          )
+        }
+      />
+      <p class="muted">
+        To export, restore or move a volume, open <a href="/services">Services</a>.
+      </p>
+    </>
+  );
+}

@@ -1,0 +1,156 @@
+/** The plan of a Compose deployment: its services, problems, missing permissions and notes. */
+import { useEffect, useRef } from 'preact/hooks';
+import type { ProjectPlanView } from '../../../src/client/client.ts';
+import { describeGatewaySettings } from '../../../src/gateway/model/access-text.ts';
+import { allowPrivilegedCommand } from '../../../src/services/compose/model/project.ts';
+import { pastedFiles } from '../../api/projects.ts';
+import { PlainTable } from '../../components/plain-table.tsx';
+import { CopyText } from '../../components/share.tsx';
+import { escapeInvisible, plural, sanitise } from '../../model/format.ts';
+
+export const privilegedLabel = 'Allow privileged settings';
+
+function verdictOf({ verdict, problems, node }: ProjectPlanView): readonly [string, string] {
+  if (verdict === 'invalid') return ['danger', `✗ ${plural(problems.length, 'problem')} to fix`];
+  if (verdict === 'needs_permissions') return ['warning', '▲ Permissions are missing'];
+  return ['ok', `✓ Ready to deploy${node === null ? '' : ` on ${sanitise(node)}`}`];
+}
+
+/** @param isCurrent False if the form has changed since the plan was made. */
+export function Plan({
+  plan,
+  isCurrent,
+}: {
+  readonly plan: ProjectPlanView;
+  readonly isCurrent: boolean;
+}) {
+  const section = useRef<HTMLElement>(null);
+  useEffect(() => section.current?.scrollIntoView({ block: 'start' }), [plan]);
+  const [level, verdict] = isCurrent
+    ? verdictOf(plan)
+    : ['muted', 'out of date, because the form has changed'];
+  const isValid = plan.verdict !== 'invalid';
+  return (
+    <section ref={section} class="plan" aria-label="Plan">
+      <h3 aria-live="polite">
+        Plan: <span class={level}>{verdict}</span>
+      </h3>
+      <Diagnostics label="Problems" edge="danger-edge" list={plan.problems} />
+      <Permissions list={plan.permissions} />
+      {/* The services of an invalid file may be incomplete. */}
+      {isValid ? <Changes services={plan.services} /> : null}
+      {plan.notes.length === 0 ? null : <h3>Differences from Docker Compose</h3>}
+      <Diagnostics label="Notes" edge="" list={plan.notes} />
+    </section>
+  );
+}
+
+function Changes({ services }: Pick<ProjectPlanView, 'services'>) {
+  const routed = services.filter(({ url }) => url !== null);
+  const volumes = new Set(services.flatMap((it) => (it.action === 'remove' ? [] : it.volumes)));
+  return (
+    <>
+      <PlainTable
+        label="Planned services"
+        rows={services}
+        keyOf={({ name }) => name}
+        columns={[
+          { title: 'Service', cell: ({ key }) => sanitise(key) },
+          {
+            title: 'Action',
+            cell: ({ action }) => (action === 'remove' ? <b class="danger">remove</b> : action),
+          },
+          { title: 'Replicas', cell: ({ replicas }) => replicas ?? 'each node' },
+          {
+            title: 'Image',
+            isLong: true,
+            cell: (it) => (it.is_built ? '(built)' : sanitise(it.image?.replace(/@.*/, '') ?? '–')),
+          },
+          {
+            title: 'Host ports',
+            isLong: true,
+            cell: ({ ports }) => sanitise(ports.join(' ') || '–'),
+          },
+        ]}
+      />
+      {routed.length === 0 ? null : <h3>URLs</h3>}
+      <ul class="plain">
+        {routed.map((service) => (
+          <li key={service.name}>
+            {service.url}{' '}
+            <span class="muted">({escapeInvisible(describeGatewaySettings(service))})</span>
+          </li>
+        ))}
+      </ul>
+      {volumes.size === 0 ? null : <h3>Volumes</h3>}
+      {escapeInvisible([...volumes].join(', '))}
+    </>
+  );
+}
+
+function Permissions({ list }: { readonly list: ProjectPlanView['permissions'] }) {
+  if (list.length === 0) return null;
+  return (
+    <ul class="plain" aria-label="Missing permissions">
+      {list.map(({ reason, node, command }) => (
+        <li key={`${node} ${command}`} class="notice warning-edge">
+          {escapeInvisible(reason)}.{' '}
+          {command === allowPrivilegedCommand ? (
+            `Select “${privilegedLabel}” above.`
+          ) : (
+            <>
+              {node === null ? 'Run:' : `On ${sanitise(node)}, run:`}
+              <CopyText text={escapeInvisible(command)} />
+            </>
+          )}
+        </li>
+      ))}
+    </ul>
+  );
+}
+
+function Diagnostics({
+  label,
+  edge,
+  list,
+}: {
+  readonly label: string;
+  readonly edge: string;
+  readonly list: ProjectPlanView['problems'];
+}) {
+  if (list.length === 0) return null;
+  const pasted: readonly string[] = Object.values(pastedFiles);
+  return (
+    <ul class="plain" aria-label={label}>
+      {list.map(({ file, line, key, message }) => {
+        const place = sanitise(`${file}, line ${line}`);
+        return (
+          <li key={`${place} ${key} ${message}`} class={`notice ${edge}`}>
+            {pasted.includes(file) ? (
+              <button type="button" class="link" onClick={() => selectLine(file, line)}>
+                {place}
+              </button>
+            ) : (
+              place
+            )}{' '}
+            <code class="muted">{sanitise(key)}</code>
+            <div>{escapeInvisible(message)}</div>
+          </li>
+        );
+      })}
+    </ul>
+  );
+}
+
+/** Selects a line, counted from 1, in the text area of a file. */
+function selectLine(file: string, line: number): void {
+  const area = document.querySelector<HTMLTextAreaElement>(`textarea[name="${file}"]`);
+  if (area === null) return;
+  const lines = area.value.split('\n');
+  const start = lines.slice(0, line - 1).reduce((sum, text) => sum + text.length + 1, 0);
+  area.focus();
+  area.setSelectionRange(start, start + (lines[line - 1]?.length ?? 0));
+  area.scrollIntoView({ block: 'center' });
+  // The lines do not wrap, so they all have the same height.
+  area.scrollTo(0, (area.scrollHeight * (line - 1)) / lines.length - area.clientHeight / 2);
+}

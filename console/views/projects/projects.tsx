@@ -1,0 +1,129 @@
+/** The Projects page, which lists Compose projects. */
+import type { ProjectView } from '../../../src/client/client.ts';
+import { useEndpoint } from '../../api/live.ts';
+import { Empty, LoadingOrError } from '../../components/feedback.tsx';
+import { ListBar } from '../../components/list-bar.tsx';
+import { State } from '../../components/state.tsx';
+import { type Column, Table } from '../../components/table.tsx';
+import { shownRows, viewState } from '../../components/view-state.ts';
+import { ago, sanitise } from '../../model/format.ts';
+import { ServiceLink } from '../service-panel.tsx';
+import { DeployProjectPanel } from './project-form.tsx';
+import { ProjectPanel } from './project-panel.tsx';
+
+const urlsOf = ({ services }: ProjectView) => services.flatMap(({ service }) => service.url ?? []);
+
+const columns: readonly Column<ProjectView>[] = [
+  { key: 'name', title: 'Project', tooltip: 'Project name.', value: ({ name }) => name },
+  {
+    key: 'state',
+    title: 'State',
+    tooltip: 'The state that most needs attention among the project’s services.',
+    value: ({ state }) => state,
+    cell: ({ state }) => <State state={state} />,
+  },
+  {
+    key: 'node',
+    title: 'Node',
+    tooltip: 'The node that runs the services without replicas or placement rules.',
+    value: ({ node }) => node,
+  },
+  {
+    key: 'services',
+    title: 'Services',
+    isLong: true,
+    tooltip: 'The services, by their names in the Compose file.',
+    value: ({ services }) => services.map(({ key }) => key).join(', '),
+  },
+  {
+    key: 'url',
+    title: 'URL',
+    isLong: true,
+    tooltip: 'The first URL of the project. Open the project to see the others.',
+    value: (project) => urlsOf(project).join(' ') || null,
+    cell: (project) => {
+      const [first = null, ...others] = urlsOf(project);
+      return (
+        <span>
+          <ServiceLink url={first} />
+          {others.length === 0 ? null : <span class="muted"> and {others.length} more</span>}
+        </span>
+      );
+    },
+  },
+  {
+    key: 'deployed',
+    title: 'Deployed',
+    tooltip: 'Time of the last deployment.',
+    value: ({ deployed_at: at }) => at,
+    cell: ({ deployed_at: at }) => ago(at, Date.now()),
+  },
+  {
+    key: 'owner',
+    title: 'Owner',
+    tooltip: 'The user who first deployed the project.',
+    isHiddenByDefault: true,
+    value: ({ owner }) => sanitise(owner),
+  },
+];
+
+/** The path segment of the deploy form. It is not a valid project name. */
+const deploySegment = '_new';
+
+export function Projects({ name }: { readonly name: string | undefined }) {
+  return (
+    <>
+      <main>
+        <div class="title">
+          <h1>Compose projects</h1>
+          <a class="button primary" href={`/projects/${deploySegment}`}>
+            Deploy Compose file
+          </a>
+        </div>
+        <ProjectList name={name} />
+      </main>
+      {name === deploySegment ? <DeployProjectPanel /> : null}
+      {name === undefined || name === deploySegment ? null : (
+        <ProjectPanel key={name} name={name} />
+      )}
+    </>
+  );
+}
+
+function ProjectList({ name }: { readonly name: string | undefined }) {
+  const { data, error } = useEndpoint('GET /projects', {});
+  const view = viewState('projects', columns);
+  if (data.value === null) return <LoadingOrError error={error.value} />;
+  if (data.value.items.length === 0) {
+    return (
+      <Empty title="No projects yet">
+        <p>
+          A project runs the services, volumes and secrets of a Docker Compose file.{' '}
+          <a href={`/projects/${deploySegment}`}>Deploy your first project</a>
+        </p>
+      </Empty>
+    );
+  }
+  const shown = shownRows(data.value.items, columns, view, { defaultSort: 'name' });
+  return (
+    <>
+      <ListBar
+        name="projects"
+        example="state:failing services:db"
+        {...{ columns, view, ...shown }}
+      />
+      {shown.rows.length === 0 ? (
+        <Empty title="No projects match the filter" />
+      ) : (
+        <Table
+          label="Projects"
+          rows={shown.rows}
+          keyOf={(project) => project.name}
+          hrefOf={(project) => `/projects/${project.name}`}
+          selected={name}
+          {...{ columns, view }}
+        />
+      )}
+    </>
+  );
+}

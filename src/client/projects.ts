@@ -1,0 +1,59 @@
+/** The operations on Compose projects that take several requests. The CLI and the console share them. */
+import type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
+import type { MusterClient } from './muster-client.ts';
+
+type Client = Pick<MusterClient, 'request'>;
+
+const pollMs = 300;
+
+/** Stops a project, and waits for its replicas to end unless their nodes are offline. */
+export async function stopProjectAndWait(client: Client, id: string): Promise<ProjectView> {
+  let project = await client.request('POST /projects/:id/stop', { id });
+  for (;;) {
+    const active = project.services
+      .flatMap(({ service }) => (service.state === 'stopped' ? (service.tasks ?? []) : []))
+      .filter((task) => task.state !== 'completed' && task.state !== 'failed');
+    const mayEnd = async (node: string | null) => {
+      if (node === null) return true;
+      const view = await client.request('GET /nodes/:id', { id: node }).catch(() => null);
+      return view?.state === 'online';
+    };
+    const nodes = [...new Set(active.map(({ node }) => node))];
+    if (!(await Promise.all(nodes.map(mayEnd))).includes(true)) return project;
+    await new Promise((resolve) => setTimeout(resolve, pollMs));
+    project = await client.request('GET /projects/:id', { id });
+  }
+}
+
+/**
+ * Stops and removes a project, and returns it with the volumes that remain.
+ * @param withData Also delete the project's volumes.
+ */
+export async function deleteProject(
+  client: Client,
+  id: string,
+  withData: boolean,
+): Promise<ProjectView> {
+  await stopProjectAndWait(client, id);
+  const removed = await client.request('DELETE /projects/:id', { id });
+  for (const { name, is_copy } of removed.volumes) {
+    if (is_copy) await deleteCopy(client, name);
+    else if (withData) await client.request('DELETE /volumes/:id', { id: name });
+  }
+  return { ...removed, volumes: withData ? [] : removed.volumes.filter(({ is_copy }) => !is_copy) };
+}
+
+/** Deletes the copies of directories that a deployment has replaced. */
+export async function deleteUnusedCopies(
+  client: Client,
+  { plan, project }: { readonly plan: ProjectPlanView; readonly project: ProjectView },
+): Promise<void> {
+  const used = plan.services.flatMap(({ volumes }) => volumes);
+  for (const { name, is_copy } of project.volumes)
+    if (is_copy && !used.includes(name)) await deleteCopy(client, name);
+}
+
+/** Deletes the copy of a directory, unless a service or its previous version still uses it. */
+async function deleteCopy(client: Client, name: string): Promise<void> {
+  await client.request('DELETE /volumes/:id', { id: name }).catch(() => undefined);
+}

@@ -1,0 +1,125 @@
+/** Browser tests for Compose projects. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { openConsole } from './test-browser.ts';
+
+const { muster, page, pageErrors } = await openConsole('127.63.0.1');
+
+const shop = `services:
+  web:
+    command: sh -c 'echo "$$GREETING $$LEVEL $$(cat /motd)"; exec python3 -m http.server 8000'
+    environment: [GREETING]
+    env_file: web.env
+    ports: ["23080:8000"]
+    volumes: ["./motd:/motd:ro"]
+    depends_on: [db]
+  db:
+    command: sh -c 'echo the database is up | tee /data/file; exec sleep 1000'
+    volumes: ["data:/data"]
+volumes:
+  data:
+`;
+
+const button = (name: string) => page.getByRole('button', { name, exact: true });
+const compose = page.getByRole('textbox', { name: /^Compose file/ });
+const plan = page.getByRole('region', { name: 'Plan' });
+const members = page.getByRole('table', { name: 'Services of the project' });
+const textFile = (name: string, text: string) => ({
+  name,
+  mimeType: 'text/plain',
+  buffer: Buffer.from(text),
+});
+
+/** Fails if the page or the panel scrolls sideways on a phone. */
+async function assertFitsPhone(): Promise<void> {
+  await page.setViewportSize({ width: 390, height: 844 });
+  for (const selector of ['html', '.panel-body']) {
+    const excess = await page.locator(selector).evaluate((it) => it.scrollWidth - it.clientWidth);
+    assert.equal(excess, 0, selector);
+  }
+  await page.setViewportSize({ width: 1440, height: 900 });
+}
+
+test('a problem in a pasted file leads to its line', async () => {
+  await page.goto(`${muster.origin}/projects`);
+  await page.getByRole('link', { name: 'Deploy your first project' }).click();
+  await page.getByRole('textbox', { name: /^Project name/ }).fill('shop');
+  await compose.fill('services:\n  web:\n    image: web\n    restrat: always\n');
+  await button('Show plan').click();
+  await plan.getByText('unknown key; did you mean restart?').waitFor();
+  await button('compose.yaml, line 4').click();
+  await page.keyboard.type('    uts: host');
+  assert.equal(await compose.inputValue(), 'services:\n  web:\n    image: web\n    uts: host\n');
+  await plan.getByText('out of date').waitFor();
+  await button('Update plan').click();
+  await plan.getByText('not supported: set hostname instead').waitFor();
+  assert.equal(await button('Deploy').count(), 0);
+});
+
+test('the plan lists the missing permissions with their commands', async () => {
+  await compose.fill(
+    'services: {web: {image: web, volumes: ["/srv/shop:/shop"], privileged: true}}',
+  );
+  await button('Update plan').click();
+  const missing = plan.getByRole('list', { name: 'Missing permissions' });
+  await missing.getByText('muster share /srv/shop --write').waitFor();
+  const advice = missing.getByText('Select “Allow privileged settings” above');
+  await advice.waitFor();
+  await assertFitsPhone();
+  await page.getByLabel('Allow privileged settings').check();
+  await button('Update plan').click();
+  await advice.waitFor({ state: 'detached' });
+  assert.equal(await button('Deploy').count(), 0);
+  await page.getByLabel('Allow privileged settings').uncheck();
+});
+
+test('deploys a pasted file with variables, other files and sign-in', async () => {
+  await compose.fill(shop);
+  await page.getByRole('textbox', { name: /^Variables/ }).fill('GREETING=hello');
+  await page
+    .getByLabel('Other files')
+    .setInputFiles([textFile('web.env', 'LEVEL=debug'), textFile('motd', 'welcome')]);
+  await button('Remove motd').waitFor();
+  await button('Update plan').click();
+  await plan.getByRole('row', { name: /web create .*23080:8000/ }).waitFor();
+  await button('Deploy').waitFor();
+  // A change after the plan needs a new plan.
+  await page.getByLabel(/^Access/).selectOption('Any user');
+  await button('Update plan').click();
+  await plan.getByText('host port 23080 is not published').waitFor();
+  await plan.getByText(/shop-web.local.*sign-in admits any signed-in user/).waitFor();
+  await assertFitsPhone();
+  await button('Deploy').click();
+  await members.getByRole('row', { name: /web running 1\/1 shop-web.* \(sign-in\)/ }).waitFor();
+  await page.getByRole('row', { name: /shop running .*db, web/ }).waitFor();
+  await assertFitsPhone();
+  assert.deepEqual(pageErrors, []);
+});
+
+test('the panel shows the logs of each service, and the sizes of the volumes', async () => {
+  await page.getByRole('link', { name: 'Logs', exact: true }).click();
+  await page.getByText('the database is up').waitFor();
+  await button('web').click();
+  await page.getByText('hello debug welcome').waitFor();
+  await page.getByRole('link', { name: 'Volumes', exact: true }).click();
+  await page.getByRole('row', { name: /shop_data .*\d (Ki)?B none Back up/ }).waitFor();
+  assert.deepEqual(pageErrors, []);
+});
+
+test('stops, starts and removes a project with its volumes', async () => {
+  await page.goto(`${muster.origin}/services/shop-db`);
+  await page.getByRole('definition').getByRole('link', { name: 'shop' }).click();
+  await members.waitFor();
+  await button('Stop').click();
+  await members.getByRole('row', { name: /db stopped 0/ }).waitFor();
+  await button('Start').click();
+  await members.getByRole('row', { name: /db running 1/ }).waitFor();
+  await button('Remove…').click();
+  await page.getByLabel('Also delete its volumes and their data: shop_data').check();
+  await page.getByLabel(/Type shop/).fill('shop');
+  await button('Remove').click();
+  await page.waitForURL('**/projects');
+  await page.getByText('No projects yet').waitFor();
+  assert.deepEqual(JSON.parse(await muster.muster('volumes', 'list', '--format', 'json')), []);
+  assert.deepEqual(pageErrors, []);
+});
