@@ -130,7 +130,9 @@ describe('three controllers', () => {
     const successor = await untilLeader(worker, except(leader));
     context.diagnostic(`failover took ${Math.round(performance.now() - startMs)} ms`);
     assert.equal(await successor.expect(...echoSecret), 'second\n');
-    assert.match(await worker.expect('events', '--kind', 'cluster'), /took over from/);
+    await until('the takeover is an event', async () =>
+      /took over from/.test(await worker.expect('events', '--kind', 'cluster')),
+    );
     await clients.check();
     const lookUp = [join(import.meta.dirname, 'support', 'look-up.ts'), 'home.local'];
     const { stdout: owners } = await worker.machine.execute(process.execPath, lookUp);
