@@ -221,9 +221,10 @@ export const stages = [
   },
   {
     name: 'peers',
-    about: 'comparisons with other programs that read the same input',
+    about: 'comparisons with other programs, and recipes for real applications',
     tests: ['tests/peers'],
-    wants: ['docker-compose'],
+    startsMuster: true,
+    wants: ['docker-compose', 'jupyterlab', 'llama.cpp=*=cpu*'],
   },
   {
     name: 'package',

@@ -29,7 +29,9 @@ export const systemPackages = /** @type {const} */ ({
   'golang-go': 'go',
   haproxy: 'haproxy',
   iproute2: 'ip',
+  jupyterlab: 'jupyter-lab',
   'libnss3-tools': 'certutil',
+  'llama.cpp=*=cpu*': 'llama-server',
   nftables: 'nft',
   'nghttp2-client': 'h2load',
   nginx: 'nginx',
@@ -55,8 +57,10 @@ export const systemPackages = /** @type {const} */ ({
 /** @typedef {keyof typeof systemPackages} PackageName */
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
-const condaPackages = new Set(['docker-compose', 'garage']);
-const condaPrefix = fileURLToPath(new URL('../../node_modules/.cache/conda', import.meta.url));
+const condaPackages = new Set(['docker-compose', 'garage', 'jupyterlab', 'llama.cpp=*=cpu*']);
+export const condaPrefix = fileURLToPath(
+  new URL('../../node_modules/.cache/conda', import.meta.url),
+);
 
 /** Directories of system programs, which are not on every user's PATH. */
 const systemDirectories = ['/usr/local/sbin', '/usr/sbin', '/sbin'];
