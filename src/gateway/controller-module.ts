@@ -63,6 +63,7 @@ export function gatewayModule(
   });
   const hosts = new ServiceHosts({
     baseDomain,
+    consoleOrigin,
     gatewayPorts,
     services: () => services.routed,
     lanDomain: () => lanProbe.domain(),

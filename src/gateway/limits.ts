@@ -11,7 +11,8 @@ export const gatewayLimits = {
   publishedPortsMax: 1000,
   /**
    * UDP sessions per gateway, for its own clients and again for those of other gateways. At the limit,
-   * the longest idle session is evicted, preferably one whose client has sent nothing since a reply.
+   * the address with the most sessions loses its longest idle one, preferably one whose client has sent
+   * nothing since a reply.
    */
   udpSessionsMax: 1024,
   /** Time after a client's last datagram at which its UDP session ends. */
@@ -28,6 +29,11 @@ export const gatewayLimits = {
    * for a larger request and HTTP 502 for a larger response.
    */
   gatewayHeadBytesMax: 32 << 10,
+  /**
+   * Estimated memory of a gateway's requests that have over 4 KiB of headers, or that have a body and wait
+   * for a sleeping service. At the limit, the oldest one from the address that uses the most is aborted.
+   */
+  gatewayRequestBytesMax: 128 << 20,
   /** Timeout for receiving request headers at a gateway, which then returns HTTP 408. */
   gatewayHeadMsMax: 30_000,
   /** Idle timeout of a keep-alive connection to a gateway. */

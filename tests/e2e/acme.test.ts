@@ -12,6 +12,7 @@ after(() => pebble.stop());
 const node = await startMuster(host, undefined, {
   MUSTER_ACME_DIRECTORY: pebble.directoryUrl,
   MUSTER_ACME_CA_FILE: pebble.caFile,
+  MUSTER_CONSOLE_URL: 'https://admin.example.net:7443',
   MUSTER_GATEWAY_DOMAIN: 'home.example.org',
 });
 after(() => node.stop());
@@ -51,4 +52,16 @@ test('a domain belongs to one service, and must be a public name', async () => {
   const { url, version } = await show('photos');
   assert.match(url, /^https:\/\/photos\.home\.example\.org/);
   assert.equal(version, 1, 'changing the domain restarted the service');
+});
+
+test("a service gets neither a released domain's certificate nor the console's host name", async () => {
+  await node.muster('deploy', 'album', ...server);
+  const { url } = await show('album');
+  await until('album is served', async () => (await statusOf(url)) === 200);
+  await assert.rejects(statusOf(url.replace('home.example.org', 'example.net')));
+  await assert.rejects(node.muster('deploy', 'admin', ...server), /console has the host name/);
+  await assert.rejects(
+    node.muster('services', 'update', 'album', '--domain', 'admin.example.net'),
+    /the console already uses the domain/,
+  );
 });

@@ -52,6 +52,8 @@ export class AcmeCertificates {
   readonly #failures = new Map<string, Failure>();
   readonly #stopped = Promise.withResolvers<null>();
   #loop: Repeater | null = null;
+  /** The domains whose certificates the gateways have. Undefined until they have been announced. */
+  #announced: string | undefined;
 
   constructor(deps: AcmeCertificatesDeps) {
     this.#deps = deps;
@@ -82,10 +84,31 @@ export class AcmeCertificates {
   /** Call this when the domains may have changed. */
   refresh(): void {
     this.#loop?.wake();
+    if (this.#namesInUse() !== this.#announced) this.#announce();
+  }
+
+  #announce(): void {
+    this.#announced = this.#namesInUse();
+    this.#deps.onChange();
+  }
+
+  #namesInUse(): string {
+    return this.#inUse()
+      .map(([domain]) => domain)
+      .join();
+  }
+
+  /**
+   * Gateways route an unknown domain by its first label. With the certificate of a released domain, any
+   * user could therefore take it over by naming a service after that label.
+   */
+  #inUse() {
+    const domains = new Set(this.#deps.domains());
+    return this.#records.all().filter(([domain]) => domains.has(domain));
   }
 
   get forGateways(): CustomCertificates {
-    const certificates = this.#records.all().flatMap(([domain, { certificatePem, sealed }]) => {
+    const certificates = this.#inUse().flatMap(([domain, { certificatePem, sealed }]) => {
       const keyPem = this.#deps.secretBox.open(sealName(domain), sealed);
       return keyPem ? [{ hosts: [domain], certificate_pem: certificatePem, key_pem: keyPem }] : [];
     });
@@ -142,7 +165,7 @@ export class AcmeCertificates {
   }
 
   async #obtain(issuer: AcmeIssuer, domain: string, accountKeyPem: string): Promise<void> {
-    const { store, clock, log, secretBox, domains, onChange } = this.#deps;
+    const { store, clock, log, secretBox, domains } = this.#deps;
     const keyPem = newKeyPem();
     const order = issuer.issue({ domain, accountKeyPem, keyPem });
     const pem = await Promise.race([order, this.#stopped.promise]);
@@ -167,7 +190,7 @@ export class AcmeCertificates {
     await commitWith().commit(store, [], [this.#records.put(domain, record), ...obsolete]);
     this.#failures.delete(domain);
     log.info('obtained a certificate by ACME', { domain, issuer: record.issuer });
-    onChange();
+    this.#announce();
   }
 
   #noteFailure(domain: string, error: unknown): void {

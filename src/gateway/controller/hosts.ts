@@ -1,5 +1,6 @@
 /** The host names under which the cluster serves its services. */
 import { lanNames } from '../../cluster/pki/model/certificates.ts';
+import { isDomainName } from '../../lib/domain-name.ts';
 import { serviceOfHost } from '../model/routes.ts';
 
 export interface NamedService {
@@ -13,6 +14,7 @@ interface ServiceHostsDeps {
   /** The services that have a gateway route. */
   services(): readonly NamedService[];
   lanDomain(): string | null;
+  consoleOrigin(): string;
   /** The HTTPS ports of the gateways on trusted nodes. */
   gatewayPorts(): readonly number[];
   hasCustomCertificate(host: string): boolean;
@@ -23,6 +25,20 @@ export class ServiceHosts {
 
   constructor(deps: ServiceHostsDeps) {
     this.#deps = deps;
+  }
+
+  /**
+   * The console's host name. A service with this name could imitate the sign-in page, and set the session
+   * cookie, because browsers share cookies between the ports of a host.
+   */
+  get consoleHost(): string {
+    return new URL(this.#deps.consoleOrigin()).hostname;
+  }
+
+  /** Whether a gateway would route the console's host name to a service of this name. */
+  isConsoleName(service: string): boolean {
+    const host = this.consoleHost;
+    return isDomainName(host) && serviceOfHost(host) === service;
   }
 
   /** The service's names in the public DNS. */

@@ -6,9 +6,9 @@ import { type UdpSession, UdpSessions } from './udp-sessions.ts';
 function tableOf(sizeMax: number) {
   const sessions = new UdpSessions<UdpSession>(sizeMax);
   const open = new Set<string>();
-  const add = (key: string) => {
+  const add = (key: string, source = key) => {
     open.add(key);
-    sessions.add(key, { lastMs: 0, hasReply: true, close: () => open.delete(key) });
+    sessions.add(key, { source, lastMs: 0, hasReply: true, close: () => open.delete(key) });
   };
   return { sessions, open, add };
 }
@@ -33,4 +33,15 @@ test('established sessions leave room for new clients', () => {
     ['first', 'second', 'old 0'].map((key) => open.has(key)),
     [true, true, false],
   );
+});
+
+test('a client that establishes many sessions evicts only its own', () => {
+  const { sessions, open, add } = tableOf(8);
+  add('honest');
+  sessions.touch('honest', 1);
+  for (let port = 0; port < 100; port++) {
+    add(`greedy ${port}`, 'greedy');
+    sessions.touch(`greedy ${port}`, 2);
+  }
+  assert.ok(open.has('honest'));
 });

@@ -1,6 +1,8 @@
 /** A bounded table of UDP sessions that withstands a flood from forged source addresses. */
 
 export interface UdpSession {
+  /** The client's address group, or the tunnel through which it came. */
+  readonly source: string;
   /** When the client last sent a datagram, in monotonic ms. Replies do not extend a session. */
   lastMs: number;
   hasReply: boolean;
@@ -10,7 +12,8 @@ export interface UdpSession {
 /**
  * A session is new until its client sends again after a reply, and established from then on. A full
  * table evicts a new session, unless those are less than a quarter of it. A flood of new sources can
- * therefore evict few established sessions, and new clients always find room.
+ * therefore evict few established sessions, and new clients always find room. Within either kind, the
+ * source with the most sessions loses one, so a client with many ports evicts only its own.
  */
 export class UdpSessions<Session extends UdpSession> {
   readonly #sizeMax: number;
@@ -39,7 +42,10 @@ export class UdpSessions<Session extends UdpSession> {
 
   add(key: string, session: Session): void {
     if (this.size >= this.#sizeMax) {
-      const [oldest] = this.#fresh.size * 4 < this.#sizeMax ? this.#established : this.#fresh;
+      const sessions = this.#fresh.size * 4 < this.#sizeMax ? this.#established : this.#fresh;
+      const [oldest] = Map.groupBy(sessions, ([, { source }]) => source)
+        .values()
+        .reduce((most, own) => (own.length > most.length ? own : most), []);
       if (oldest) this.remove(...oldest);
     }
     this.#fresh.set(key, session);

@@ -1,12 +1,14 @@
 /** Tests that a client which sends requests and never reads cannot make the gateway buffer without bound. */
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
+import { connect as connectHttp2 } from 'node:http2';
 import { connect, type Socket } from 'node:net';
 import { type TestContext, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { until } from '../../../tests/support/until.ts';
 import { freePort } from '../../drivers/network/free-port.ts';
 import { RawHttp2 } from '../../platform/http/testing/http2.ts';
+import { gatewayLimits } from '../limits.ts';
 import { connectToGateway, replica, testGateways, testServer } from '../testing/gateways.ts';
 
 const host = '127.0.0.1';
@@ -93,4 +95,26 @@ test('an HTTP/2 client that does not read stops receiving responses', async (con
       client.request(2 * sent + 1, { ':path': '/', ':authority': 'web.local' });
     }
   } while ((await settled()) === sent);
+});
+
+test('requests that wait for a sleeping service are evicted before they exhaust the memory', async (context) => {
+  const { gateway: create, caPem: ca } = await testGateways(context);
+  const { gateway } = await create();
+  const idle = [{ name: 'web', timeout_ms: 60_000 }];
+  gateway.setRoutes({ services: [{ name: 'web', replicas: [] }], idle });
+  const heldMax = gatewayLimits.gatewayRequestBytesMax / (256 << 10);
+  const perSession = 64;
+  let closedCount = 0;
+  for (let sent = 0; sent <= heldMax; sent += perSession) {
+    const session = connectHttp2(`https://${host}:${gateway.port}`, {
+      ca,
+      servername: 'web.local',
+    });
+    context.after(() => session.destroy());
+    for (let count = 0; count < perSession; count++) {
+      const stream = session.request({ ':method': 'POST', ':authority': 'web.local' });
+      stream.on('error', () => {}).once('close', () => (closedCount += 1));
+    }
+  }
+  await until('the excess is aborted', () => closedCount === perSession);
 });

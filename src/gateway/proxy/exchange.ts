@@ -74,6 +74,7 @@ export interface Downstream {
 export class Exchange implements StreamHandlers {
   readonly #replicas: LoadBalancer;
   readonly #service: string;
+  readonly #address: string;
   readonly #request: RequestHead;
   /** The serialised request head for the upstream. */
   readonly #upstreamHead: string;
@@ -106,11 +107,14 @@ export class Exchange implements StreamHandlers {
       readonly service: string;
       readonly request: RequestHead;
       readonly text: string;
+      /** The client's IP address. */
+      readonly address: string;
     },
     downstream: Downstream,
   ) {
     this.#replicas = replicas;
     this.#service = target.service;
+    this.#address = target.address;
     this.#request = target.request;
     this.#upstreamHead = target.text;
     this.#downstream = downstream;
@@ -134,6 +138,17 @@ export class Exchange implements StreamHandlers {
   }
 
   start(): void {
+    this.#replicas.requestMemory.addHead(this, this.#address, this.#request);
+    if (!this.#isFinished) this.#dispatch();
+  }
+
+  /** See `RequestMemory`. */
+  evict(): void {
+    this.abort();
+    this.#downstream.abortResponse();
+  }
+
+  #dispatch(): void {
     const replica = this.#replicas.choose(this.#service, this.#tried, this.#stickyId ?? undefined);
     if (replica === undefined) return void this.#waitForReplica();
     this.#replica = replica;
@@ -152,8 +167,9 @@ export class Exchange implements StreamHandlers {
     if (held === null)
       return this.#fail(this.#replicas.noReplicaError(this.#service, this.#tried.length));
     this.#wasHeld = true;
+    this.#replicas.requestMemory.addHeldBody(this, this.#address, this.#request);
     await held;
-    if (!this.#isFinished) this.start();
+    if (!this.#isFinished) this.#dispatch();
   }
 
   /** Connects and sends the request, or moves on to the next replica. Never rejects. */
@@ -173,7 +189,7 @@ export class Exchange implements StreamHandlers {
   #tryNextReplica(replica: ServiceReplica): void {
     this.#releaseReplica();
     this.#tried.push(replica.id);
-    this.start();
+    this.#dispatch();
   }
 
   #releaseReplica(): void {
@@ -260,7 +276,7 @@ export class Exchange implements StreamHandlers {
       // The server closed the keep-alive connection while the request was in transit. The replica
       // is probably healthy, so it stays eligible.
       this.#releaseReplica();
-      this.start();
+      this.#dispatch();
     } else if (this.#partialHead.length > 0) this.#fail(upstreamClosed);
     else if (this.#mayNeedTls(replica, connection)) void this.#retryWithTls(replica);
     else this.#noResponse(replica);
@@ -293,7 +309,7 @@ export class Exchange implements StreamHandlers {
     if (!isHttps && !hasResponded) return this.#noResponse(replica);
     if (this.#isBodySent) return this.#fail(isHttps ? switchedToTls : upstreamClosed);
     this.#releaseReplica();
-    this.start();
+    this.#dispatch();
   }
 
   data(bytes: Buffer): void {
@@ -423,6 +439,7 @@ export class Exchange implements StreamHandlers {
     const connection = this.#connection;
     this.#connection = null;
     this.#isFinished = true;
+    this.#replicas.requestMemory.release(this);
     if (connection !== null) connection.user = null;
     this.#releaseReplica();
     return connection;

@@ -37,6 +37,9 @@ export class Grpc {
   async proxy(stream: ServerHttp2Stream, target: AdmittedRequest): Promise<void> {
     const { replicas } = this.#gateway;
     const tried: string[] = [];
+    const call = { evict: () => stream.close(constants.NGHTTP2_ENHANCE_YOUR_CALM) };
+    stream.once('close', () => replicas.requestMemory.release(call));
+    replicas.requestMemory.addHead(call, target.client.address, target.request);
     await replicas.hold(target.service, () => isClosed(stream));
     while (!isClosed(stream)) {
       const replica = replicas.choose(target.service, tried);

@@ -154,7 +154,7 @@ export class Http1Connection implements Downstream {
     this.#accessRecord = result.accessRecord;
     if ('response' in result) return this.sendError(result.response);
     const text = upstreamRequestHead(request, result.client);
-    const target = { service: result.service, request, text };
+    const target = { service: result.service, request, text, address: result.client.address };
     this.#exchange = new Exchange(this.#gateway.replicas, target, this);
     this.#exchange.start();
   }

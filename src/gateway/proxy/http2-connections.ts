@@ -109,7 +109,11 @@ class Http2Exchange implements Downstream {
     this.#target = target;
     const { service, request, client } = target;
     const text = upstreamRequestHead(request, client);
-    this.#exchange = new Exchange(gateway.replicas, { service, request, text }, this);
+    this.#exchange = new Exchange(
+      gateway.replicas,
+      { service, request, text, address: client.address },
+      this,
+    );
     stream.on('drain', () => this.#exchange.resume());
     stream.once('close', () => this.#exchange.abort());
   }

@@ -13,7 +13,7 @@ interface IdleService {
   reportedAtMs: number;
 }
 
-/** A request or connection that waits for a replica. The connection limits bound their number. */
+/** A request or connection that waits for a replica. See `RequestMemory` for the limits. */
 interface HeldClient {
   readonly service: string;
   readonly deadlineMs: number;

@@ -12,6 +12,7 @@ import {
 import type { ReplicaConnections } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
 import { IdleServices } from './idle-services.ts';
+import { RequestMemory } from './request-memory.ts';
 
 /** How long an unreachable replica is used only as a last resort. */
 const avoidMs = 5000;
@@ -46,6 +47,7 @@ interface ActiveExchange {
 /** Tracks the replicas of all services and the requests in flight to each. */
 export class LoadBalancer {
   readonly connections: ReplicaConnections;
+  readonly requestMemory = new RequestMemory();
   readonly #clock: Clock;
   readonly #ownNodeId: string;
   readonly #idle: IdleServices;

@@ -8,6 +8,7 @@
 import { createSocket, type Socket as UdpSocket } from 'node:dgram';
 import type { Socket } from 'node:net';
 import { sendTo } from '../../drivers/network/datagram-sockets.ts';
+import { addressGroup } from '../../lib/fair-share.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Flow, FlowHandlers, Loopback } from '../../lib/ports/network.ts';
 import { gatewayLimits } from '../limits.ts';
@@ -66,7 +67,10 @@ export class UdpProxy {
       .on('error', () => undefined)
       .on('message', (bytes, client) => {
         const key = `${prefix} ${client.address} ${client.port}`;
-        this.#forward(this.#clients, key, bytes, choose, (reply) => sendTo(socket, client, reply));
+        const source = addressGroup(client.address);
+        this.#forward(this.#clients, { key, source }, bytes, choose, (reply) =>
+          sendTo(socket, client, reply),
+        );
       })
       .bind({ address, port });
   }
@@ -79,8 +83,12 @@ export class UdpProxy {
       const prefix = this.#nextNumber();
       const tunnel: DatagramTunnel = new DatagramTunnel(this.#deps.clock, {
         received: (number, bytes) =>
-          this.#forward(this.#tunnelled, `${prefix} ${number}`, bytes, find, (reply) =>
-            tunnel.send(number, reply),
+          this.#forward(
+            this.#tunnelled,
+            { key: `${prefix} ${number}`, source: String(prefix) },
+            bytes,
+            find,
+            (reply) => tunnel.send(number, reply),
           ),
         closed: () => this.#incoming.delete(tunnel),
       });
@@ -107,7 +115,7 @@ export class UdpProxy {
 
   #forward(
     sessions: UdpSessions<Session>,
-    key: string,
+    { key, source }: { readonly key: string; readonly source: string },
     bytes: Buffer,
     choose: () => ServiceReplica | undefined,
     reply: (bytes: Buffer) => void,
@@ -133,6 +141,7 @@ export class UdpProxy {
         : this.#openRemote(replica, handlers);
     replicas.acquire(replica.id);
     const session: Session = {
+      source,
       replicaId: replica.id,
       lastMs: clock.now(),
       hasReply: false,
