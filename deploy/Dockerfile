@@ -13,7 +13,7 @@ RUN npm run build -- linux-$(dpkg --print-architecture | sed s/amd64/x64/) && mv
 
 FROM debian:bookworm-slim
 RUN apt-get update \
-  && apt-get install -y --no-install-recommends bubblewrap ca-certificates \
+  && apt-get install -y --no-install-recommends bubblewrap ca-certificates iproute2 nftables slirp4netns \
   && rm -rf /var/lib/apt/lists/* \
   && useradd --system --home-dir /var/lib/muster --create-home muster
 COPY --from=build /build/muster /usr/local/bin/muster

@@ -31,6 +31,9 @@ services:
       # - seccomp:unconfined
       # - apparmor:unconfined
       # - systempaths=unconfined
+    # With the sandbox, --network and project networks also need this device.
+    # devices:
+    #   - /dev/net/tun
     stop_grace_period: 60s
 
 volumes:

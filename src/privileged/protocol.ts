@@ -104,9 +104,10 @@ const launch = fields({
     project: ProjectNetwork,
     gpus: Type.Array(Name),
     devices: Type.Array(AbsolutePath),
-    memoryBytes: Amount,
+    // A container engine rounds a fraction down, and treats 0 as no limit.
+    memoryBytes: Count,
     cpus: Amount,
-    pids: Amount,
+    pids: Type.Integer({ minimum: 1 }),
     fileSizeBytes: Amount,
     losesOldest: Flag,
     diskBytes: Amount,

@@ -9,6 +9,7 @@ import type { SharedDirectories } from '../cluster/inventory/ports.ts';
 import { HostDirectories } from '../cluster/lending/shared-directories.ts';
 import { ContainerDriver, containerLevel } from '../drivers/container/container-driver.ts';
 import { routedDriver } from '../drivers/container/routed-driver.ts';
+import { hostNetworkRuleOf } from '../drivers/network/model/network-mode.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { withProjectNetworks } from '../drivers/network/projects/project-driver.ts';
 import { ProjectRecords } from '../drivers/network/projects/records.ts';
@@ -78,7 +79,12 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
       nodeCommand: (command) => (isShellAllowed ? loginCommand(command) : null),
     }),
     terminalNames: () => ptys.names,
-    volumeJobs: new SandboxedVolumeJobs({ volumes: common.volumes, driver, clock }),
+    volumeJobs: new SandboxedVolumeJobs({
+      volumes: common.volumes,
+      driver,
+      clock,
+      hostNetwork: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
+    }),
     sharedDirectories: new HostDirectories([home, attemptsDirectory]),
   };
 }

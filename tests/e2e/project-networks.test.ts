@@ -231,6 +231,20 @@ describe('project networks', () => {
     assert.match(await act('worker', `tcp/${db}/7000`), /^failed/);
   });
 
+  test('a project regains outbound access after its slirp4netns is killed', async () => {
+    for (const [name, { machine }] of [
+      ['web', server],
+      ['worker', laptop],
+    ] as const) {
+      const routers = machine.processes().filter((it) => /^\S*slirp4netns /.test(it.commandLine));
+      assert.notEqual(routers.length, 0);
+      for (const { pid } of routers) process.kill(pid, 'SIGKILL');
+      await untilReached(name, `tcp/${bed.lan.addressOf(outsider)}/7000`, 'outsider');
+    }
+    await untilReached('web', 'tcp/app/7001', 'app');
+    await untilReached('web', 'tcp/worker/7001', 'worker');
+  });
+
   test('every gateway forwards published UDP ports, and a port with an address stays there', async () => {
     const published = ['67:7000/udp', '67:7001', '127.0.0.1:68:7001/udp'];
     const flags = ['--on', server.name, ...published.flatMap((text) => ['--publish', text])];

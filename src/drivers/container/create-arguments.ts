@@ -108,7 +108,8 @@ export function createArguments(
     ...(memoryBytes === undefined
       ? []
       : ['--memory', String(memoryBytes), '--memory-swap', String(memoryBytes)]),
-    ...(cpus === undefined ? [] : ['--cpus', String(cpus)]),
+    // Docker rejects a smaller limit, and one that rounds to 0 would be no limit.
+    ...(cpus ? ['--cpus', String(Math.max(cpus, 0.01))] : []),
     ...['--pids-limit', String(pids ?? driverLimits.processesDefault)],
     ...(fileSizeBytes === undefined ? [] : ['--ulimit', `fsize=${fileSizeBytes}`]),
     // Docker requires the quotes, because an unquoted comma starts another option.

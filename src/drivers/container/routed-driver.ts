@@ -1,6 +1,8 @@
 /** Combines the exec driver and the container driver into one. */
+import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import type { AttemptKey, Driver, DriverCapabilities, DriverEvents } from '../ports.ts';
+import type { AttemptKey, Driver, DriverCapabilities, DriverEvents, Launch } from '../ports.ts';
+import { runnerDirectory } from '../process/runner.ts';
 import { type ContainerDriver, containerLevel } from './container-driver.ts';
 
 /**
@@ -10,6 +12,25 @@ import { type ContainerDriver, containerLevel } from './container-driver.ts';
 export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
   const driverForLevel = (level: number) => (level >= containerLevel ? container : exec);
   const driverOf = (key: AttemptKey) => (container.has(key) ? container : exec);
+  /** The directories of the launches in progress. */
+  const launching = new Set<string>();
+
+  /** Each driver prepares the directory as root, and assumes that no attempt is running in it. */
+  async function launchOnce(launch: Launch): Promise<void> {
+    const { directory, isolationLevel } = launch;
+    if (launching.has(directory)) throw alreadyStarted(directory);
+    launching.add(directory);
+    try {
+      const driver = driverForLevel(isolationLevel);
+      // The exec driver detects its own earlier launches.
+      const marks = driver === exec ? ['environment'] : ['container.json', runnerDirectory];
+      if (marks.some((name) => hasFile(directory, name))) throw alreadyStarted(directory);
+      await driver.launch(launch);
+    } finally {
+      launching.delete(directory);
+    }
+  }
+
   return {
     name: exec.name,
     async start(events: DriverEvents): Promise<DriverCapabilities> {
@@ -44,7 +65,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     findImage: async (name) => (await container.findImage(name)) ?? (await exec.findImage(name)),
     packImage: async (name) =>
       await ((await container.findImage(name)) === null ? exec : container).packImage(name),
-    launch: (launch) => driverForLevel(launch.isolationLevel).launch(launch),
+    launch: launchOnce,
     stdin: (key) => driverOf(key).stdin(key),
     signal: (key, signal) => driverOf(key).signal(key, signal),
     setPaused: (key, isPaused) => driverOf(key).setPaused(key, isPaused),
@@ -63,6 +84,16 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
  * Whether the attempt runs in a container. Only the container driver writes an `environment` file.
  */
 function isContainer(directory: string): boolean {
+  return hasFile(directory, 'environment');
+}
+
+function hasFile(directory: string, name: string): boolean {
   using attempt = Directory.find(directory);
-  return attempt?.stat('environment') !== undefined;
+  return attempt?.stat(name) !== undefined;
+}
+
+function alreadyStarted(directory: string): MusterError {
+  return new MusterError('CONFLICT', 'this attempt has already been started', {
+    details: directory,
+  });
 }

@@ -32,7 +32,7 @@ const partsFile = 'parts.json';
 const configFile = 'config.json';
 const documentsFile = 'container.json';
 /** Ends the id of an image that is unpacked for an OCI container. */
-const containerSuffix = '.oci';
+export const containerSuffix = '.oci';
 /** No file that the store reads is larger than this. */
 const fileBytesMax = 256 << 20;
 

@@ -34,11 +34,12 @@ test('replacing an uploaded file with a link cannot redirect its mount', { skip 
     outputBytes: 0,
     files: ['/app.conf'],
   };
-  const mounter = { kind: 'engine', seesStage: true } as const;
+  // An engine in another mount namespace resolves host paths.
+  const mounter = { kind: 'engine', seesStage: false } as const;
   await seedVolumes(volumes, launch, mounter);
   const { binds } = await prepareBindMounts(volumes, launch, mounter);
   const uploaded = join(directory, 'uploads', 'file-0');
-  await rm(uploaded);
+  await rm(uploaded, { force: true });
   await symlink(join(root, 'private'), uploaded);
   assert.equal(await readFile(binds[0]?.source ?? '', 'utf8'), 'uploaded');
 });

@@ -1,5 +1,6 @@
 /** Turns the volumes, shared directories and files of a launch into the bind mounts that a driver makes. */
 
+import { randomUUID } from 'node:crypto';
 import { fstatSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
@@ -58,6 +59,8 @@ const unusedIds = { uid: 2 ** 31 - 2, gid: 2 ** 31 - 2 };
 const withoutOwners: IdMapping = { onDisk: unusedIds, shownAs: unusedIds, count: 1 };
 /** The name of `uploadsDirectory` after it has been moved out of the attempt's reach. */
 const uploads = 'uploads';
+/** Holds the uploaded files that are mounted. No task has ever had access to it, and it contains no links. */
+const mountedFiles = 'mounted-files';
 
 /** Whether the attempt can write to a shared host directory, and so must not set setuid or setgid bits. */
 export function writesToHost({ mounts = {}, mountOptions = {} }: Launch): boolean {
@@ -87,6 +90,7 @@ export async function seedVolumes(
     await attempt.rename(join('work', uploadsDirectory), uploads);
     if (mounter.kind !== 'sandbox') await attempt.chownTree(uploads, uploadOwner);
   }
+  for (const index of launch.files?.keys() ?? []) await isolateFile(attempt, `file-${index}`);
   const toFill: Record<string, string> = {};
   for (const [target, name] of Object.entries(launch.volumes ?? {})) {
     const { seed, noCopy, subpath } = options[target] ?? {};
@@ -104,6 +108,20 @@ export async function seedVolumes(
   return Object.fromEntries(
     Object.entries(toFill).filter(([target]) => volumes.isFilling(launch.volumes?.[target] ?? '')),
   );
+}
+
+/**
+ * Moves an uploaded file to `mountedFiles`. The mounter resolves its path after the check, and a process that
+ * opened `uploads` before it was moved could replace the file there with a link.
+ */
+async function isolateFile(attempt: Directory, name: string): Promise<void> {
+  await attempt.makeDirectory(mountedFiles, 0o755);
+  await attempt.chmod(mountedFiles, 0o755);
+  const unchecked = `upload-${randomUUID()}`;
+  await attempt.rename(join(uploads, name), unchecked);
+  if (!attempt.stat(unchecked)?.isFile())
+    throw new MusterError('INVALID_ARGUMENT', `the uploaded ${name} is not a regular file`);
+  await attempt.rename(unchecked, join(mountedFiles, name));
 }
 
 /** Returns the mount points whose source is a regular file. */
@@ -191,7 +209,7 @@ function sourcesOf(volumes: VolumeDirectories, launch: Launch): readonly Source[
       return { kind: 'share', base: '/', path: hostPath.slice(1), target, isReadOnly, options };
     }),
     ...(launch.files ?? []).map((target, index): Source => {
-      const path = join(uploads, `file-${index}`);
+      const path = join(mountedFiles, `file-${index}`);
       return { kind: 'file', base: launch.directory, path, target, isReadOnly: true, options: {} };
     }),
   ];
@@ -282,8 +300,7 @@ async function stageSource(
     assertOnlyRootCanReplace(source);
   if (!canStage(mounter)) return undefined;
   const staged = { fd, isReadOnly };
-  // An engine resolves the path as root, and the uploads come from a directory that tasks can write to.
-  if (kind === 'file') return mounter.kind === 'engine' ? stageOf().add(staged) : undefined;
+  if (kind === 'file') return undefined;
   if (kind === 'share' && options.share === undefined) {
     // The users of a sandbox or of runc own no files. No task can change a path in a read-only share.
     if (mounter.kind !== 'engine') return undefined;

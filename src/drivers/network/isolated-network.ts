@@ -170,7 +170,7 @@ export async function openEgress(
   programs: Programs,
   pid: number,
   uid: number | undefined,
-  { reader }: ExitPipe,
+  { reader }: Pick<ExitPipe, 'reader'>,
 ): Promise<void> {
   const { slirp4netns, nsenter, ip } = programs;
   if (!slirp4netns) throw noEgress('slirp4netns is not installed');

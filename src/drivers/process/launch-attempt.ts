@@ -161,16 +161,22 @@ async function prepareSandbox(
 /**
  * Selects the runner's network. A sandbox without network access uses an empty namespace if the
  * host supports it.
+ *
+ * @throws UNSATISFIABLE if an OCI container would get the host network without requesting it
  */
 export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork {
   if (launch.isolationLevel < 2 || launch.network === 'host') return 'host';
   if (launch.joinedNetwork) return launch.joinedNetwork;
   if (launch.network === 'outbound') return 'online';
-  // If runners cannot have empty namespaces, use a runner on the host network. bwrap then creates
-  // an empty namespace for the attempt.
-  if (!sandbox?.hasEmptyNetworks) return 'host';
-  // A network whose kernel parameters were changed must not be reused.
-  if (launch.container?.sysctls) return 'own';
+  if (!sandbox?.hasEmptyNetworks) {
+    // On a runner in the host network, bwrap creates an empty namespace for the attempt. runc does not.
+    if (!isContainerImage(launch.image)) return 'host';
+    throw new MusterError('UNSATISFIABLE', 'this node cannot give a container its own network', {
+      details: 'it cannot create network namespaces; run muster doctor on the node',
+    });
+  }
+  // A network that the container can reconfigure must not be reused.
+  if (launch.container?.sysctls || isPrivileged(launch)) return 'own';
   return launch.ports !== undefined || launch.links !== undefined ? 'own' : 'empty';
 }
 

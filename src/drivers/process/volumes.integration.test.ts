@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
@@ -127,4 +127,23 @@ test('setuid files that a container leaves in a volume are not exposed on the ho
   assert.equal(inVolume('stat -c %a ..'), '700\n');
   await assert.rejects(directories.open(['data'], 'a.1', uid), /only by containers/);
   assert.equal(inVolume('stat -c %a ..'), '700\n');
+});
+
+test('a crash between the renames of an import keeps the previous files', async (context) => {
+  const root = await mkdtemp(join(tmpdir(), 'volumes-'));
+  context.after(() => rm(root, { recursive: true, force: true }));
+  const directories = new VolumeDirectories(root);
+  const nextUses = {
+    attempt: () => directories.open(['attempt'], 'a.1', undefined),
+    export: () => directories.openForReading('export', 'job'),
+    import: () =>
+      assert.rejects(directories.replace('import', 'job', () => Promise.reject(new Error('cut')))),
+  };
+  for (const [name, use] of Object.entries(nextUses)) {
+    await mkdir(join(directories.path, name, 'files.old', 'data'), { recursive: true });
+    await mkdir(join(directories.path, name, 'files.new'));
+    directories.assertExist([name]);
+    await use();
+    assert.deepEqual(await readdir(directories.filesOf(name)), ['data']);
+  }
 });

@@ -114,9 +114,8 @@ export class VolumeDirectories {
    */
   assertExist(names: readonly string[] = []): void {
     for (const name of names) {
-      using volumes = Directory.find(this.path);
-      if ([filesDirectory, chownTempDirectory].some((files) => volumes?.stat(join(name, files))))
-        continue;
+      using volume = Directory.find(join(this.path, name));
+      if (volume && (hasFiles(volume) || isHalfReplaced(volume))) continue;
       const path = this.filesOf(name);
       // The task's status shows the details but not a suggestion.
       throw new MusterError('NOT_FOUND', `the volume ${name} is missing on its node`, {
@@ -284,6 +283,7 @@ export class VolumeDirectories {
     this.assertExist([name]);
     this.adopt([name], basename(jobDirectory));
     using volume = Directory.open(join(this.path, name));
+    await undoHalfReplacement(volume);
     if (volume.stat(chownTempDirectory)) await volume.rename(chownTempDirectory, filesDirectory);
   }
 
@@ -297,6 +297,7 @@ export class VolumeDirectories {
     await volumes.makeDirectory(name, 0o700);
     using volume = volumes.openDirectory(name);
     await volume.chmod('', 0o700);
+    await undoHalfReplacement(volume);
     for (const left of [fillDirectory, replacedDirectory]) await volume.removeTreeSafely(left);
     await volume.makeDirectory(fillDirectory, 0o755);
     await volume.chmod(fillDirectory, 0o755);
@@ -327,6 +328,9 @@ export class VolumeDirectories {
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt is using it. */
   async remove(name: string): Promise<void> {
     this.assertIdle(name);
+    // A repeated request must not report success while an earlier one is still deleting files.
+    using _ = await this.lock([name]);
+    this.assertIdle(name);
     using volumes = Directory.find(this.path);
     await volumes?.removeTreeSafely(name);
   }
@@ -347,7 +351,8 @@ export class VolumeDirectories {
     await volumes.chmod('', 0o711);
     await volumes.makeDirectory(name, 0o700);
     using volume = volumes.openDirectory(name);
-    if (!volume.stat(filesDirectory) && !volume.stat(chownTempDirectory)) {
+    await undoHalfReplacement(volume);
+    if (!hasFiles(volume)) {
       await volume.makeDirectory(filesDirectory, 0o755);
       // The volume counts as existing once its attempt starts, so it must survive a power cut.
       using attempts = Directory.open(this.#attemptsDirectory);
@@ -356,6 +361,22 @@ export class VolumeDirectories {
     }
     return volumes.openDirectory(name);
   }
+}
+
+function hasFiles(volume: Directory): boolean {
+  return [filesDirectory, chownTempDirectory].some((name) => volume.stat(name));
+}
+
+/** Whether a crash interrupted `replace` between its two renames. */
+function isHalfReplaced(volume: Directory): boolean {
+  return !hasFiles(volume) && [replacedDirectory, fillDirectory].every((name) => volume.stat(name));
+}
+
+/** Restores the previous files, because the interrupted `replace` never reported success. */
+async function undoHalfReplacement(volume: Directory): Promise<void> {
+  if (!isHalfReplaced(volume)) return;
+  await volume.rename(replacedDirectory, filesDirectory);
+  await volume.syncEntries();
 }
 
 /** Gives the files of an idle volume to a sandbox's uid. */

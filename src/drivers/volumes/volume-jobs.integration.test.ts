@@ -10,13 +10,14 @@ import { garageSkipReason, startGarage } from '../../../tests/support/garage.ts'
 import { until } from '../../../tests/support/until.ts';
 import { succeeds } from '../../lib/errors.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import type { HostNetworkRule } from '../network/model/network-mode.ts';
 import { VolumeDirectories } from '../process/volumes.ts';
 import { JobOutputDecoder, type VolumeJob } from './model/jobs.ts';
 import { SandboxedVolumeJobs } from './volume-jobs.ts';
 
 const noRestic = spawnSync('restic', ['version']).error !== undefined && 'restic is not installed';
 
-async function setUp(t: TestContext) {
+async function setUp(t: TestContext, hostNetwork: HostNetworkRule = 'operators') {
   const root = await mkdtemp(join(tmpdir(), 'volumes-'));
   t.after(() => rm(root, { recursive: true, force: true }));
   const volumes = new VolumeDirectories(root);
@@ -24,7 +25,12 @@ async function setUp(t: TestContext) {
   await writeFile(join(volumes.filesOf('data'), 'file'), 'content');
   await volumes.close(['data'], 'a.1');
   const driver = { check: async () => null };
-  const jobs = new SandboxedVolumeJobs({ volumes, driver, clock: createSystemClock() });
+  const jobs = new SandboxedVolumeJobs({
+    volumes,
+    driver,
+    clock: createSystemClock(),
+    hostNetwork,
+  });
   const run = async (job: VolumeJob, input: Buffer = Buffer.alloc(0)) => {
     const decoder = new JobOutputDecoder();
     const frames: Buffer[] = await (await jobs.run(job, Readable.from([input]))).toArray();
@@ -76,5 +82,13 @@ test('a volume is backed up to S3 and restored', {
   assert.equal(await content('restored'), 'content');
   await assert.rejects(run({ ...dump, repository: { ...repository, password: 'other' } }), {
     details: /wrong password/,
+  });
+});
+
+test('an S3 repository is rejected if the owner forbids the host network', async (t) => {
+  const { run } = await setUp(t, 'forbid');
+  const repository = { kind: 's3', location: 'http://127.0.0.1:1/bucket', password: 'pw' } as const;
+  await assert.rejects(run({ action: 'snapshots', name: 'data', repository }), {
+    details: /forbids the host network/,
   });
 });

@@ -9,6 +9,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { driverLimits } from '../limits.ts';
 import { openSharedPath } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
+import { type HostNetworkRule, hostNetworkRefusal } from '../network/model/network-mode.ts';
 import type { VolumeJobs, WorkerDriver } from '../ports.ts';
 import type { VolumeDirectories } from '../process/volumes.ts';
 import { type JobStreams, runSandboxed, type SandboxedCommand } from './job-sandbox.ts';
@@ -26,6 +27,8 @@ export interface VolumeJobsDeps {
   readonly volumes: VolumeDirectories;
   readonly driver: Pick<WorkerDriver, 'check'>;
   readonly clock: Clock;
+  /** restic reaches S3 from the host network. */
+  readonly hostNetwork: HostNetworkRule;
 }
 
 type Job<Action> = Extract<VolumeJob, { action: Action }>;
@@ -214,6 +217,12 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   ): Promise<Restic> {
     const { kind, location, password } = repository;
     const { access_key_id: id = '', secret_access_key: key = '', region = '' } = repository;
+    // The controller requires the operator role for S3.
+    const details = kind === 's3' ? hostNetworkRefusal(this.#deps.hostNetwork, true) : null;
+    if (details !== null)
+      throw new MusterError('PERMISSION_DENIED', 'this node cannot use an S3 repository', {
+        details,
+      });
     const env = {
       RESTIC_REPOSITORY: kind === 's3' ? `s3:${location}` : '/repository',
       RESTIC_PASSWORD: password,

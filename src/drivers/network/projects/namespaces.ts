@@ -2,13 +2,20 @@
 
 import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { closeSync, constants, openSync, readFileSync } from 'node:fs';
 import { promisify } from 'node:util';
 import { MusterError } from '../../../lib/errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../../lib/subprocess.ts';
 import { type ProcessIdentity, readProcessStat } from '../../../lib/system/process-table.ts';
 import type { ExecHost } from '../../process/host-types.ts';
 import { makeEmptyNetwork, openEgress, openExitPipe } from '../isolated-network.ts';
-import { memberDevice, projectMtu, routerAddress, tunnelDevice } from './model/router-rules.ts';
+import {
+  egressDevice,
+  memberDevice,
+  projectMtu,
+  routerAddress,
+  tunnelDevice,
+} from './model/router-rules.ts';
 import type { ProjectRecords } from './records.ts';
 
 export type NamespaceHost = Pick<ExecHost, 'programs' | 'attemptsDirectory' | 'bootId'>;
@@ -70,6 +77,25 @@ export async function createRouter(
   } finally {
     namespace.release();
   }
+}
+
+/** Whether the router's slirp4netns is running. Its device disappears when it exits. */
+export function hasEgress({ pid }: ProcessIdentity): boolean {
+  try {
+    return readFileSync(`/proc/${pid}/net/dev`, 'latin1').includes(` ${egressDevice}:`);
+  } catch {
+    return false;
+  }
+}
+
+/**
+ * Starts a new slirp4netns for a router on a node without root. With root, the holder is outside the user
+ * namespace that slirp4netns must enter.
+ */
+export async function restartEgress(host: NamespaceHost, { pid }: ProcessIdentity): Promise<void> {
+  // The holder has the other end of the exit pipe as descriptor 3.
+  const reader = openSync(`/proc/${pid}/fd/3`, constants.O_RDONLY | constants.O_NONBLOCK);
+  await openEgress(host.programs, pid, undefined, { reader }).finally(() => closeSync(reader));
 }
 
 /** Creates an empty namespace for a member. */

@@ -64,7 +64,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
     },
     async stop() {
       await driver.stop();
-      await networks?.idle();
+      await networks?.stop();
     },
     async launch(launch) {
       const { key, project, isolationLevel, network } = launch;

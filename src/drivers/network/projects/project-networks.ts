@@ -22,9 +22,11 @@ import {
   connectMember,
   createMemberNamespace,
   createRouter,
+  hasEgress,
   identityOf,
   loadRules,
   type NamespaceHost,
+  restartEgress,
   stopHolder,
 } from './namespaces.ts';
 import {
@@ -38,6 +40,8 @@ import {
 /** How long a launch waits for the gateway's resolver, or for the service that it shares a namespace with. */
 const waitMsMax = 15_000;
 const pollMs = 20;
+/** The interval at which routers are checked, while the node has members. */
+const routerCheckMs = 5000;
 
 /** Docker cannot join an existing namespace, so there a placeholder container provides the namespace. */
 export interface NetworkContainers {
@@ -73,6 +77,9 @@ export class ProjectNetworks {
   readonly #changes = new Map<string, Promise<unknown>>();
   readonly #applied = new Map<string, Applied>();
   #routes: NodeRoutes;
+  /** Cancels the next check of the routers. Undefined if none is scheduled. */
+  #cancelCheck: (() => void) | undefined;
+  #isStopped = false;
 
   constructor(deps: ProjectNetworksDeps) {
     this.#deps = deps;
@@ -90,8 +97,10 @@ export class ProjectNetworks {
     await Promise.all(records.routers().map(({ project }) => this.#update(project)));
   }
 
-  /** Resolves when all queued changes have finished. */
-  async idle(): Promise<void> {
+  /** Stops checking the routers, and resolves when all queued changes have finished. */
+  async stop(): Promise<void> {
+    this.#isStopped = true;
+    this.#cancelCheck?.();
     await Promise.all(this.#changes.values());
   }
 
@@ -222,12 +231,36 @@ export class ProjectNetworks {
     return router && isHeld(router, this.#deps.host.bootId) ? router : undefined;
   }
 
-  /** Returns the project's router. If it was killed, a new one takes over its members. */
+  /** Schedules the replacement of routers that have failed. */
+  #watchRouters(): void {
+    if (this.#cancelCheck !== undefined || this.#isStopped || this.#members.size === 0) return;
+    this.#cancelCheck = this.#deps.clock.after(routerCheckMs, () => {
+      this.#cancelCheck = undefined;
+      for (const project of new Set(this.#members.values().map((one) => one.project))) {
+        const router = this.#findRouter(project);
+        const isWorking = router !== undefined && hasEgress(router.holder);
+        if (!isWorking && !this.#changes.has(project)) void this.#update(project);
+      }
+      this.#watchRouters();
+    });
+  }
+
+  /**
+   * Returns the project's router. If it was killed, a new router takes over its members. With root, that
+   * also happens if only its slirp4netns was killed; see `restartEgress`.
+   */
   async #routerOf(project: string): Promise<RouterRecord> {
     const found = this.#findRouter(project);
-    if (found) return found;
-    const { host, records } = this.#deps;
+    if (found && hasEgress(found.holder)) return found;
+    const { host, records, log } = this.#deps;
     const id = routerId(project);
+    if (found) {
+      log.warn('slirp4netns of a project has exited; restarting it', { project });
+      if (process.getuid?.() !== 0)
+        return await restartEgress(host, found.holder).then(() => found);
+      stopHolder(found.holder);
+      records.remove(id);
+    }
     const router = { id, project, holder: await createRouter(host, records, id) };
     this.#applied.delete(project);
     records.write(id, router);
@@ -246,7 +279,7 @@ export class ProjectNetworks {
     );
   }
 
-  /** Makes a change and updates the router. Logs a failure instead of rejecting. */
+  /** Makes a change and updates the router. Logs a failure, and never rejects. */
   async #update(project: string, change = () => Promise.resolve()): Promise<void> {
     await this.#inTurn(project, () => change().then(() => this.#apply(project))).catch(
       (error: unknown) => {
@@ -266,6 +299,7 @@ export class ProjectNetworks {
       this.#applied.delete(project);
       return records.remove(routerId(project));
     }
+    this.#watchRouters();
     const { pid } = (await this.#routerOf(project)).holder;
     const services = servicesOf(project, this.#routes, locals);
     const rules = renderRules(services, locals);

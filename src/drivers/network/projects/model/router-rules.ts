@@ -13,7 +13,7 @@ export const routerAddress = '10.0.3.1';
 /** The TUN device through which the gateway exchanges packets with other nodes. */
 export const tunnelDevice = 'tun0';
 /** The device of slirp4netns. */
-const egressDevice = 'tap0';
+export const egressDevice = 'tap0';
 /** Large packets reduce the gateway's work per byte. They never cross a physical link. */
 export const projectMtu = 16_000;
 
