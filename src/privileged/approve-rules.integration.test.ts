@@ -49,3 +49,16 @@ test('a change that the daemon rejects is not approved', {
   );
   assert.equal((await approvedRulesFile(home).read()).cpus, 1);
 });
+
+test('a daemon cannot keep an access by rejecting its revocation', {
+  skip: process.getuid?.() !== 0 && 'needs root',
+}, async (t) => {
+  const home = await homeWith(t, '{"privileged":true,"directories":["/mnt"]}');
+  await adoptRules(home, true);
+  await chown(home, 0, serviceUids.daemon);
+  await chmod(home, 0o1771);
+  for (const change of [{ rules: { is_on: false, privileged: false } }, { unshare: '/mnt' }])
+    await assert.rejects(withApproval(home, change, () => Promise.reject(new Error('no'))));
+  const { is_on: isOn, privileged, directories } = await approvedRulesFile(home).read();
+  assert.deepEqual([isOn, privileged, directories], [false, false, []]);
+});

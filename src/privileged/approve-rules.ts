@@ -25,7 +25,8 @@ const anyMachine = { milliCpus: Infinity, memoryBytes: Infinity };
 
 /**
  * Records a change as approved, and then calls `apply`, which sends the change to the daemon. Withdraws
- * the approval if `apply` rejects. Without root, or on a node without root, only calls `apply`.
+ * the approval if `apply` rejects, apart from what `revocationsIn` returns. Without root, or on a node
+ * without root, only calls `apply`.
  */
 export async function withApproval<Result>(
   home: string,
@@ -41,9 +42,22 @@ export async function withApproval<Result>(
   try {
     return await apply();
   } catch (error) {
-    await file.write(before ?? { is_on: false });
+    let kept = before ?? { is_on: false };
+    for (const revocation of revocationsIn(change)) kept = await changed(home, kept, revocation);
+    await file.write(kept);
     throw error;
   }
+}
+
+/** The parts of a change that end an access. A compromised daemon must not undo them by rejecting it. */
+function revocationsIn(change: OwnerChange): readonly OwnerChange[] {
+  if (!('rules' in change)) return 'unshare' in change ? [change] : [];
+  const { is_on: isOn, off_for_ms: offForMs, privileged } = change.rules;
+  // A pause is no revocation, because it could shorten an earlier one.
+  return [
+    ...(isOn === false && offForMs === undefined ? [{ rules: { is_on: false } }] : []),
+    ...(privileged === false ? [{ rules: { privileged } }] : []),
+  ];
 }
 
 async function changed(home: string, rules: Rules, change: OwnerChange): Promise<Rules> {

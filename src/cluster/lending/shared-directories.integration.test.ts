@@ -105,6 +105,14 @@ test('a container does not get a directory whose path any user could replace', a
   await assert.rejects(find(inner, [scratch], true), { code: 'INVALID_ARGUMENT' });
 });
 
+test('a container does not get a path below a private directory of a read-only share', async () => {
+  await mkdir(at('models/own/notes'), { recursive: true });
+  await chmod(at('models/own'), 0o700);
+  await assert.rejects(find(at('models/own/notes'), [at('models')], true), {
+    details: `${at('models/own')} is not accessible to other users`,
+  });
+});
+
 test('a directory that tasks cannot enter is rejected', async (context) => {
   if (process.getuid?.() !== 0) return context.skip('tasks run as separate users only under root');
   await chmod(at('private'), 0o700);

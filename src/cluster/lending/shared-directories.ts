@@ -101,6 +101,9 @@ export class HostDirectories implements SharedDirectories {
         'a container could write to the file systems mounted below this directory',
       );
     }
+    // An engine opens the path as root, which would bypass the permissions of the directories above it.
+    const closed = isWhole && share === undefined && findPrivateDirectory(dirname(real));
+    if (closed) throw notShared(requested, `${closed} is not accessible to other users`);
     // A sandbox with its own uid gets only what any user could read. Without root, it has the daemon's uid.
     if (isWhole || !isRoot) await assertNotReplaceable(real);
     return { path, ...(share !== undefined && { share }) };

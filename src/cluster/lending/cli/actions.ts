@@ -114,11 +114,15 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
 }
 
 export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
-  const client = await cli.localClient();
-  const before = (await client.request('GET /node/lending')).rules;
   const change = { unshare: resolve(directory) };
-  // Withdraw root's approval even if the daemon no longer lists the directory.
-  const { rules } = await changeLocally(cli, change, changedShares(before, change));
+  const { withApproval } = await cli.daemonCode.commands();
+  // Withdraw root's approval first, even if the daemon fails or no longer lists the directory.
+  const { before, rules } = await withApproval(cli.home, change, async () => {
+    const client = await cli.localClient();
+    const { rules: listed } = await client.request('GET /node/lending');
+    const view = await client.request('POST /node/lending', changedShares(listed, change));
+    return { before: listed, rules: view.rules };
+  });
   if (!before.directories?.includes(change.unshare)) {
     throw new MusterError('NOT_FOUND', `the directory ${change.unshare} is not shared`, {
       details: `shared directories: ${before.directories?.join(', ') || 'none'}`,
@@ -152,9 +156,10 @@ async function changeLocally(
   change: OwnerChange,
   update: LendingChange,
 ): Promise<LendingView> {
-  const client = await cli.localClient();
   const { withApproval } = await cli.daemonCode.commands();
-  return await withApproval(cli.home, change, () => client.request('POST /node/lending', update));
+  return await withApproval(cli.home, change, async () =>
+    (await cli.localClient()).request('POST /node/lending', update),
+  );
 }
 
 async function changeLending(cli: Cli, update: LendingChange, node?: string): Promise<void> {
