@@ -36,12 +36,14 @@ interface AccountsDeps {
   readonly enrolment: Enrolment;
   /** Called when a key, a session or a user has changed. */
   onCredentialsChanged(this: void): void;
+  /** Returns the name of a service that admits this user by name. */
+  serviceAdmitting(this: void, user: string): string | undefined;
   later(): { readonly queue: Queue };
 }
 
 export function accountsModule(
   context: ControllerContext & AccountsAdapters,
-  { ca, enrolment, onCredentialsChanged: onChange, later }: AccountsDeps,
+  { ca, enrolment, onCredentialsChanged: onChange, serviceAdmitting, later }: AccountsDeps,
 ) {
   const { store, clock, random, node, passwords, hostAccounts, consoleOrigin } = context;
   const audit = new Audit(store, clock);
@@ -65,7 +67,15 @@ export function accountsModule(
   const identities = new Identities(keys, sessions, users, hostSignins);
   const signin = new SigninOperations({ sessions, users, hostSignins, audit });
   const { oidcProvider: provider } = context;
-  const oidc = provider && new OidcSignin({ provider, users, sessions, identities, audit });
+  const oidc =
+    provider && new OidcSignin({ provider, users, sessions, identities, audit, reservationOf });
+
+  async function reservationOf(name: string): Promise<string | undefined> {
+    // A cluster user would shadow the host account, and so lock it out.
+    if (await hostSignins?.hasAccount(name)) return 'a system account with a role has this name';
+    const service = serviceAdmitting(name);
+    return service && `the service ${service} admits an earlier user of this name (--auth-user)`;
+  }
 
   /**
    * Maps an owner such as `key:ci` to the id of its account. An API key that a user created maps to

@@ -35,7 +35,7 @@ interface ServicesDeps {
     readonly secrets: Secrets;
     readonly files: FileOperations;
     readonly ownerOf: OwnerOf;
-  } & Pick<ServiceOperationsDeps, 'tasks' | 'gateways' | 'hosts' | 'acme'>;
+  } & Pick<ServiceOperationsDeps, 'tasks' | 'identities' | 'gateways' | 'hosts' | 'acme'>;
 }
 
 export function servicesModule(

@@ -43,6 +43,11 @@ export const serviceLimits = {
   cachesMax: 10_000,
   /** Volume operations whose results are kept. The oldest that has ended is dropped first. */
   volumeOperationsMax: 200,
+  /**
+   * Concurrent exports and imports on one node, of which one owner's volumes can have half. It is below
+   * `volumeJobsMax`, so that slow clients cannot block backups. Further ones are rejected with HTTP 429.
+   */
+  volumeStreamsMax: 4,
   /** Backup settings. At the limit, the oldest settings of a removed volume are dropped. */
   volumeBackupsMax: 2000,
   /** Snapshots that are kept of a volume, unless `--keep` is set. */

@@ -18,6 +18,7 @@ const accounts: OidcAccounts = {
   first: { preferred_username: 'alice', groups: ['lab'] },
   second: { preferred_username: 'alice', groups: ['lab'] },
   third: { preferred_username: 'mallory', email: 'boss@example.org' },
+  fourth: { preferred_username: 'bob', groups: ['lab'] },
 };
 const oidc = await startOidcServer(
   '127.0.6.23',
@@ -142,6 +143,14 @@ test('the console changes who is admitted, and a password signs in to the servic
   await page.getByRole('button', { name: 'Sign in' }).click();
   await page.getByText('bob opened /photos').waitFor();
   assert.deepEqual(pageErrors, []);
+});
+
+test('a name that a service admits cannot be claimed through single sign-on', async () => {
+  const update = node.muster('services', 'update', 'web', '--auth-user', 'carol');
+  await assert.rejects(update, /cannot admit carol: there is no such user/);
+  await node.muster('users', 'remove', 'bob');
+  const impostor = await signInWithProvider(url, 'fourth');
+  await impostor.getByText('the name bob is reserved').waitFor();
 });
 
 test('an idle service scales to zero, and only an admitted client starts it again', async () => {

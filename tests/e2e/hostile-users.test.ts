@@ -67,6 +67,22 @@ describe('hostile users', () => {
     await accepted('admin', 'projects/tool/stop');
   });
 
+  test('only admins control the members of a network with a privileged container', async () => {
+    const member = (project: string) => ({
+      command: ['true'],
+      start_at: '2999-01-01T00:00:00Z',
+      project_network: { project, names: ['spy'], networks: ['default'] },
+    });
+    assert.match(await post('operator', 'tasks', member('tool')), needsAdmin);
+    await accepted('admin', 'tasks', member('tool'));
+    await accepted('operator', 'tasks', member('trap'));
+    const project = projectOf('trap', `image: "${image}", privileged: true`);
+    assert.match(
+      await post('admin', 'projects', { ...project, allow_privileged: true }),
+      /the network is used by key:operator, who is not an admin/,
+    );
+  });
+
   test("deploying a project with the name of another user's network gives no access to it", async () => {
     const member = (name: string) => ({
       command: ['true'],
@@ -95,6 +111,22 @@ describe('hostile users', () => {
     }
     assert.equal(await volumeNamed('photos'), undefined);
     await accepted('ann', 'tasks', work);
+  });
+
+  test("slow imports cannot use up a node's volume jobs", async () => {
+    const release = `${node.home}.release-slow`;
+    const script = `head -c 512 /dev/zero; until [ -e ${release} ]; do sleep 0.1; done`;
+    const names = ['slow-1', 'slow-2'];
+    const uploads = names.map((name) => node.machine.start('sh', importing('eve', name, script)));
+    try {
+      for (const name of names) await until(`${name} is reserved`, () => volumeNamed(name));
+      const third = await node.machine.expect('sh', ...importing('eve', 'slow-3'));
+      assert.match(third, /too many exports and imports/);
+      await createVolume('ann', 'quick');
+    } finally {
+      await node.machine.expect('touch', release);
+      await Promise.all(uploads.map(({ ended }) => ended));
+    }
   });
 
   test('a backup is not encrypted with a password that another user has set', async () => {

@@ -148,6 +148,18 @@ describe('volume transfers and backups', () => {
     assert.equal(existsSync(join(files, 'broken')), false);
   });
 
+  test('a node that was offline deletes its copy of a replaced volume before the name is reused', async () => {
+    await volumes('import', 'left', archive, '--on', 'nas');
+    await nas.expect('down');
+    await volumes('import', 'left', archive, '--on', 'controller', '--replace');
+    await volumes('remove', 'left', '--yes');
+    await controller.expect('down');
+    await controller.up();
+    await nas.up();
+    const list = ['run', '--node', 'nas', '--volume', 'left:/v', '--', 'ls', '/v'];
+    assert.equal(await controller.expect(...list), '');
+  });
+
   test('uninstall names every volume that it would delete', async () => {
     const { stderr } = await nas.start(['uninstall', '--data', '--force']).ended;
     assert.match(stderr, /will be deleted permanently:\n(.*\n)* {2}volume data\n/);

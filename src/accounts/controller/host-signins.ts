@@ -100,6 +100,11 @@ export class HostSignins {
     return { kind: 'good', user };
   }
 
+  /** Whether a host account of this name may sign in. */
+  async hasAccount(name: string): Promise<boolean> {
+    return (await this.#lookUpRole(name)) !== undefined;
+  }
+
   async #lookUpRole(name: string): Promise<ApiRole | undefined> {
     const { accounts, roles } = this.#deps;
     if (!isUserName(name) || !mayHaveRole(roles, name)) return undefined;

@@ -76,6 +76,11 @@ export class Identities implements IdentitySource {
     return session && this.roleOf(session.record);
   }
 
+  /** Whether a cluster user has this name. The account may be disabled. */
+  hasUser(name: string): boolean {
+    return this.#users.find(name) !== undefined;
+  }
+
   /** Whether two owners are identical or belong to the same account. */
   isSamePerson(owner: string, other: string): boolean {
     const user = this.#userOf(owner);

@@ -15,6 +15,8 @@ interface OidcSigninDeps {
   readonly sessions: Sessions;
   readonly identities: Identities;
   readonly audit: Audit;
+  /** Describes what already refers to a name that no cluster user has, such as a host account. */
+  reservationOf(this: void, name: string): Promise<string | undefined>;
 }
 
 const action = 'session.begin';
@@ -77,6 +79,13 @@ export class OidcSignin {
     if (users.find(name) !== undefined) {
       throw new MusterError('CONFLICT', `another account already has the name ${name}`, {
         suggestion: `change your user name at the provider, or an admin can run: muster users remove ${name}`,
+      });
+    }
+    const reservation = await this.#deps.reservationOf(name);
+    if (reservation !== undefined) {
+      throw new MusterError('CONFLICT', `the name ${name} is reserved`, {
+        details: reservation,
+        suggestion: 'change your user name at the provider, or ask an admin to release the name',
       });
     }
     const change = { action: 'user.create', subject: name, details: `${role}, by single sign-on` };

@@ -117,6 +117,8 @@ export function createControllerModules(
     ca,
     enrolment,
     onCredentialsChanged: () => gateway.access.refresh(),
+    serviceAdmitting: (user): string | undefined =>
+      services.services.all.find((one) => one.gateway?.auth?.users?.includes(user))?.name,
     later: () => ({ queue }),
   });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
@@ -137,6 +139,7 @@ export function createControllerModules(
       gateways: gateway.gateways,
       hosts: gateway.hosts,
       acme: gateway.acme,
+      identities,
       secrets: secrets.secrets,
       files: tasks.operations.files,
       ownerOf,

@@ -2,7 +2,7 @@
  * Applies and validates the gateway settings of a service: sign-in, domains, idle timeout, sticky sessions.
  */
 
-import { hasRole } from '../../accounts/model/roles.ts';
+import { hasRole, isUserName } from '../../accounts/model/roles.ts';
 import { isPrivateDomain, isWithin } from '../../cluster/pki/model/certificates.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import type { GatewaySettings } from '../../gateway/model/settings.ts';
@@ -39,6 +39,7 @@ export function checkGatewaySettings(
   caller: AuthenticatedCaller,
   service: ServiceRecord,
   stored: readonly ServiceRecord[],
+  consoleHost: string,
 ): void {
   const { name, spec } = service;
   const { auth, domains, idle_ms: idleMs } = gatewaySettingsOf(service);
@@ -72,13 +73,34 @@ export function checkGatewaySettings(
       },
     );
   }
-  checkDomains(caller, service, stored);
+  checkDomains(caller, service, stored, consoleHost);
+}
+
+/**
+ * Throws NOT_FOUND if the rule newly admits a user who does not exist, because anyone could choose that name
+ * at a single sign-on provider. Only admins name API keys and system accounts.
+ */
+export function checkAdmittedUsers(
+  service: ServiceRecord,
+  stored: ServiceRecord | undefined,
+  hasUser: (name: string) => boolean,
+): void {
+  const usersOf = (one?: ServiceRecord) => (one && gatewaySettingsOf(one).auth?.users) ?? [];
+  const unknown = usersOf(service).find(
+    (name) => isUserName(name) && !hasUser(name) && !usersOf(stored).includes(name),
+  );
+  if (unknown === undefined) return;
+  throw new MusterError('NOT_FOUND', `cannot admit ${unknown}: there is no such user`, {
+    suggestion:
+      'create the account first; a user of single sign-on must sign in to the console once',
+  });
 }
 
 function checkDomains(
   caller: AuthenticatedCaller,
   service: ServiceRecord,
   stored: readonly ServiceRecord[],
+  consoleHost: string,
 ): void {
   const owners = new Map(
     stored.flatMap((one) => gatewaySettingsOf(one).domains.map((domain) => [domain, one.name])),
@@ -93,6 +115,11 @@ function checkDomains(
     if (!hasRole(caller.principal.role, 'operator')) {
       throw new MusterError('PERMISSION_DENIED', '--domain requires the operator role', {
         suggestion: `an operator can run: muster services update ${service.name} --domain ${domain}`,
+      });
+    }
+    if (domain === consoleHost) {
+      throw new MusterError('CONFLICT', `the console already uses the domain ${domain}`, {
+        suggestion: 'choose another domain, or change the setting console.url',
       });
     }
     const owner = owners.get(domain);

@@ -2,6 +2,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
+import type { Identities } from '../../accounts/controller/identities.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
 import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
 import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
@@ -15,7 +16,6 @@ import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
-import { checkPrivilegedAccess } from '../../tasks/controller/privileged-access.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { servicesUse } from '../../tasks/controller/spec-references.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
@@ -47,7 +47,11 @@ import {
   withNewVersion,
 } from '../model/service.ts';
 import type { Volumes } from '../volumes/controller.ts';
-import { checkGatewaySettings, withGatewaySettings } from './gateway-settings.ts';
+import {
+  checkAdmittedUsers,
+  checkGatewaySettings,
+  withGatewaySettings,
+} from './gateway-settings.ts';
 import { checkProjectAddress } from './project-routes.ts';
 import { desiredReplicaCount, membersOf, type Services } from './services.ts';
 
@@ -78,6 +82,7 @@ export interface ServiceOperationsDeps {
   readonly services: Services;
   readonly volumes: Pick<Volumes, 'find' | 'assign'>;
   readonly tasks: TaskOperations;
+  readonly identities: Pick<Identities, 'hasUser'>;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
   stableName(): string | null;
@@ -352,6 +357,9 @@ export class ServiceOperations {
         ? `${name}.local resolves to the cluster's leader`
         : reservedNames.get(name);
     if (why !== undefined) throw reservedName(name, why);
+    const { hosts } = this.#deps;
+    if (hosts.isConsoleName(name))
+      throw reservedName(name, `the console has the host name ${hosts.consoleHost} (console.url)`);
     queue.checkSatisfiable(version.spec, owner);
     const about = { id: services.newId(), name, owner, createdAt: clock.wallNow(), replicas: 1 };
     const state = { isStopped: false, isProven: false, earlier: [], failure: null };
@@ -373,7 +381,8 @@ export class ServiceOperations {
   /** The checks that every change to a service must pass. */
   #checkRecord(caller: AuthenticatedCaller, service: ServiceRecord, batch?: ProjectBatch): void {
     rejectEachNodeVolumes(service);
-    if (!service.isStopped && service.replicas > 0) checkPrivilegedAccess(caller, service.spec);
+    if (!service.isStopped && service.replicas > 0)
+      this.#deps.tasks.checkPrivilegedAccess(caller, service.spec);
     if (!service.isStopped && service.replicas > 0)
       this.#deps.tasks.checkLinks(caller, service.spec);
     if (service.spec.volumes !== undefined && !service.isStopped) {
@@ -383,7 +392,13 @@ export class ServiceOperations {
     const others = batch?.otherServices() ?? this.#deps.services.all;
     this.#checkPublishedPorts(service, others);
     const stored = this.#deps.services.find(service.name);
-    checkGatewaySettings(caller, service, batch && stored ? [stored, ...others] : others);
+    checkAdmittedUsers(service, stored, (name) => this.#deps.identities.hasUser(name));
+    checkGatewaySettings(
+      caller,
+      service,
+      batch && stored ? [stored, ...others] : others,
+      this.#deps.hosts.consoleHost,
+    );
   }
 
   /** Throws if the service's published ports or project address conflict with those of another service. */

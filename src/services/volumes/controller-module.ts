@@ -26,6 +26,7 @@ import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
 import { VolumeBackups } from './controller/backups.ts';
 import { NodeJobs } from './controller/node-jobs.ts';
 import { VolumeSizes } from './controller/sizes.ts';
+import { StaleCopies } from './controller/stale-copies.ts';
 import { VolumeTransfers } from './controller/transfers.ts';
 import { type CacheRecord, type VolumeRecord, Volumes } from './controller.ts';
 
@@ -59,13 +60,18 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const { store, clock, log, cluster } = context;
   const stopped = new AbortController();
   const jobs = new NodeJobs(given.logs, clock);
-  const deps = { ...given, store, clock, log, jobs, stopping: stopped.signal };
+  const staleCopies = new StaleCopies(given.volumes, given.queue);
+  const deps = { ...given, store, clock, log, jobs, staleCopies, stopping: stopped.signal };
   const transfers = new VolumeTransfers(deps);
   const backups = new VolumeBackups({ ...deps, transfers, clusterId: cluster.id });
   const sizes = new VolumeSizes(jobs, clock);
   const module: ControllerModule = {
-    start: () => backups.start(),
+    async start() {
+      await backups.start();
+      staleCopies.start(clock);
+    },
     async stop() {
+      await staleCopies.stop();
       backups.stop();
       stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
     },

@@ -43,6 +43,11 @@ export interface CacheRecord extends VolumeRecord {
   readonly usedAt: number;
 }
 
+/** The files that a volume has left on its previous node. */
+export type StaleCopy = Pick<VolumeRecord, 'name' | 'nodeId'>;
+
+const staleCopyId = ({ name, nodeId }: StaleCopy) => `${name}@${nodeId}`;
+
 /** Returns the Compose project of the service with this group ID, if there is one. */
 type ProjectOf = (groupId: string) => ComposeProject | undefined;
 
@@ -57,6 +62,12 @@ export class Volumes {
   readonly #volumes = new Collection<VolumeRecord>('volumes');
   /** Ordered from least to most recently used. */
   readonly #caches = new Collection<CacheRecord>('caches');
+  readonly #staleCopies = new Collection<StaleCopy>('stale-volumes', () => {
+    const byNode = Map.groupBy(this.staleCopies, ({ nodeId }) => nodeId);
+    this.locations.staleCopies = new Map(
+      byNode.entries().map(([nodeId, copies]) => [nodeId, copies.map(({ name }) => name)]),
+    );
+  });
   /** The node of each volume, for the scheduler. */
   readonly locations = new VolumeLocations();
 
@@ -69,6 +80,7 @@ export class Volumes {
 
   async start(): Promise<void> {
     await Promise.all([this.#volumes.load(this.#store), this.#caches.load(this.#store)]);
+    await this.#staleCopies.load(this.#store);
     for (const { name, nodeId, isUnused } of this.all) {
       this.locations.put(name, nodeId);
       if (!isUnused) this.locations.markCreated(name);
@@ -173,13 +185,26 @@ export class Volumes {
     }
   }
 
-  /** Records that the volume's files are now on `volume.nodeId`. No task may be using it. */
+  get staleCopies(): readonly StaleCopy[] {
+    return this.#staleCopies.all().map(([, copy]) => copy);
+  }
+
+  async forgetStaleCopy(copy: StaleCopy): Promise<void> {
+    await commitWith().commit(this.#store, [], [this.#staleCopies.delete(staleCopyId(copy))]);
+  }
+
+  /**
+   * Records that the volume's files are now on `volume.nodeId`, and that those on another node are stale.
+   * No task may be using it.
+   */
   async place(volume: VolumeRecord): Promise<void> {
     const { name, nodeId } = volume;
+    const left = { name, nodeId: this.find(name)?.nodeId ?? nodeId };
+    const stale = left.nodeId === nodeId ? [] : [this.#staleCopies.put(staleCopyId(left), left)];
     await commitWith().commit(
       this.#store,
       [],
-      [this.#volumes.put(name, { ...volume, isUnused: false })],
+      [this.#volumes.put(name, { ...volume, isUnused: false }), ...stale],
     );
     this.locations.put(name, nodeId);
     this.locations.markCreated(name);

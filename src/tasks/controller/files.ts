@@ -24,7 +24,6 @@ import { blobsOf } from '../model/storage-spec.ts';
 import type { BlobContent, BlobStored, Blobs } from '../ports/blobs.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
-import { checkPrivilegedAccess } from './privileged-access.ts';
 import type { DispatcherView } from './reconciler.ts';
 import { type Retention, sizeOfFiles } from './retention.ts';
 import type { StdinSpool } from './stdin-spool.ts';
@@ -210,7 +209,7 @@ export class FileOperations {
     content: Readable,
   ): Promise<number> {
     const task = await this.#deps.tasks.findAuthorised(caller, taskId);
-    checkPrivilegedAccess(caller, task.spec);
+    this.#deps.tasks.checkPrivilegedAccess(caller, task.spec);
     if (task.spec.stdin !== 'stream') {
       throw new MusterError('CONFLICT', 'this task does not accept streamed stdin', {
         suggestion: 'submit the task with "stdin": "stream"',

@@ -52,14 +52,16 @@ export function checkProjectAccess(
 }
 
 /** Yields everything that is in the network, or can start a task in it without another check. */
-function* membersOf(
+export function* membersOf(
   { services, groups, schedules, tasks }: SpecUsersDeps,
   project: string,
-): Generator<Owned> {
-  const joins = (spec: TaskSpec | undefined) => spec?.project_network?.project === project;
-  for (const service of services.all)
-    if (joins(service.spec) || (!service.isProven && joins(service.earlier[0]?.spec)))
-      yield service;
+): Generator<Owned & { readonly spec: TaskSpec }> {
+  const joins = (spec: TaskSpec) => spec.project_network?.project === project;
+  for (const service of services.all) {
+    if (joins(service.spec)) yield service;
+    const rollback = service.isProven ? undefined : service.earlier[0]?.spec;
+    if (rollback && joins(rollback)) yield { ...service, spec: rollback };
+  }
   for (const creator of [...groups.unfinished(), ...schedules.all])
     if (joins(creator.spec)) yield creator;
   for (const task of tasks.activeTasks()) if (joins(task.spec)) yield task;

@@ -45,7 +45,7 @@ import {
 import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
 import { findTask } from './find-task.ts';
 import type { TaskNotifications } from './notifications.ts';
-import { checkPrivilegedAccess } from './privileged-access.ts';
+import { adminReason, checkPrivilegedAccess, checkPrivilegedNetwork } from './privileged-access.ts';
 import { checkProjectAccess } from './project-access.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
@@ -358,7 +358,7 @@ export class TaskOperations {
       isolation,
       host_network: isHost,
     } = spec;
-    checkPrivilegedAccess(caller, spec);
+    this.checkPrivilegedAccess(caller, spec);
     checkIsolationRole(caller, isolation);
     if (isHost) this.#checkHostNetwork(caller, holder);
     const { queue, identities } = this.#deps;
@@ -391,8 +391,13 @@ export class TaskOperations {
       if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
         this.checkNoDisclosure(caller, first, `the volume ${name}`, 'choose another name');
     }
-    if (spec.project_network)
+    if (spec.project_network) {
       this.#checkProjectAccess(caller, spec.project_network.project, holder);
+      const { owner } = holder ?? { owner: caller.principal.actor };
+      const isTrusted = (other: string) =>
+        identities.isSamePerson(owner, other) || this.#roleOfOwner(other) === 'admin';
+      checkPrivilegedNetwork(this.#specUsers, spec, isTrusted);
+    }
     this.checkLinks(caller, { links });
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
@@ -441,18 +446,36 @@ export class TaskOperations {
     }
   }
 
+  /**
+   * Call this before a caller starts a workload or sends it commands or input. The role is that of the
+   * caller's session or API key, so owning the workload is not enough. Throws PERMISSION_DENIED.
+   */
+  checkPrivilegedAccess(caller: AuthenticatedCaller, spec: TaskSpec): void {
+    checkPrivilegedAccess(this.#specUsers, caller, spec);
+  }
+
+  /** Whether `checkPrivilegedAccess` admits only admins. */
+  needsAdmin(spec: TaskSpec): boolean {
+    return adminReason(this.#specUsers, spec) !== undefined;
+  }
+
+  get #specUsers() {
+    return { ...this.#deps, tasks: this.#deps.queue.dispatcher };
+  }
+
+  #roleOfOwner(owner: string) {
+    const { identities, enrolment } = this.#deps;
+    const members = enrolment.listNodes().filter(({ state }) => state === 'active');
+    return roleOfAnyOwner(owner, identities, members);
+  }
+
   #checkProjectAccess(caller: AuthenticatedCaller, project: string, holder?: Owned): void {
     const access = {
       isOperator: hasRole(caller.principal.role, 'operator'),
       owns: (thing: Owned) => this.isOwner(caller, thing),
       trusts: (thing: Owned) => this.#mayShareWith(caller, thing),
     };
-    checkProjectAccess(
-      { ...this.#deps, tasks: this.#deps.queue.dispatcher },
-      project,
-      access,
-      holder,
-    );
+    checkProjectAccess(this.#specUsers, project, access, holder);
   }
 
   /**
@@ -484,7 +507,7 @@ export class TaskOperations {
   }
 
   #linkUsers(name: string) {
-    return specUsers({ ...this.#deps, tasks: this.#deps.queue.dispatcher }, 'links', name);
+    return specUsers(this.#specUsers, 'links', name);
   }
 
   /**
@@ -511,11 +534,10 @@ export class TaskOperations {
 
   /** Whether the owner of `thing` is the caller, is an operator, or no longer exists. */
   #mayShareWith(caller: AuthenticatedCaller, thing: Owned): boolean {
-    const { identities, enrolment } = this.#deps;
+    const { identities } = this.#deps;
     if (this.isOwner(caller, thing)) return true;
     if (identities.isSamePerson(caller.principal.actor, thing.owner)) return true;
-    const members = enrolment.listNodes().filter(({ state }) => state === 'active');
-    const role = roleOfAnyOwner(thing.owner, identities, members);
+    const role = this.#roleOfOwner(thing.owner);
     return role === null || hasRole(role, 'operator');
   }
 

@@ -8,7 +8,6 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch } from '../../platform/store/controller/collection.ts';
-import { checkPrivilegedAccess } from '../controller/privileged-access.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskLimits } from '../limits.ts';
@@ -52,7 +51,7 @@ export function scheduleOperations(deps: {
   };
   const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) => {
     const schedule = findForUpdate(caller, id);
-    if (!isPaused) checkPrivilegedAccess(caller, schedule.spec);
+    if (!isPaused) tasks.checkPrivilegedAccess(caller, schedule.spec);
     if (!isPaused) tasks.checkLinks(caller, schedule.spec);
     return view(await schedules.save({ ...schedule, isPaused }, commit));
   };
@@ -82,7 +81,7 @@ export function scheduleOperations(deps: {
     resume: ({ id }, call) => pause(id, false, call),
     run: async ({ id }, { caller, commit }) => {
       const schedule = findForUpdate(caller, id);
-      checkPrivilegedAccess(caller, schedule.spec);
+      tasks.checkPrivilegedAccess(caller, schedule.spec);
       tasks.checkLinks(caller, schedule.spec);
       queue.checkCapacity(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);

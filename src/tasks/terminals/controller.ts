@@ -20,7 +20,6 @@ import type { AuditLine } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import { checkPrivilegedAccess } from '../controller/privileged-access.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskLimits } from '../limits.ts';
@@ -194,7 +193,7 @@ export class TerminalOperations {
       caller,
       target.task,
     );
-    checkPrivilegedAccess(caller, spec);
+    this.#deps.tasks.checkPrivilegedAccess(caller, spec);
     if (nodeId === null || state !== 'running') {
       throw new MusterError('CONFLICT', `cannot open a terminal: the task is ${state}`, {
         suggestion: isTerminal(state) ? `see: muster logs ${id}` : `see: muster why ${id}`,

@@ -3,7 +3,6 @@ import { createHash } from 'node:crypto';
 import { hasRole } from '../../../accounts/model/roles.ts';
 import { missingShare } from '../../../cluster/lending/model/shares.ts';
 import { findNode } from '../../../cluster/nodes/controller/operations.ts';
-import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -17,7 +16,6 @@ import {
   commitWith,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import { checkPrivilegedAccess } from '../../../tasks/controller/privileged-access.ts';
 import { nextRun } from '../../../tasks/schedules/model/schedule.ts';
 import { serviceLimits } from '../../limits.ts';
 import { usesVolume } from '../../model/service.ts';
@@ -220,7 +218,7 @@ export class VolumeBackups {
       );
     }
     if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
-    checkPrivilegedAccess(caller, service.spec);
+    this.#deps.tasks.checkPrivilegedAccess(caller, service.spec);
     return service.id;
   }
 
@@ -380,7 +378,7 @@ export class VolumeBackups {
         'UNAVAILABLE',
         `${service.name} has no running replica for the pre-backup command`,
       );
-    if (!preCommand.isByAdmin && privilegedReasons(replica.spec).length > 0) {
+    if (!preCommand.isByAdmin && this.#deps.tasks.needsAdmin(replica.spec)) {
       throw new MusterError('PERMISSION_DENIED', `${service.name} has become privileged`, {
         details: 'an admin must set the pre-backup command again',
       });

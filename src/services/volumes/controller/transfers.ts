@@ -24,10 +24,12 @@ import { serviceLimits } from '../../limits.ts';
 import type { VolumeOperationView } from '../api.ts';
 import type { VolumeRecord, Volumes } from '../controller.ts';
 import type { JobStreams, NodeJobs } from './node-jobs.ts';
+import type { StaleCopies } from './stale-copies.ts';
 
 export interface TransferDeps extends TaskCreators {
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
+  readonly staleCopies: StaleCopies;
   readonly queue: Queue;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
@@ -57,6 +59,8 @@ export class VolumeTransfers {
   /** The running and the recently ended operations by id, oldest first. */
   readonly #operations = new Map<string, VolumeOperationView>();
   readonly #running = new Map<string, VolumeOperationView>();
+  /** The volumes of the running exports and imports, whose speed a client controls. */
+  readonly #streamed: VolumeRecord[] = [];
 
   constructor(deps: TransferDeps) {
     this.#deps = deps;
@@ -202,6 +206,23 @@ export class VolumeTransfers {
     if (state !== 'online') throw new MusterError('UNAVAILABLE', `the node ${name} is ${state}`);
   }
 
+  /** Counts an export or import until the result is disposed. Throws RESOURCE_EXHAUSTED. */
+  #claimStream(volume: VolumeRecord): Disposable {
+    const max = serviceLimits.volumeStreamsMax;
+    const onNode = this.#streamed.filter(({ nodeId }) => nodeId === volume.nodeId);
+    const own = onNode.filter(({ owner }) => owner === volume.owner);
+    if (onNode.length >= max || own.length >= max / 2) {
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many exports and imports on the node', {
+        details: `the limit is ${max}, and half of that per owner`,
+        suggestion: 'wait for one to finish; see: muster volumes list',
+      });
+    }
+    this.#streamed.push(volume);
+    return {
+      [Symbol.dispose]: () => void this.#streamed.splice(this.#streamed.indexOf(volume), 1),
+    };
+  }
+
   async export(
     volume: VolumeRecord,
     output: NonNullable<JobStreams['output']>,
@@ -210,6 +231,7 @@ export class VolumeTransfers {
     const { name, nodeId } = volume;
     const job = { action: 'export', name, must_be_idle: false } as const;
     const work = () => this.#deps.jobs.run({ nodeId, job }, signal, { output });
+    using _ = this.#claimStream(volume);
     await this.start('export', name, work).ended;
   }
 
@@ -223,6 +245,7 @@ export class VolumeTransfers {
     const job = { action: 'import', name, is_snapshot: false } as const;
     const volume = this.planReplacement(caller, name, options);
     const work = () => this.#deps.jobs.run({ nodeId: volume.nodeId, job }, signal, { input });
+    using _ = this.#claimStream(volume);
     const { view, ended } = this.replace('import', volume, work);
     await ended;
     return { ...view, state: 'succeeded' };
@@ -275,16 +298,16 @@ export class VolumeTransfers {
     volume: VolumeRecord,
     work: () => Promise<void>,
   ): Operation {
-    const { volumes, queue } = this.#deps;
+    const { volumes, staleCopies } = this.#deps;
     const { name, nodeId } = volume;
     const previousId = volumes.find(name)?.nodeId ?? nodeId;
     return this.start(kind, name, () =>
       this.exclusively(name, async () => {
+        await staleCopies.delete(volume);
         await (volumes.find(name) ? work() : volumes.reserve(volume, work));
         await volumes.place({ ...volume, ...volumes.find(name), nodeId });
-        // Deleting a large volume outlasts the request, and an offline node keeps its copy.
-        if (previousId !== nodeId)
-          await queue.links.request(previousId, 'volume_deleted', { name }).catch(() => undefined);
+        // The deletion is retried if it outlasts the request, or if the node is offline.
+        await staleCopies.delete({ name, nodeId: previousId }).catch(() => staleCopies.wake());
       }),
     );
   }

@@ -257,6 +257,13 @@ export const rules: readonly Rule[] = [
       `needs ${mebibytes(demand.diskBytes)} of disk, ${mebibytes(node.diskFreeBytes)} were free`,
   },
   {
+    name: 'outdated volumes',
+    isPermanent: false,
+    passes: ({ id, volumes }, demand) => volumes?.findStaleOn(id, demand.volumes) === undefined,
+    describe: ({ id, volumes }, demand) =>
+      `it is deleting the files of an earlier volume ${volumes?.findStaleOn(id, demand.volumes) ?? ''}`,
+  },
+  {
     name: 'volumes in use',
     isPermanent: false,
     passes: ({ volumes }, demand) => volumes?.inUse(demand) === undefined,

@@ -23,6 +23,9 @@ export class VolumeLocations {
   /** Volume name → the operation that keeps all tasks from starting with it. */
   readonly locks = new Map<string, string>();
 
+  /** Node id → the names of volumes that have left that node, and whose files it has not yet deleted. */
+  staleCopies: ReadonlyMap<string, readonly string[]> = new Map();
+
   put(name: string, nodeId: string): void {
     this.#locations.set(name, { nodeId, users: new Map() });
   }
@@ -45,6 +48,11 @@ export class VolumeLocations {
   /** Returns the first of the volumes that is on a different node. */
   findOnOtherNode(nodeId: string, names: readonly string[]): string | undefined {
     return names.find((name) => (this.#locations.get(name)?.nodeId ?? nodeId) !== nodeId);
+  }
+
+  /** Returns the first of the volumes of which the node still has an outdated copy. */
+  findStaleOn(nodeId: string, names: readonly string[]): string | undefined {
+    return names.find((name) => this.staleCopies.get(nodeId)?.includes(name));
   }
 
   /** Returns the first of the volumes that has a conflicting user, and describes that user. */

@@ -1,0 +1,71 @@
+/**
+ * Deletes the files that a volume has left on its previous node, which may have been offline.
+ *
+ * Invariant: no volume of that name is placed on the node or written there until the node has confirmed
+ * the deletion. It would expose the old files, and a late deletion would destroy it.
+ */
+import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { type Repeater, repeat } from '../../../lib/repeat.ts';
+import type { Queue } from '../../../tasks/controller/queue.ts';
+import type { StaleCopy, Volumes } from '../controller.ts';
+
+const retryMs = 10_000;
+const unusedRetryMs = 3_600_000;
+
+export class StaleCopies {
+  readonly #volumes: Volumes;
+  readonly #queue: Queue;
+  /** The deletions in progress, by the record that `Volumes` holds. */
+  readonly #deletions = new Map<StaleCopy, Promise<void>>();
+  #loop: Repeater | undefined;
+
+  constructor(volumes: Volumes, queue: Queue) {
+    this.#volumes = volumes;
+    this.#queue = queue;
+  }
+
+  start(clock: Clock): void {
+    const step = async () => {
+      const { staleCopies } = this.#volumes;
+      for (const copy of staleCopies) this.delete(copy).catch(() => undefined);
+      return staleCopies.length > 0 ? retryMs : unusedRetryMs;
+    };
+    this.#loop = repeat(clock, step, () => retryMs);
+  }
+
+  async stop(): Promise<void> {
+    await this.#loop?.stop();
+  }
+
+  /** Retries all deletions now. */
+  wake(): void {
+    this.#loop?.wake();
+  }
+
+  /** Resolves when the node has no stale copy of the volume. Rejects with UNAVAILABLE. */
+  async delete({ name, nodeId }: StaleCopy): Promise<void> {
+    const copy = this.#volumes.staleCopies.find((it) => it.name === name && it.nodeId === nodeId);
+    if (copy === undefined) return;
+    const deletion =
+      this.#deletions.get(copy) ?? this.#request(copy).finally(() => this.#deletions.delete(copy));
+    this.#deletions.set(copy, deletion);
+    await deletion;
+  }
+
+  async #request(copy: StaleCopy): Promise<void> {
+    const { name, nodeId } = copy;
+    const queue = this.#queue;
+    try {
+      if (queue.nodes().some(({ id, state }) => id === nodeId && state !== 'removed'))
+        await queue.links.request(nodeId, 'volume_deleted', { name });
+    } catch (error) {
+      throw new MusterError('UNAVAILABLE', `the node has not yet deleted its old copy of ${name}`, {
+        details: toMusterError(error).message,
+        suggestion: 'try again later',
+      });
+    }
+    await this.#volumes.forgetStaleCopy(copy);
+    queue.volumesChanged();
+  }
+}
