@@ -24,12 +24,14 @@ const commandMsMax = 30_000;
 
 /**
  * Keeps a namespace alive, and supervises the socket helper if the remaining arguments name one. It exits
- * by itself if its record is deleted with the data directory.
+ * by itself if its record is deleted with the data directory. Only subshells close descriptor 3, because the
+ * shell would move it meanwhile, and `restartEgress` needs it.
  */
 const holderScript = `record=$1 sleep=$2; shift 2
 echo
 while :; do
-  if [ $# = 0 ]; then "$sleep" 30; else "$@" $$; "$sleep" 1; fi >/dev/null 3>&-
+  [ $# = 0 ] || (exec "$@" $$ >/dev/null 3>&-)
+  (exec "$sleep" $(($# == 0 ? 30 : 1)) >/dev/null 3>&-)
   [ -e "$record" ] || exit
 done`;
 
