@@ -1,4 +1,4 @@
-/** The dialog that upgrades all nodes to the leader's version. */
+/** The dialog that upgrades all nodes to the newest controller's version. */
 import { useSignal } from '@preact/signals';
 import type { NodeView } from '../../src/client/client.ts';
 import { type UpgradeOutcome, upgradeNodes } from '../../src/client/rolling-upgrade.ts';

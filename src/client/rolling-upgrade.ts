@@ -1,7 +1,12 @@
 /**
- * Upgrades all nodes to the leader's version, for the CLI and the console. The client drives the upgrade,
- * because the controllers restart during it. This file must also run in browsers.
+ * Upgrades all nodes to the version of the newest controller, for the CLI and the console. The client
+ * drives the upgrade, because the controllers restart during it. This file must also run in browsers.
+ *
+ * The followers come first, because a controller can apply the commits of an older leader, but not
+ * necessarily those of a newer one. The leader hands over before its own upgrade. Workers come last.
  */
+import type { ControllerStateView, ControllersView } from '../cluster/controllers/api.ts';
+import { majorityOf } from '../cluster/controllers/model/controller-set.ts';
 import type { NodeView } from '../cluster/nodes/api.ts';
 import type { UpgradeStatus } from '../install/model/link-messages.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
@@ -15,6 +20,8 @@ const pollMs = 500;
 const upgradeMsMax = 30 * 60_000;
 /** How long a node or the controllers may take to return after a restart. */
 const returnMsMax = 3 * 60_000;
+/** How long nodes may take to reconnect, and the voters to settle, after a change of leader. */
+const settleMsMax = 45_000;
 
 export interface UpgradeOutcome {
   readonly name: string;
@@ -32,70 +39,111 @@ export async function upgradeNodes(
   nodes: readonly NodeView[],
   onNode: (name: string) => unknown,
 ): Promise<readonly UpgradeOutcome[]> {
-  const leaderId = await ensureNewestLeader(api, nodes);
-  const { survives_failure: isRedundant } = await api.request('GET /controllers');
+  const { controllers } = await api.request('GET /controllers');
+  const [newest] = controllers
+    .filter(({ online }) => online)
+    .toSorted(
+      (a, b) => compareVersions(b.version, a.version) || Number(b.leader) - Number(a.leader),
+    );
+  if (newest === undefined) throw new MusterError('UNAVAILABLE', 'no controller is online');
+  const rankOf = ({ id }: NodeView) => {
+    const controller = controllers.find((each) => each.id === id);
+    return controller ? Number(controller.leader) : 2;
+  };
   const outcomes: UpgradeOutcome[] = [];
-  const hasFailed = () => outcomes.some(({ result }) => result === 'failed');
-  for (const node of nodes) {
-    const { id, name, version } = node;
-    if (id === leaderId)
-      outcomes.push({ name, version, result: 'up to date', reason: 'it is the leader' });
-    else if (hasFailed()) outcomes.push({ name, version, result: 'not attempted', reason: null });
-    else
-      outcomes.push({
-        name,
-        version,
-        reason: null,
-        ...(await attempt(api, node, isRedundant, onNode)),
-      });
+  for (const node of nodes.toSorted((a, b) => rankOf(a) - rankOf(b))) {
+    const hasFailed = outcomes.some(({ result }) => result === 'failed');
+    const result: Result =
+      node.id === newest.id
+        ? { result: 'up to date', reason: 'the other nodes get its version' }
+        : hasFailed
+          ? { result: 'not attempted' }
+          : await attempt(api, node, newest, onNode).catch(failure);
+    outcomes.push({ name: node.name, version: node.version, reason: null, ...result });
   }
   return outcomes;
 }
 
-/** Returns the leader's id. A controller loses the leadership when it restarts for its own upgrade. */
-async function ensureNewestLeader(
-  api: Api,
-  nodes: readonly NodeView[],
-): Promise<string | undefined> {
-  const { controllers } = await api.request('GET /controllers');
-  const versionOf = (id: string) => nodes.find((node) => node.id === id)?.version ?? '0.0.0';
-  const [newest] = controllers
-    .filter(({ online }) => online)
-    .toSorted(
-      (a, b) =>
-        compareVersions(versionOf(b.id), versionOf(a.id)) || Number(b.leader) - Number(a.leader),
-    );
-  if (newest && !newest.leader) await transferLeadership(api, newest.id);
-  return newest?.id;
-}
-
 type Result = Pick<UpgradeOutcome, 'result'> & Partial<UpgradeOutcome>;
+
+function failure(error: unknown): Result {
+  return { result: 'failed', reason: toMusterError(error).message };
+}
 
 async function attempt(
   api: Api,
-  node: NodeView,
-  isRedundant: boolean,
+  { id, name, state, trusted }: NodeView,
+  newest: ControllerStateView,
   onNode: (name: string) => unknown,
 ): Promise<Result> {
-  if (node.state !== 'online') return { result: 'skipped', reason: `it is ${node.state}` };
-  if (!node.trusted)
+  if (state !== 'online') return { result: 'skipped', reason: `it is ${state}` };
+  if (!trusted)
     return { result: 'skipped', reason: 'it is untrusted; only its owner can upgrade it' };
-  try {
-    await onNode(node.name);
-    const result = await upgradeNode(api, node.id);
-    // Restarting the next controller before this one has caught up would cost the majority.
-    if (isRedundant && result.result === 'upgraded') await untilRedundant(api);
-    return result;
-  } catch (error) {
-    return { result: 'failed', reason: toMusterError(error).message };
+  const untilConnected = () =>
+    poll(settleMsMax, 'it is not connected to the leader', () =>
+      api.request('GET /nodes/:id/upgrade', { id }),
+    );
+  const before = await untilConnected();
+  if (before.state === 'skipped') return { result: 'skipped', reason: before.reason };
+  await onNode(name);
+
+  // The leader is read again for each node, because it can also change through a failure.
+  const { controllers } = await api.request('GET /controllers');
+  const controller = controllers.find((each) => each.id === id);
+  const leader = controllers.find((each) => each.leader);
+  const isLeaderOlder = compareVersions(leader?.version ?? null, newest.version) < 0;
+  const isOlder = compareVersions(before.version, newest.version) < 0;
+  const isBeforeLeader = isLeaderOlder && controller?.leader === false;
+  if (!isOlder && (isBeforeLeader || controller?.leader)) return { result: 'up to date' };
+  if (isLeaderOlder && !isBeforeLeader) {
+    await transferLeadership(api, newest.id);
+    await untilConnected();
   }
+  if (controller) {
+    const problem =
+      'restarting it would interrupt the cluster, because another controller is not ready; see: muster controllers list';
+    const isSpare = await untilControllers(api, settleMsMax, problem, (view) =>
+      mayRestart(view, id),
+    ).catch(() => false);
+    if (!isSpare) return { result: isOlder ? 'failed' : 'skipped', reason: problem };
+  }
+  const request = { id, ...(isBeforeLeader && { source: newest.id }) };
+  const result = await upgradeNode(api, request, newest.version);
+  if (controller && result.result === 'upgraded') {
+    // The version shows that the status is from after the restart.
+    const hasReturned = ({ id: other, version, problem }: ControllerStateView) =>
+      other === id && version === newest.version && problem === null;
+    const problem = 'it did not rejoin the controllers; see: muster controllers list';
+    await untilControllers(api, returnMsMax, problem, (view) => view.controllers.some(hasReturned));
+  }
+  return result;
 }
 
-async function upgradeNode(api: Api, id: string): Promise<Result> {
+/** Whether the cluster can still commit, and store two copies of a file, without this controller. */
+export function mayRestart(
+  { engine, controllers }: Pick<ControllersView, 'engine' | 'controllers'>,
+  id: string,
+): boolean {
+  const others = controllers.filter((each) => each.id !== id && each.problem === null);
+  const readyVoters = others.filter(({ voter }) => voter).length;
+  const voters = controllers.filter(({ voter }) => voter).length;
+  return (
+    others.some(({ leader }) => leader) &&
+    (engine !== 'etcd' || readyVoters >= majorityOf(voters)) &&
+    (controllers.length < 3 || others.length >= 2)
+  );
+}
+
+async function upgradeNode(
+  api: Api,
+  request: { readonly id: string; readonly source?: string },
+  wanted: string | null,
+): Promise<Result> {
+  const { id } = request;
   const endMs = performance.now() + upgradeMsMax;
   let status: UpgradeStatus;
   // The node stays idle while the controller builds its executable.
-  do status = await api.request('POST /nodes/:id/upgrade', { id });
+  do status = await api.request('POST /nodes/:id/upgrade', request);
   while (status.state === 'idle' && performance.now() < endMs);
   const { boot } = status;
   let contactMs = performance.now();
@@ -111,25 +159,31 @@ async function upgradeNode(api: Api, id: string): Promise<Result> {
     if (state === 'up_to_date') return { result: 'up to date', version };
     return { result: state === 'skipped' ? 'skipped' : 'failed', reason };
   }
-  const { node: leader } = await api.request('GET /status');
-  if (version === leader.version) return { result: 'upgraded', version };
-  return {
-    result: 'failed',
-    version,
-    reason: `it restarted, but not with version ${leader.version}`,
-  };
+  if (version === wanted) return { result: 'upgraded', version };
+  return { result: 'failed', version, reason: `it restarted, but not with version ${wanted}` };
 }
 
-async function untilRedundant(api: Api): Promise<void> {
-  for (
-    const endMs = performance.now() + returnMsMax;
-    performance.now() < endMs;
-    await delay(pollMs)
-  ) {
-    const view = await api.request('GET /controllers').catch(() => null);
-    if (view?.survives_failure) return;
+function untilControllers(
+  api: Api,
+  timeoutMs: number,
+  problem: string,
+  isMet: (view: ControllersView) => boolean,
+): Promise<boolean> {
+  return poll(timeoutMs, problem, async () => isMet(await api.request('GET /controllers')));
+}
+
+/** Repeats `read` while it rejects or returns false. Rejects with TIMEOUT and the given message. */
+async function poll<Value>(
+  timeoutMs: number,
+  problem: string,
+  read: () => Promise<Value | false>,
+): Promise<Value> {
+  for (const endMs = performance.now() + timeoutMs; performance.now() < endMs; ) {
+    const value = await read().catch(() => false as const);
+    if (value !== false) return value;
+    await delay(pollMs);
   }
-  throw new MusterError('TIMEOUT', 'the controllers did not recover; see: muster controllers list');
+  throw new MusterError('TIMEOUT', problem);
 }
 
 /** Resolves with the controller's name once it is the leader. Rejects with TIMEOUT. */
@@ -146,9 +200,9 @@ export async function transferLeadership(api: Api, node: string): Promise<string
 }
 
 /** Orders semantic versions. A pre-release such as 1.0.0-rc.1 comes before its release. */
-function compareVersions(a: string, b: string): number {
+function compareVersions(a: string | null, b: string | null): number {
   const keyOf = (version: string) => (version.includes('-') ? version : `${version}-z`);
-  return keyOf(a).localeCompare(keyOf(b), 'en', { numeric: true });
+  return keyOf(a ?? '0.0.0').localeCompare(keyOf(b ?? '0.0.0'), 'en', { numeric: true });
 }
 
 function delay(ms: number): Promise<void> {

@@ -175,17 +175,19 @@ interface RestoreRequest {
   readonly home: string;
   readonly machineIds: MachineIds;
   readonly wallNow: number;
+  /** Skips the check that the cluster in the backup is no longer running. */
+  readonly isForced: boolean;
 }
 
 /**
  * Verifies every checksum, then restores a backup into an empty data directory, either completely
- * or not at all. Rejects with CONFLICT if the directory is not empty, INVALID_ARGUMENT if the
- * backup is corrupt, or STORAGE_FULL.
+ * or not at all. Rejects with CONFLICT if the directory is not empty or the cluster is running,
+ * INVALID_ARGUMENT if the backup is corrupt, or STORAGE_FULL.
  * @param machineIds Identifiers of this machine.
  * @param readStoreSetting Returns the `store` setting according to the configuration in the backup.
  */
 export async function restoreBackup(
-  { directory, home, machineIds, wallNow }: RestoreRequest,
+  { directory, home, machineIds, wallNow, isForced }: RestoreRequest,
   readStoreSetting: () => Promise<string>,
 ): Promise<RestoredBackup> {
   const manifest = await checkedManifest(directory);
@@ -198,6 +200,8 @@ export async function restoreBackup(
     await cleanInterruptedRestore(home);
     assertEmpty(home, await namesIn(home));
     if (await succeeds(access(store))) assertEmpty(dirname(store), [basename(store)]);
+    if (!isForced)
+      await (await import('./backups/running-cluster.ts')).assertClusterIsDown(directory);
     await chmod(home, 0o700);
     await restoreFiles({ directory, files, home, store, wallNow });
     const { kind } = await openIdentity(home, machineIds);

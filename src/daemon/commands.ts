@@ -51,11 +51,15 @@ export async function removeState(home: string): Promise<void> {
 }
 
 /** Restores a backup into an empty data directory. See `restoreBackup` in cluster/backup.ts. */
-export async function restoreBackup(directory: string, home: string): Promise<RestoredBackup> {
+export async function restoreBackup(
+  directory: string,
+  home: string,
+  isForced = false,
+): Promise<RestoredBackup> {
   const machineIds = await readMachineIds(process.env);
   const readStoreSetting = async () => textOf(await readConfig(directory), 'store');
   const wallNow = createSystemClock().wallNow();
-  return await restore({ directory, home, machineIds, wallNow }, readStoreSetting);
+  return await restore({ directory, home, machineIds, wallNow, isForced }, readStoreSetting);
 }
 
 /** Like `restoreBackup`, for an encrypted backup. Rejects with UNAUTHENTICATED for a wrong key. */
@@ -63,12 +67,13 @@ export async function restoreArchive(
   path: string,
   recoveryKey: string,
   home: string,
+  isForced = false,
 ): Promise<RestoredBackup> {
   const { extractArchive } = await import('../cluster/backups/archive-file.ts');
   return await restoreExtracted(
     home,
     (directory) => extractArchive(path, recoveryKey, directory),
-    (directory) => restoreBackup(directory, home),
+    (directory) => restoreBackup(directory, home, isForced),
   );
 }
 

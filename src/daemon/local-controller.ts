@@ -4,6 +4,7 @@
  */
 import type { X509Certificate } from 'node:crypto';
 import { join, resolve } from 'node:path';
+import type { Readable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
 import type { PromotionRequest, PromotionView } from '../cluster/controllers/api.ts';
 import {
@@ -21,6 +22,7 @@ import type { ControllerAddress } from '../cluster/enrolment/model/join-messages
 import { readAuthorityFiles } from '../cluster/identity/authority-files.ts';
 import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import type { Platform } from '../lib/executable.ts';
 import { limits } from '../lib/limits.ts';
 import { Mutex } from '../lib/mutex.ts';
 import { type Repeater, repeat } from '../lib/repeat.ts';
@@ -126,6 +128,12 @@ export class LocalController {
     return this.#role?.accept(socket) ?? false;
   }
 
+  /** Streams the executable of another controller's version. Only a controller may request it. */
+  async downloadExecutable(nodeId: string, platform: Platform): Promise<Readable> {
+    if (!this.#role) throw notController();
+    return await this.#role.downloadExecutable(nodeId, platform);
+  }
+
   async backup(directory: string): Promise<BackupView> {
     const { home, context } = this.#deps;
     if (!this.#store) throw notController();
@@ -162,7 +170,7 @@ export class LocalController {
     return this.#exclusive.run(async () => {
       if (!this.#role) return await this.#promoteFromBackup(request);
       if (request.from !== undefined) throw hasOwnState();
-      const plan = await this.#role.checkPromotion();
+      const plan = await this.#role.checkPromotion(request.force === true);
       if (request.dry_run) return { ...plan, is_promoted: false };
       await this.#role.collectFiles();
       await this.#stopRole();
@@ -180,7 +188,8 @@ export class LocalController {
     const { assertNoController, chooseBackup, installBackup } = await import(
       '../cluster/backups/promotion.ts'
     );
-    await assertNoController(discovery.controllers(), context.credentials().caPem);
+    if (!request.force)
+      await assertNoController(discovery.controllers(), context.credentials().caPem);
     const node = { home, config, clock, membership };
     const backup = await chooseBackup(node, request.from);
     const dropped = membership.controllers.map(({ name, node_id: id }) => name ?? id);
@@ -282,6 +291,7 @@ export class LocalController {
       home,
       blobs,
       nodeId: context.identity.nodeId,
+      identity: context.identity,
       store: this.#store,
       searchPath,
       leaseMs: leaderLeaseMs(config),
@@ -294,6 +304,10 @@ export class LocalController {
       membership: context.membership,
       knownSet: () => this.#knownSet(),
       adoptSet: (set) => this.#adoptSet(set),
+      openExecutable: async (platform) => {
+        const { openOwnExecutable } = await import('../install/executables.ts');
+        return await openOwnExecutable({ home, clock: context.clock, env: process.env }, platform);
+      },
       openController: (epoch) => this.#openController(epoch),
       closeController: () => this.#closeController(),
     });

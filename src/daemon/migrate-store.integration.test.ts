@@ -190,7 +190,7 @@ describe('muster store migrate', { skip: postgresSkipReason }, () => {
     const backup = join(directory, 'backup');
     await succeed('backup', backup);
     const restored = join(directory, 'restored');
-    const { code, stderr } = await runCli(['restore', backup], { home: restored });
+    const { code, stderr } = await runCli(['restore', '--force', backup], { home: restored });
     assert.equal(code, 0, stderr);
     assert.match(stderr, /the restored store is SQLite/);
     assert.equal(

@@ -65,6 +65,7 @@ export class RunningNode {
         this.#isRestarting = this.#stopping === null;
         void this.stop();
       }),
+      downloadExecutable: (nodeId, platform) => local.downloadExecutable(nodeId, platform),
       promote: (request) => local.promote(request),
       fetchProvedSet: async (claimant) =>
         (await import('../cluster/controllers/set-proof.ts')).fetchProvedSet(context, claimant),

@@ -44,7 +44,14 @@ export const upgrades = defineEndpoints('nodes', {
     description:
       'The node verifies the signature, installs the executable and restarts its daemon. Workloads keep running. If the state is `idle`, the executable is still being built: repeat the request.',
     role: 'admin',
-    input: { id: NodeName },
+    input: {
+      id: NodeName,
+      source: Type.Optional({
+        ...NodeName,
+        description:
+          'a controller whose version to install instead of the leader’s; only for a node that is a controller',
+      }),
+    },
     output: UpgradeStatus,
     audit: ({ id }) => ({ action: 'node.upgrade', subject: id }),
   }),

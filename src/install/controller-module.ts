@@ -5,6 +5,7 @@ import type { ControllerContext, ControllerModule } from '../platform/controller
 import type { Links } from '../platform/link/controller/links.ts';
 import { programs as programEndpoints, upgrades as upgradeEndpoints } from './api.ts';
 import { ExecutableOperations } from './controller.ts';
+import type { UpgradeRequest } from './model/link-messages.ts';
 
 export interface InstallAdapters {
   readonly programs: ExecutableFiles;
@@ -29,14 +30,18 @@ export function installModule(
     addEndpoints: (endpoints) =>
       endpoints.add(programEndpoints, operations.endpoints).add(upgradeEndpoints, {
         show: ({ id }) => statusOf(id),
-        async start({ id }, { commit }) {
+        async start({ id, source }, { commit }) {
           const status = await statusOf(id);
           if (status.state === 'skipped' || status.platform === null) return status;
+          const { links, nodeIdOf } = later();
+          const send = async (request: UpgradeRequest) => {
+            await commit.commit(store, []);
+            return await links.request(nodeIdOf(id), 'upgrade_request', request);
+          };
+          if (source !== undefined) return await send({ source: nodeIdOf(source) });
           const file = await operations.waitForFile(status.platform);
           if (file === null) return { ...status, state: 'idle' as const, reason: null };
-          await commit.commit(store, []);
-          const { links, nodeIdOf } = later();
-          return await links.request(nodeIdOf(id), 'upgrade_request', { sha256: file.sha256 });
+          return await send({ sha256: file.sha256 });
         },
       }),
   };

@@ -4,10 +4,12 @@
  * another key signed, it serves copies of that release instead.
  */
 import { spawn } from 'node:child_process';
+import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
 import { copyFile, mkdir, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { type ErrorData, fromErrorData, MusterError } from '../lib/errors.ts';
 import { executableFileName, type Platform } from '../lib/executable.ts';
@@ -66,6 +68,30 @@ interface CacheOptions {
   /** The result of `runningSigner`. */
   readonly signer: string | null;
   readonly freeBytesMin?: number;
+  /** Uses only this directory inside `programs`. */
+  readonly subdirectory?: string;
+}
+
+/** Streams one executable without caching it, for a controller that need not be the leader. */
+export async function openOwnExecutable(
+  options: Pick<CacheOptions, 'home' | 'clock' | 'env'>,
+  platform: Platform,
+): Promise<Readable> {
+  const signer = await runningSigner();
+  // Only the leader may generate the build key, because the other controllers copy the leader's.
+  if (signer === null && (await localBuildPublicKey(options.home)) === null) {
+    throw new MusterError('CONFLICT', 'the newest controller runs an unsigned executable', {
+      suggestion: 'install a signed release on it',
+    });
+  }
+  const cache = new ExecutableBuildCache({ ...options, signer, subdirectory: randomUUID() });
+  try {
+    const content = (await cache.get(platform)).open();
+    await once(content, 'open');
+    return content;
+  } finally {
+    await cache.stop();
+  }
 }
 
 /** Prepares each executable on demand and caches it while it is in use. */
@@ -90,10 +116,11 @@ export class ExecutableBuildCache implements ExecutableFiles {
     env,
     signer,
     freeBytesMin = limits.programFreeBytesMin,
+    subdirectory = '',
   }: CacheOptions) {
     this.#home = home;
     this.#signer = signer;
-    this.#directory = join(home, 'programs');
+    this.#directory = join(home, 'programs', subdirectory);
     this.#freeBytesMin = freeBytesMin;
     this.#clock = clock;
     this.#proxyEnv = Object.entries(env).filter(([name]) => proxyVariables.test(name));

@@ -5,12 +5,13 @@ import type { Platform } from '../lib/executable.ts';
 import { version } from '../lib/version.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
-import type { UpgradeStatus } from './model/link-messages.ts';
+import type { UpgradeRequest, UpgradeStatus } from './model/link-messages.ts';
 import type { Upgrader } from './ports.ts';
 
 interface UpgradeDeps {
   readonly upgrader: Upgrader;
-  download(platform: Platform): Promise<Readable>;
+  /** @param source The id of the controller to download from. Default: the leader. */
+  download(platform: Platform, source?: string): Promise<Readable>;
 }
 
 export function upgradeModule({ boot, log }: NodeContext, { upgrader, download }: UpgradeDeps) {
@@ -27,13 +28,13 @@ export function upgradeModule({ boot, log }: NodeContext, { upgrader, download }
   }
 
   /** Never rejects. */
-  async function upgrade(platform: Platform, sha256: string): Promise<void> {
+  async function upgrade(platform: Platform, { sha256, source }: UpgradeRequest): Promise<void> {
     try {
       if (sha256 === (await upgrader.runningHash())) {
         progress = { state: 'up_to_date', reason: null };
         return;
       }
-      await upgrader.install(await download(platform));
+      await upgrader.install(await download(platform, source));
       log.info('installed a new executable at the request of the controller; restarting', {});
       upgrader.restart();
     } catch (error) {
@@ -46,12 +47,12 @@ export function upgradeModule({ boot, log }: NodeContext, { upgrader, download }
   const module: NodeModule = {
     linkHandlers: {
       upgrade_status_request: status,
-      async upgrade_request({ sha256 }) {
+      async upgrade_request(request) {
         const current = await status();
         if (current.state === 'skipped' || current.platform === null) return current;
         const isRunning = progress.state === 'running';
         progress = { state: 'running', reason: null };
-        if (!isRunning) void upgrade(current.platform, sha256);
+        if (!isRunning) void upgrade(current.platform, request);
         return { ...current, ...progress };
       },
     },

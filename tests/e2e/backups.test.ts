@@ -155,6 +155,21 @@ describe('a single controller that is lost', () => {
     assert.match(stderr, /a controller is running/);
   });
 
+  test('a CA rotation is followed by a backup, and the older one gets a clear error', async () => {
+    const { name: older = '' } = (await backupsOf(old)).newest ?? {};
+    await old.expect('ca', 'regen', '--yes');
+    await until('the new CA is backed up', async () => (await backupsOf(old)).state === 'ok');
+    assert.notEqual((await backupsOf(old)).newest?.name, older);
+    await until('all nodes have the new CA', async () => {
+      const { nodes_pending: pending } = await (await old.client()).request('GET /ca');
+      return pending.length === 0;
+    });
+    const from = ['--from', join(keeper.home, 'backups', older), '--key-file', keyFile];
+    const { stderr } = await keeper.muster(['promote', '--yes', '--force', ...from]);
+    assert.match(stderr, /this backup is from before a CA rotation/);
+    assert.ok(!existsSync(join(keeper.home, 'ca')));
+  });
+
   test('the watcher reports the loss of the controller', async () => {
     // The backup is stopped from catching up, so that it lacks the next node.
     await old.stop();
@@ -272,9 +287,13 @@ describe('a single controller that is lost', () => {
   test('an encrypted backup is restored on a new machine, which starts a new generation', async () => {
     const directory = join(shared, 'backups');
     const generation = controllersOf(plain).controllers_version?.generation ?? 0;
-    await plain.powerOff();
     const spare = await bed.node('spare');
     const path = join(directory, archivesIn(directory).toSorted().at(-1) ?? '');
+    // The backup does not know that this worker has become the controller.
+    const refused = await spare.muster(['restore', path, '--key-file', keyFile]);
+    assert.match(refused.stderr, /still running[^]*has a leader[^]*--force/);
+    assert.ok(!existsSync(membershipPath(spare.home)));
+    await plain.powerOff();
     await spare.expect('restore', path, '--key-file', keyFile);
     const restored = controllersOf(spare);
     assert.deepEqual(

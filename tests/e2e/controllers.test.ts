@@ -7,7 +7,14 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { describe, test } from 'node:test';
 import type { ControllerStateView } from '../../src/cluster/controllers/api.ts';
+import { identityProof } from '../../src/cluster/controllers/identity-proof.ts';
 import { peerProtocols } from '../../src/cluster/controllers/model/peer-protocols.ts';
+import { readAuthorityFiles } from '../../src/cluster/identity/authority-files.ts';
+import { openIdentity } from '../../src/cluster/identity/identity-directory.ts';
+import { readMachineIds } from '../../src/cluster/identity/read-machine-ids.ts';
+import { openAuthority } from '../../src/cluster/pki/x509/authority.ts';
+import { createCertificateRequest } from '../../src/cluster/pki/x509/certificate-request.ts';
+import { errorText } from '../../src/lib/errors.ts';
 import { encodeFrameHead } from '../../src/lib/rpc/frames.ts';
 import { until } from '../support/until.ts';
 import { startClients } from './support/clients-in-failover.ts';
@@ -41,6 +48,10 @@ async function submitWithFiles(node: MusterNode, input: string): Promise<string>
   return id;
 }
 
+async function proofOf({ home }: MusterNode): Promise<Buffer> {
+  return identityProof((await openIdentity(home, await readMachineIds({}))).identity);
+}
+
 const runsEtcd = ({ machine }: MusterNode) =>
   machine.processes().some(({ commandLine }) => commandLine.startsWith('etcd'));
 
@@ -48,6 +59,7 @@ describe('three controllers', () => {
   let bed: TestBed;
   let all: MusterNode[];
   let worker: MusterNode;
+  let tunnel: Tunnel | undefined;
   const except = (node: MusterNode) => all.filter((each) => each !== node);
 
   useTestBed(async (testBed) => {
@@ -56,7 +68,10 @@ describe('three controllers', () => {
     all = [one, two, three];
     worker = four;
     await setSecret(one, 'first');
-    await one.expect('controllers', 'add', 'two', 'three');
+    // Concurrent requests take effect one after the other.
+    await Promise.all(
+      [['two'], ['two', 'three']].map((names) => one.expect('controllers', 'add', ...names)),
+    );
   });
 
   test('the list shows one leader and three voters', async () => {
@@ -69,25 +84,75 @@ describe('three controllers', () => {
     assert.equal(list.filter(({ leader }) => leader).length, 1);
   });
 
-  test("a worker's certificate opens neither the controllers' RPC nor etcd", async () => {
-    const [target = worker, controller = worker] = all;
-    const tunnel = await Tunnel.open(worker.machine, bed.lan.addressOf(target.machine), 7443);
+  /** Returns the protocols on which the first controller responds to a request. */
+  async function openProtocols(credentials: object, proof: Buffer): Promise<readonly string[]> {
+    const [target = worker] = all;
+    tunnel ??= await Tunnel.open(worker.machine, bed.lan.addressOf(target.machine), 7443);
     const requests = {
       [peerProtocols.rpc]: encodeFrameHead({ type: 'call', id: 1, name: 'snapshot', value: {} }, 0),
       [peerProtocols.etcd]: 'GET /members HTTP/1.1\r\nHost: etcd\r\n\r\n',
     };
-    const responds = async (protocol: string, credentials: object) => {
+    const open: string[] = [];
+    for (const [protocol, request] of Object.entries(requests)) {
       const socket = await tunnel.connect({ ...credentials, ALPNProtocols: [protocol] });
-      socket.write(requests[protocol as keyof typeof requests]);
+      socket.write(Buffer.concat([proof, Buffer.from(request)]));
       const { promise, resolve } = Promise.withResolvers<boolean>();
-      socket.once('data', () => resolve(true)).once('close', () => resolve(false));
-      return await promise.finally(() => void socket.destroy());
-    };
-    for (const protocol of Object.keys(requests)) {
-      assert.equal(await responds(protocol, controller.tlsCredentials()), true, protocol);
-      assert.equal(await responds(protocol, worker.tlsCredentials()), false, protocol);
-      assert.equal(await responds(protocol, {}), false, protocol);
+      let receivedBytes = 0;
+      // The server's own proof comes first.
+      socket.on('data', ({ length }) => (receivedBytes += length) > proof.length && resolve(true));
+      socket.once('close', () => resolve(false));
+      if (await promise.finally(() => void socket.destroy())) open.push(protocol);
     }
+    return open;
+  }
+
+  test("a worker's certificate opens neither the controllers' RPC nor etcd", async () => {
+    const [, controller = worker] = all;
+    const [own, stolen] = await Promise.all([proofOf(worker), proofOf(controller)]);
+    assert.equal((await openProtocols(controller.tlsCredentials(), stolen)).length, 2);
+    assert.deepEqual(await openProtocols(worker.tlsCredentials(), own), []);
+    assert.deepEqual(await openProtocols(worker.tlsCredentials(), stolen), []);
+    assert.deepEqual(await openProtocols({}, stolen), []);
+  });
+
+  test('a stolen CA key is not enough to connect as a controller', async () => {
+    const [first = worker, controller = worker] = all;
+    const [files = assert.fail()] = await readAuthorityFiles(first.home);
+    const ca = openAuthority({ ...files, domain: 'muster.internal', wallNow: () => Date.now() });
+    const { key } = worker.tlsCredentials();
+    const subject = { nodeId: controller.tlsCredentials().nodeId, name: 'two', addresses: [] };
+    const { pem: cert } = await ca.issue((await createCertificateRequest(key)).pem, subject);
+    for (const node of [worker, controller])
+      assert.deepEqual(await openProtocols({ key, cert }, await proofOf(node)), []);
+  });
+
+  test('a backup is not restored while its cluster is running', async () => {
+    const leader = await untilLeader(worker, all);
+    const backup = join(leader.home, '..', 'running');
+    await leader.expect('backup', backup);
+    const env = { MUSTER_HOME: join(bed.directory, 'restored') };
+    const { stderr } = await worker.muster(['restore', backup], { env });
+    assert.match(stderr, /the cluster in this backup is still running/);
+    assert.equal((await worker.muster(['restore', '--force', backup], { env })).exitCode, 0);
+  });
+
+  test('a follower that cannot reach the leader is not promoted while another one can', async () => {
+    const leader = await untilLeader(worker, all);
+    const [follower = worker] = except(leader);
+    const route = ['blackhole', bed.lan.addressOf(leader.machine)];
+    await follower.stop();
+    await follower.machine.execute('ip', ['route', 'add', ...route]);
+    await follower.up();
+    const refusal = await until('the node has taken up its role', async () => {
+      const client = await follower.client();
+      const outcome = await client.promote({ dry_run: true }).then(() => 'allowed', errorText);
+      return !outcome.includes('cannot be promoted from a backup') && outcome;
+    });
+    const forced = await (await follower.client()).promote({ dry_run: true, force: true });
+    await follower.machine.execute('ip', ['route', 'delete', ...route]);
+    assert.match(refusal, /the cluster has a leader/);
+    assert.equal(forced.dropped_controllers.length, 2);
+    await untilRedundant(worker);
   });
 
   test('a follower passes the doctor, and gives advice on backups and uninstalling', async () => {
@@ -186,10 +251,7 @@ describe('three controllers', () => {
   test('a promoted standby replaces the leader, which returns as a worker', async () => {
     const leader = await untilLeader(worker, all);
     const [standby = leader] = except(leader);
-    assert.match(
-      (await standby.muster(['promote', '--yes'])).stderr,
-      /does not need to be promoted/,
-    );
+    assert.match((await standby.muster(['promote', '--yes'])).stderr, /the cluster has a leader/);
     await setSecret(leader, 'third');
     await until('the standby has caught up', async () =>
       (await controllersOf(worker))?.controllers.every(({ lag }) => lag === 0),

@@ -20,7 +20,9 @@ import {
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
+import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
+import { connect } from '../../src/client/connect.ts';
 import { signExecutable, verifyExecutable } from '../../src/install/signed-file.ts';
 import {
   localBuildKeyPath,
@@ -29,6 +31,7 @@ import {
   readSigningKey,
 } from '../../src/install/signing-keys.ts';
 import { forgeries, writeRelease } from '../../src/install/testing/releases.ts';
+import { nodeSocketPath } from '../../src/lib/data-directory.ts';
 import { checksumTrailerBytes } from '../../src/lib/executable.ts';
 import { serviceUids } from '../../src/lib/system/service-users.ts';
 import { version as ownVersion } from '../../src/lib/version.ts';
@@ -296,6 +299,85 @@ describe('the single executable', () => {
       assert.equal((await clone('run', '--on', 'a-upgraded', '--', 'echo', 'hi')).stdout, 'hi\n');
     } finally {
       for (const stop of stops) await stop().catch(() => {});
+      rmSync(publicDirectory, { recursive: true, force: true });
+    }
+  });
+
+  test('upgrade --all upgrades the followers before the leader, and fails no request', async () => {
+    const publicDirectory = mkdtempSync(join(tmpdir(), 'muster-upgrade-'));
+    chmodSync(publicDirectory, 0o755);
+    const [leader, follower, newest] = ['a-leader', 'b-follower', 'c-newest'].map((name, at) => {
+      const [path, home] = [
+        join(publicDirectory, name, 'muster'),
+        join(publicDirectory, name, 'home'),
+      ];
+      mkdirSync(dirname(path));
+      copyFileSync(program, path);
+      // The long lease keeps a busy machine from changing the leader.
+      const settings = {
+        MUSTER_NAME: name,
+        MUSTER_BIND: `127.0.78.${21 + at}`,
+        MUSTER_CONTROLLERS_LEASE: '10s',
+      };
+      const env = { ...process.env, ...noEngines, ...settings, MUSTER_HOME: home };
+      return { home, env, run: (...args: string[]) => execute(path, args, { env }) };
+    });
+    assert.ok(leader && follower && newest);
+    const nodes = [leader, follower, newest];
+    try {
+      await leader.run('up', '--detach');
+      for (const { run } of [follower, newest]) {
+        const { code } = JSON.parse(
+          (await leader.run('nodes', 'invite', '--format', 'json')).stdout,
+        );
+        await run('join', code, '--detach');
+      }
+      const key = (await localBuildPublicKey(leader.home)) ?? '';
+      for (const { run } of [leader, follower]) await run('signing-key', 'pin', key);
+      await leader.run('controllers', 'add', 'b-follower', 'c-newest');
+      await newest.run('down');
+      await execute(process.execPath, [newerSources, 'up', '--detach'], { env: newest.env });
+
+      const client = await connect({ socketPath: nodeSocketPath(newest.home) });
+      const view = () => client.request('GET /controllers');
+      await until('the controllers are ready', async () => (await view()).survives_failure);
+      const small = { requirements: { node: 'a-leader' }, resources: { cpus: 0.1 } };
+      const { id } = await client.submitTask({ command: ['sleep', '1000'], ...small });
+      const task = () => client.request('GET /tasks/:id', { id });
+      await until('the task is running', async () => (await task()).state === 'running');
+
+      // The command runs on the leader, so it also has to survive the restart of its own node.
+      const upgrade = leader.run('upgrade', '--all', '--format', 'csv');
+      const progress = { isDone: false };
+      void Promise.allSettled([upgrade]).then(() => (progress.isDone = true));
+      const states = new Set<string>();
+      const submitted: string[] = [];
+      while (!progress.isDone) {
+        submitted.push(
+          (await client.submitTask({ command: ['true'], resources: { cpus: 0.1 } })).id,
+        );
+        const { controllers } = await view();
+        const { name } = controllers.find((each) => each.leader) ?? {};
+        states.add(`${name} ${controllers.find((each) => each.name === 'b-follower')?.version}`);
+        await delay(500);
+      }
+      const { stdout } = await upgrade;
+      assert.match(stdout, /^b-follower,upgraded,99\.0\.0[^]*^a-leader,upgraded,99\.0\.0/m);
+      assert.ok(!states.has(`c-newest ${ownVersion}`), [...states].join());
+      const { controllers } = await view();
+      assert.deepEqual(
+        controllers.map(({ version, leader: isLeader, problem }) => [version, isLeader, problem]),
+        nodes.map((node) => ['99.0.0', node === newest, null]),
+      );
+      for (const each of submitted) {
+        const read = () => client.request('GET /tasks/:id', { id: each });
+        await until('the task has completed', async () => (await read()).state === 'completed');
+      }
+      const { state, attempt } = await task();
+      assert.deepEqual({ state, attempt }, { state: 'running', attempt: 1 });
+      await client.close();
+    } finally {
+      await Promise.allSettled(nodes.map(({ run }) => run('down', '--kill-tasks')));
       rmSync(publicDirectory, { recursive: true, force: true });
     }
   });

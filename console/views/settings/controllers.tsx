@@ -21,6 +21,7 @@ const columns: readonly PlainColumn<ControllerStateView>[] = [
   { title: 'Role', cell: (row) => (row.leader ? <b>{roleOf(row)}</b> : roleOf(row)) },
   { title: 'State', cell: ({ online }) => <State state={online ? 'online' : 'offline'} /> },
   { title: 'Lag (commits)', cell: ({ lag }) => (lag === null ? '–' : count(lag)) },
+  { title: 'Version', cell: ({ version }) => sanitise(version ?? '–') },
   { title: 'Address', cell: ({ https }) => sanitise(https) },
 ];
 

@@ -62,6 +62,7 @@ async function setUp(context: TestContext) {
   const config = loadConfig({ flags: {}, env: {}, file: null });
   const directory = new ArchiveDirectory({ path, clusterId: cluster.id, config, isCreated: false });
   const ignore = () => {};
+  let caFingerprint = 'first';
   const backups = new Backups({
     store,
     clock,
@@ -74,6 +75,7 @@ async function setUp(context: TestContext) {
     isNeeded: () => true,
     trustedWorkers: () => [],
     neededFiles: () => new Set(blobs),
+    caFingerprint: () => caFingerprint,
   });
   await backups.start();
   context.after(() => backups.stop().then(() => store.close()));
@@ -84,6 +86,10 @@ async function setUp(context: TestContext) {
     backups,
     change: (collection: string) =>
       store.commit([{ kind: 'document.put', collection, id: 'x', body: {} }]),
+    rotateCa() {
+      caFingerprint += '+';
+      backups.onCaChanged();
+    },
     /** Advances the clock, waits for the backup loop, and returns the newest backup's name. */
     async after(ms: number) {
       clock.advance(ms);
@@ -118,6 +124,23 @@ test('a deleted backup is replaced, and one that cannot be replaced becomes stal
   assert.match(backups.view().summary, /is stale .*does not exist/);
   await mkdir(path);
   await after(minuteMs);
+  assert.equal(backups.view().state, 'ok');
+});
+
+test('a CA rotation makes the backup stale, and is followed by a new one at once', async (context) => {
+  const { after, backups, path, rotateCa } = await setUp(context);
+  const first = await after(minuteMs);
+  rotateCa();
+  assert.match(backups.view().summary, /is stale .*before a CA rotation/);
+  assert.notEqual(await after(1), first);
+  assert.equal(backups.view().state, 'ok');
+
+  await rm(path, { recursive: true });
+  rotateCa();
+  await after(1);
+  assert.match(backups.view().summary, /before a CA rotation; .*does not exist/);
+  await mkdir(path);
+  await after(2000);
   assert.equal(backups.view().state, 'ok');
 });
 

@@ -11,7 +11,7 @@ export interface BackupsAdapters
 
 export function backupsModule(
   context: ControllerContext & BackupsAdapters,
-  deps: Pick<BackupsDeps, 'links' | 'trustedWorkers' | 'neededFiles'>,
+  deps: Pick<BackupsDeps, 'links' | 'trustedWorkers' | 'neededFiles' | 'caFingerprint'>,
 ) {
   const { leadership, store } = context;
   const backups = new Backups({

@@ -29,9 +29,12 @@ const keyDocument = { collection: 'settings', id: 'recovery_key' } as const;
 const promptMs = 60_000;
 /** The pause after a backup is at least this many times as long as the backup took. */
 const pauseFactor = 20;
+/** The delay before a failed backup is repeated, while no backup has the current CA. It then doubles. */
+const rotationRetryMs = 2000;
 const attemptMsMax = 3_600_000;
 const offerIntervalMs = 100;
 const problemLengthMax = 300;
+const outdatedProblem = 'it is from before a CA rotation';
 
 export interface BackupSettings {
   readonly isEnabled: boolean;
@@ -53,12 +56,15 @@ export interface BackupsDeps
   /** The other trusted workers, whether or not they are connected, longest-standing first. */
   trustedWorkers(): readonly NodeRecord[];
   neededFiles(): ReadonlySet<string>;
+  caFingerprint(): string;
 }
 
 interface BackupRecord {
   readonly archive: StoredArchive;
   readonly createdAt: number;
   readonly omittedFiles: number;
+  /** The CA at that time. A worker cannot be promoted from a backup of another CA. */
+  readonly caFingerprint?: string;
   /** Null if the backup is in a directory. */
   readonly nodeId: string | null;
   /** The directory, or the worker's name at that time. */
@@ -116,14 +122,24 @@ export class Backups {
     await this.#loop?.stop();
   }
 
+  /** Starts a backup at once if the CA has changed since the newest one. */
+  onCaChanged(): void {
+    if (this.#newest?.caFingerprint !== this.#deps.caFingerprint()) this.#request();
+  }
+
   view(): BackupsView {
     const { clock, backupSettings } = this.#deps;
     const record = this.#usableRecord();
     const inactive = this.#inactiveState();
-    const problem = inactive === null ? this.#problem : null;
+    const isOutdated = inactive === null && this.#predatesRotation();
+    const cause = isOutdated
+      ? [outdatedProblem, this.#problem ?? []].flat().join('; ')
+      : this.#problem;
+    const problem = inactive === null ? cause : null;
     const ageMs = record && clock.wallNow() - this.#currentAt;
     const { intervalMs } = backupSettings;
-    const state = inactive ?? backupState({ ageMs, intervalMs, hasFailed: problem !== null });
+    const state =
+      inactive ?? backupState({ ageMs, intervalMs, isOutdated, hasFailed: problem !== null });
     const newest = record && {
       ...record.archive,
       location: record.location,
@@ -186,6 +202,11 @@ export class Backups {
 
   get #promptMs(): number {
     return Math.min(promptMs, this.#deps.backupSettings.intervalMs);
+  }
+
+  #predatesRotation(): boolean {
+    const fingerprint = this.#usableRecord()?.caFingerprint;
+    return fingerprint !== undefined && fingerprint !== this.#deps.caFingerprint();
   }
 
   #expedite(): void {
@@ -260,13 +281,15 @@ export class Backups {
       if (problem !== this.#problem) log.warn('the automatic backup failed', { problem });
       this.#problem = problem;
       this.#hasChanges = true;
-      const retryMs = this.#promptMs * 2 ** Math.min(this.#failureCount++, 10);
+      // Workers reconnect with new certificates after a rotation, which can fail the first attempts.
+      const firstRetryMs = this.#predatesRotation() ? rotationRetryMs : this.#promptMs;
+      const retryMs = firstRetryMs * 2 ** Math.min(this.#failureCount++, 10);
       this.#dueMs = Math.min(this.#dueMs, clock.now() + retryMs);
     } finally {
       cancel();
       this.#attempt = null;
       const pauseMs = Math.min(pauseFactor * (clock.now() - startMs), 6 * attemptMsMax);
-      this.#pauseEndMs = clock.now() + pauseMs;
+      this.#pauseEndMs = this.#predatesRotation() ? 0 : clock.now() + pauseMs;
     }
   }
 
@@ -297,6 +320,7 @@ export class Backups {
     const recoveryKey = await this.recoveryKey();
     this.#hasChanges = false;
     const createdAt = clock.wallNow();
+    const caFingerprint = this.#deps.caFingerprint();
     const name = archiveName(cluster.id, createdAt);
     const blobs = [...this.#deps.neededFiles()];
     await using staged = await archiver.create({ name, recoveryKey, blobs, signal });
@@ -310,6 +334,7 @@ export class Backups {
       archive: { name, size_bytes: archive.size_bytes },
       createdAt,
       omittedFiles,
+      caFingerprint,
       nodeId: holder?.id ?? null,
       location: holder?.name ?? directory?.path ?? '',
     };

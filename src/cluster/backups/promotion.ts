@@ -4,11 +4,9 @@ import { createHash, X509Certificate } from 'node:crypto';
 import { access, cp, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
-import { splitHostPort } from '../../lib/ip-address.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { syncPath } from '../../lib/system/private-files.ts';
 import type { Config } from '../../platform/config/model/config.ts';
-import { isNodeAt } from '../../platform/link/tls/connection.ts';
 import { storeFileName } from '../../platform/store/data-directory.ts';
 import { createSqliteStore } from '../../platform/store/sqlite/store.ts';
 import { secretsDirectory, syncAll } from '../backup.ts';
@@ -18,6 +16,7 @@ import { ArchiveDirectory, workerArchives } from './archive-directory.ts';
 import { openStaging, startBackupHelper } from './archiver.ts';
 import { archiveTime, formerSettingsDirectory } from './model/archives.ts';
 import { backupDocument } from './model/status.ts';
+import { findRunningController } from './running-cluster.ts';
 
 /**
  * Everything but the old controller's identity. The CA comes first: if the promotion is interrupted,
@@ -43,20 +42,13 @@ export async function assertNoController(
   controllers: readonly ControllerAddress[],
   caPem: string,
 ): Promise<void> {
-  const check = async ({ node_id: id, https }: ControllerAddress) => {
-    const endpoint = splitHostPort(https);
-    if (!endpoint || !(await isNodeAt(id, endpoint, caPem))) return;
-    throw new MusterError(
-      'CONFLICT',
-      'this node is not a controller, and a controller is running',
-      {
-        details: `the controller at ${https} has newer state than any backup`,
-        suggestion:
-          'if the cluster has no leader, run the command on that controller; to move the role, see: muster controllers --help',
-      },
-    );
-  };
-  await Promise.all(controllers.map(check));
+  const https = await findRunningController(controllers, caPem);
+  if (https === undefined) return;
+  throw new MusterError('CONFLICT', 'this node is not a controller, and a controller is running', {
+    details: `the controller at ${https} has newer state than any backup`,
+    suggestion:
+      'if the cluster has no leader, run the command on that controller; to move the role, see: muster controllers --help; to discard the newer state, add --force',
+  });
 }
 
 /**
@@ -148,8 +140,10 @@ async function prepareStore(path: string, membership: JoinAnswer): Promise<reado
     if (cluster?.id !== membership.cluster.id) throw unsuitable('it is from another cluster');
     if (own?.state !== 'active' || own.isUntrusted)
       throw unsuitable('it does not list this node as a trusted member');
-    if (cluster.caFingerprint !== createHash('sha256').update(raw).digest('hex'))
-      throw unsuitable('its CA differs from this node’s, because the CA was rotated in between');
+    const fingerprint = createHash('sha256').update(raw).digest('hex');
+    if (cluster.formerCas?.some((former) => former.fingerprint === fingerprint))
+      throw unsuitable('this node has missed a CA rotation that the backup includes');
+    if (cluster.caFingerprint !== fingerprint) throw predatesRotation();
     await store.commit([
       // The other nodes use the gossip keys that this node has, which may be newer.
       { kind: 'document.delete', collection: 'settings', id: 'gossip_keys' },
@@ -159,6 +153,14 @@ async function prepareStore(path: string, membership: JoinAnswer): Promise<reado
   } finally {
     await store.close();
   }
+}
+
+function predatesRotation(): MusterError {
+  return new MusterError('CONFLICT', 'this backup is from before a CA rotation', {
+    details: 'it lacks the current CA key, so the other nodes would not accept this controller',
+    suggestion:
+      'pass a newer backup with --from; if there is none, run `muster restore FILE` with an empty data directory, and join the other nodes again',
+  });
 }
 
 function unsuitable(details: string): MusterError {

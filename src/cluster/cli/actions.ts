@@ -39,15 +39,15 @@ export async function backup(cli: Cli, [directory = '']: Arguments): Promise<voi
 export async function restore(
   cli: Cli,
   [path = '']: Arguments,
-  { keyFile }: { readonly keyFile?: string },
+  { keyFile, force = false }: { readonly keyFile?: string; readonly force?: boolean },
 ): Promise<void> {
   const from = resolve(path);
   const { restoreBackup, restoreArchive } = await cli.daemonCode.commands();
   const isArchive = (await stat(from).catch(() => undefined))?.isFile() === true;
   const readKey = () => readRecoveryKey(cli, keyFile, `${commandName()} restore BACKUP`);
   const { files, createdAt, isMoved, wasPostgres } = isArchive
-    ? await restoreArchive(from, await readKey(), cli.home)
-    : await restoreBackup(from, cli.home);
+    ? await restoreArchive(from, await readKey(), cli.home, force)
+    : await restoreBackup(from, cli.home, force);
   await cli.showOne(backupView, { directory: from, files });
   await cli.note(
     `restored the backup taken at ${createdAt} into ${cli.home}; ` +

@@ -58,6 +58,10 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster restore muster-….tar.gz.age', 'an automatic backup; prompts for the recovery key'],
   ])
     .option('--key-file <file>', 'file with the recovery key (default: a prompt, or stdin)')
+    .option(
+      '--force',
+      'restore even if the cluster is running; its controllers then lose their role',
+    )
     .action(run(async () => (await actions()).restore));
 
   defineStore(program, run);

@@ -14,6 +14,7 @@ const ControllerState = Type.Object({
   }),
   online: Type.Boolean(),
   lag: nullable({ ...Count, description: 'number of journal entries that it has not applied yet' }),
+  version: nullable(Type.String({ description: 'its version of Muster; null until it reports' })),
   https: Type.String({ description: 'host:port' }),
   problem: nullable(Type.String()),
 });
@@ -115,6 +116,9 @@ export type PromotionView = Wire<typeof Promotion>;
 
 const PromotionRequest = Type.Object({
   dry_run: Type.Optional(Type.Boolean({ description: 'only report what would be lost' })),
+  force: Type.Optional(
+    Type.Boolean({ description: 'promote even if a leader or controller is still running' }),
+  ),
   recovery_key: Type.Optional(
     Type.String({ maxLength: 4096, description: 'required on a worker, except for a dry run' }),
   ),

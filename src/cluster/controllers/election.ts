@@ -4,6 +4,9 @@
  * States: following (no lease) and leading. A leader whose renewals fail first stops acknowledging
  * heartbeats (`holdsLease`), and resigns if the lease is not confirmed soon afterwards.
  *
+ * A renewal starts on schedule even if earlier ones are still pending. A lost request therefore
+ * delays nothing, and a slow response still counts.
+ *
  * Invariant: `holdsLease` counts from when a request was sent, so the lease expires here before
  * the storage engine gives it to another controller.
  */
@@ -37,6 +40,7 @@ interface Term {
   validUntilMs: number;
   opening: Promise<void>;
   ending: Promise<void> | null;
+  isLost?: boolean;
 }
 
 export class Election {
@@ -65,7 +69,7 @@ export class Election {
     const { clock, log } = this.#deps;
     this.#loop ??= repeat(
       clock,
-      () => (this.#term ? this.#renew(this.#term) : this.#campaign()),
+      () => (this.#term ? this.#keep(this.#term) : this.#campaign()),
       (error) => {
         const failure = toMusterError(error);
         const { code, message: problem, details, suggestion } = failure;
@@ -144,23 +148,41 @@ export class Election {
     return 0;
   }
 
-  async #renew(term: Term): Promise<number> {
+  /** Starts a renewal, and waits for it until the next one is due. */
+  async #keep(term: Term): Promise<number> {
+    const { clock, leaseMs } = this.#deps;
+    if (term.isLost) {
+      await term.ending;
+      return campaignIntervalMs;
+    }
+    const intervalMs = leaseMs / renewalsPerLease;
+    const dueMs = clock.now() + intervalMs;
+    const { promise, resolve } = Promise.withResolvers<boolean | null>();
+    const cancel = clock.after(intervalMs, () => resolve(null));
+    void this.#renew(term).then(resolve);
+    const isRenewed = await promise.finally(cancel);
+    return isRenewed === false ? retryMs : Math.max(0, dueMs - clock.now());
+  }
+
+  /** Resolves with whether the lease was renewed. Never rejects. */
+  async #renew(term: Term): Promise<boolean> {
     const { clock, log, lease, leaseMs } = this.#deps;
     const sentMs = clock.now();
     const isHeld = await lease.renew().catch(() => null);
-    if (term !== this.#term) return 0;
+    if (term !== this.#term || term.isLost) return false;
     if (isHeld) {
       const lateMs = Math.round(clock.now() - term.validUntilMs);
       if (lateMs > 0 && term.ending === null)
         log.warn('the leader lease was renewed late', { lateMs });
-      term.validUntilMs = sentMs + leaseMs;
-      return leaseMs / renewalsPerLease;
+      term.validUntilMs = Math.max(term.validUntilMs, sentMs + leaseMs);
+      return true;
     }
     // A renewal that succeeds late proves that the lease never lapsed, so wait for one more lease.
-    if (isHeld === null && clock.now() < term.validUntilMs + leaseMs) return retryMs;
+    if (isHeld === null && clock.now() < term.validUntilMs + leaseMs) return false;
     if (term.ending === null) log.warn('this controller lost the leader lease', {});
-    await this.#end(term, true);
-    return campaignIntervalMs;
+    term.isLost = true;
+    void this.#end(term, true);
+    return false;
   }
 
   /** Closes the controller and releases the lease. Never rejects. */

@@ -29,6 +29,7 @@ const recordName = 'member.json';
 const relayedConnectionsMax = 64;
 const restartMs = 1000;
 const stopGraceMs = 1500;
+const readyCallMs = 10_000;
 /** etcd reconnects at once, so an unreachable peer is reported only after this delay. */
 const redialMs = 250;
 /** Linux allows 107 bytes in the path of a Unix socket (unix(7)). */
@@ -87,6 +88,7 @@ export class EtcdMember {
   #record: MemberRecord | null = null;
   #supervisor: Repeater | null = null;
   #child: ChildProcess | null = null;
+  #readyChild: ChildProcess | null = null;
   #exit: { readonly problem: string; readonly atMs: number } | null = null;
 
   constructor(deps: EtcdMemberDeps) {
@@ -98,6 +100,11 @@ export class EtcdMember {
   /** Null if this controller has no etcd member. */
   get record(): MemberRecord | null {
     return this.#record;
+  }
+
+  /** Whether etcd is running, and has joined a majority since it started. */
+  get isReady(): boolean {
+    return this.#child !== null && this.#child === this.#readyChild;
   }
 
   /** Why etcd exited, if it did so in the last few seconds. */
@@ -212,11 +219,27 @@ export class EtcdMember {
       reason = errorIn(line) ?? reason;
       this.#deps.log.debug('etcd logged a line', { line });
     });
-    await once(child, 'exit').finally(() => child.stdin.destroy());
+    const readiness = this.#watchReadiness(child);
+    await once(child, 'exit').finally(() => {
+      child.stdin.destroy();
+      void readiness.stop();
+    });
     this.#child = null;
     return this.#supervisor === null
       ? 0
       : this.#exited(reason || 'it was killed, or removed from its cluster');
+  }
+
+  /** etcd serves no request until it has joined a majority. */
+  #watchReadiness(child: ChildProcess): Repeater {
+    const check = async () => {
+      await this.client.call('kv/range', { key: btoa('ready'), serializable: true }, readyCallMs);
+      this.#readyChild = child;
+      void checks.stop();
+      return 0;
+    };
+    const checks: Repeater = repeat(this.#deps.clock, check, () => redialMs);
+    return checks;
   }
 
   #exited(reason: string): number {

@@ -36,14 +36,16 @@ export class Followers {
     const { report = null } = this.#latest.get(nodeId) ?? {};
     const isDifferent = (key: string) =>
       report !== null && report.settings[key] !== own.settings[key];
+    const isStarting = this.#etcd?.isVoter(nodeId) && report?.isEtcdReady === false;
     return {
+      version: report?.version ?? null,
       isVoter: this.#etcd?.isVoter(nodeId) ?? true,
       isOnline: this.isOnline(nodeId),
       lagEntries: this.#etcd?.lagOf(report) ?? null,
       hasKeys: report?.keysDigest === own.keysDigest,
       address: report?.address ?? null,
       differingSettings: Object.keys(own.settings).filter(isDifferent),
-      problem: report?.problem ?? null,
+      problem: report?.problem ?? (isStarting ? 'its etcd member is starting' : null),
     };
   }
 

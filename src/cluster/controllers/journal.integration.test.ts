@@ -10,7 +10,7 @@ import { Readable } from 'node:stream';
 import { after, before, describe, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { createSystemClock } from '../../lib/system/clock.ts';
+import { createSystemClock, pause } from '../../lib/system/clock.ts';
 import { EtcdClient } from '../../platform/store/journal/etcd-client.ts';
 import { EtcdJournal } from '../../platform/store/journal/etcd-journal.ts';
 import { JournalReplica } from '../../platform/store/journal/journal-replica.ts';
@@ -23,6 +23,7 @@ import {
   put,
   taskId,
 } from '../../platform/store/testing/records.ts';
+import { Election } from './election.ts';
 import { EtcdMember, memberNameOf } from './etcd-member.ts';
 import { etcdInstallCommand, etcdVersion } from './etcd-program.ts';
 
@@ -39,9 +40,19 @@ const unavailable = { code: 'UNAVAILABLE' };
 /** Loses the response to a number of transactions, after etcd has executed them. */
 class LossyClient extends EtcdClient {
   lostCount = 0;
+  /** Delays the responses to the following calls. A call with a shorter deadline fails. */
+  latencyMs = 0;
+  /** The number of renewals that get no response. */
+  ignoredRenewals = 0;
   afterLoss: () => Promise<void> = async () => {};
 
   override call: EtcdClient['call'] = async (method, body, timeoutMs) => {
+    const isIgnored = method === 'lease/keepalive' && this.ignoredRenewals-- > 0;
+    if (isIgnored || this.latencyMs > timeoutMs) {
+      await pause(clock, timeoutMs);
+      throw new MusterError('UNAVAILABLE', 'no response');
+    }
+    if (this.latencyMs > 0) await pause(clock, this.latencyMs);
     const response = await EtcdClient.prototype.call.call(this, method, body, timeoutMs);
     // `call.call` erases the type parameter that ties the response to the method.
     if (method !== 'kv/txn' || this.lostCount === 0) return response as never;
@@ -194,5 +205,35 @@ describe('replicas of one journal', { skip }, () => {
     await follower.replica.installSnapshot(createReadStream(await copyOf(leader)));
     await changeLeader();
     assert.deepEqual(await contentOf(leader), await contentOf(follower));
+  });
+
+  test('a controller acquires and keeps the lease when etcd is slow and a renewal is lost', async () => {
+    await leader.replica.release();
+    const { client, journal } = leader;
+    const events: string[] = [];
+    const election = new Election({
+      nodeId: 'node',
+      leaseMs: 8000,
+      clock,
+      log: { debug() {}, info() {}, warn() {}, error() {} },
+      lease: {
+        acquire: (...args) => journal.acquire(...args),
+        renew: () => journal.renew().then((isHeld) => (events.push(`renewed ${isHeld}`), isHeld)),
+        release: () => journal.release(),
+        holder: () => journal.holder(),
+      },
+      mayCampaign: () => true,
+      lead: async () => void events.push('lead'),
+      stepDown: async () => void events.push('step down'),
+    });
+    Object.assign(client, { latencyMs: 1100, ignoredRenewals: 1 });
+    election.start();
+    try {
+      await until('there is an outcome', () => events.length >= 2);
+      assert.deepEqual(events.slice(0, 2), ['lead', 'renewed true']);
+    } finally {
+      client.latencyMs = 0;
+      await election.stop();
+    }
   });
 });

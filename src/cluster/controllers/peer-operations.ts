@@ -2,6 +2,7 @@
  * The RPC operations between controllers. Outputs are not validated, because controllers trust each
  * other: each of them holds the CA key.
  */
+import { platforms } from '../../lib/executable.ts';
 import { operation, operationWithBody, type WithBody } from '../../lib/rpc/operations.ts';
 import { Count, nullable, Type, type Wire } from '../../lib/schema.ts';
 import type { JournalPosition } from '../../platform/store/ports.ts';
@@ -11,7 +12,10 @@ import type { ControllerKeys } from './key-files.ts';
 const Report = Type.Object({
   address: ControllerAddress,
   position: nullable(Type.Object({ journalId: Type.String(), seq: Count })),
+  version: Type.String(),
   hasEtcdMember: Type.Boolean(),
+  /** Whether that member has joined the others since it last started. */
+  isEtcdReady: Type.Boolean(),
   keysDigest: Type.String(),
   /** Digests of the values of the settings that should be equal on all controllers. */
   settings: Type.Record(Type.String(), Type.String()),
@@ -74,5 +78,9 @@ export const peerOperations = {
   poll: operation(Report).returns<PollResponse>(),
   /** Returns a copy of the leader's SQLite file. */
   snapshot: operation(Type.Object({})).returns<WithBody>(),
+  /** Whether the controller is the leader, or has had a response from one in the last few seconds. */
+  hasLeader: operation(Type.Object({})).returns<boolean>(),
+  /** Returns the signed executable of the controller's own version. */
+  executable: operation(Type.Object({ platform: Type.Enum([...platforms]) })).returns<WithBody>(),
 };
 export type PeerOperations = typeof peerOperations;

@@ -1,21 +1,27 @@
 /**
  * Connections between controllers. They use mutual TLS on the API port and are selected by ALPN, so
- * several controllers need no additional port and no second CA.
+ * several controllers need no additional port and no second CA. The client and then the server send
+ * an identity proof before anything else.
  */
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
 import { MusterError } from '../../lib/errors.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
+import { RpcChannel } from '../../lib/rpc/channel.ts';
 import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
-import type { TlsCredentials } from '../identity/ports.ts';
+import type { NodeIdentity, TlsCredentials } from '../identity/ports.ts';
 import { checkNodeIdentity, readPeerCertificate } from '../pki/model/certificates.ts';
+import { identityProof, receiveProof } from './identity-proof.ts';
 import { type PeerProtocol, peerProtocols } from './model/peer-protocols.ts';
+import type { PeerOperations } from './peer-operations.ts';
 
 const connectTimeoutMs = 2000;
+const proofTimeoutMs = 5000;
 /** Far more than the streams and requests that etcd and one controller keep open. */
 const socketsPerPeerMax = 128;
 
 export interface PeersDeps {
+  readonly identity: NodeIdentity;
   credentials(): TlsCredentials;
   /** The candidate addresses of all current controllers. */
   controllers(): readonly ControllerAddress[];
@@ -26,10 +32,12 @@ export class Peers {
   readonly #deps: PeersDeps;
   /** The open connections, with the node id of their peer. */
   readonly #sockets = new Map<TLSSocket, string>();
+  readonly #proof: Buffer;
   #isClosed = false;
 
   constructor(deps: PeersDeps) {
     this.#deps = deps;
+    this.#proof = identityProof(deps.identity);
   }
 
   /** Tries all known addresses of the controller at once. Rejects with UNAVAILABLE. */
@@ -39,6 +47,8 @@ export class Peers {
     const handshakes = sockets.map(async (socket) => {
       await once(socket, 'secureConnect');
       if (socket.alpnProtocol !== protocol) throw new Error('the node runs an older version');
+      socket.setTimeout(proofTimeoutMs).write(this.#proof);
+      if (!(await receiveProof(socket, nodeId))) throw new Error('the identity proof failed');
       return socket.setTimeout(0);
     });
     const connected = await Promise.any(handshakes).catch(() => null);
@@ -49,20 +59,40 @@ export class Peers {
     });
   }
 
+  /** Opens an RPC channel that closes after `idleMs` without traffic. Rejects with UNAVAILABLE. */
+  async connect(nodeId: string, idleMs: number): Promise<RpcChannel<PeerOperations>> {
+    const socket = (await this.dial(nodeId, peerProtocols.rpc)).setTimeout(idleMs);
+    return new RpcChannel({ input: socket, output: socket, peer: 'the other controller' });
+  }
+
   /**
-   * Returns the node id of an incoming connection, or null if the connection must be closed. Any
-   * member may read the controller set. The other protocols are for controllers only.
+   * Authorises an incoming connection, and returns false if it must be closed. Any member may read
+   * the controller set. The other protocols are for controllers only.
+   * @param serve Called with the peer's node id once the peer has proved it.
    */
-  admit(socket: TLSSocket): string | null {
+  admit(socket: TLSSocket, serve: (nodeId: string) => void): boolean {
     const peer = readPeerCertificate(socket.getPeerCertificate());
-    if (this.#isClosed || !socket.authorized || !peer.ok) return null;
+    if (this.#isClosed || !socket.authorized || !peer.ok) return false;
     const { nodeId } = peer.value;
-    if (this.#deps.credentials().removedNodes?.includes(nodeId)) return null;
-    if (socket.alpnProtocol === peerProtocols.controllerSet) return nodeId;
+    if (this.#deps.credentials().removedNodes?.includes(nodeId)) return false;
+    const isOpenToMembers = socket.alpnProtocol === peerProtocols.controllerSet;
+    if (!isOpenToMembers && !this.#mayConnect(nodeId)) return false;
+    const expire = () => socket.destroy();
+    socket.setTimeout(proofTimeoutMs).once('timeout', expire);
+    void receiveProof(socket, nodeId).then((isProved) => {
+      // The set may have changed while the proof was in transit.
+      if (!isProved || (!isOpenToMembers && !this.#mayConnect(nodeId)))
+        return void socket.destroy();
+      if (!isOpenToMembers) this.#track(socket.off('timeout', expire), nodeId);
+      socket.write(this.#proof);
+      return serve(nodeId);
+    });
+    return true;
+  }
+
+  #mayConnect(nodeId: string): boolean {
     const openCount = [...this.#sockets.values()].filter((id) => id === nodeId).length;
-    if (this.#addressesOf(nodeId).length === 0 || openCount >= socketsPerPeerMax) return null;
-    this.#track(socket, nodeId);
-    return nodeId;
+    return !this.#isClosed && this.#addressesOf(nodeId).length > 0 && openCount < socketsPerPeerMax;
   }
 
   /** Closes the connections of nodes that are no longer controllers. */

@@ -7,7 +7,7 @@ import { text } from 'node:stream/consumers';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
-import { RpcChannel } from '../../lib/rpc/channel.ts';
+import type { RpcChannel } from '../../lib/rpc/channel.ts';
 import type { ControllerSet } from './model/controller-set.ts';
 import { peerProtocols } from './model/peer-protocols.ts';
 import {
@@ -71,7 +71,7 @@ export class Poller {
   async #poll(): Promise<number> {
     if (this.#channel === null || this.#channel.isClosed) {
       await this.#fetchControllerSet().finally(this.#contacted.resolve);
-      this.#channel = await this.#connect(pollIdleMs);
+      this.#channel = await this.#deps.peers.connect(this.#deps.peerId, pollIdleMs);
     }
     if (this.#isStopped) this.#channel.close();
     const report = await this.#deps.report();
@@ -87,15 +87,9 @@ export class Poller {
     await onControllerSet(JSON.parse(await text(socket.setTimeout(pollIdleMs))) as ControllerSet);
   }
 
-  async #connect(idleMs: number): Promise<RpcChannel<PeerOperations>> {
-    const socket = await this.#deps.peers.dial(this.#deps.peerId, peerProtocols.rpc);
-    socket.setTimeout(idleMs);
-    return new RpcChannel({ input: socket, output: socket, peer: 'the other controller' });
-  }
-
   /** Uses a separate connection, because the timeout of the polling one is too short. */
   async #snapshot(): Promise<Readable> {
-    const channel = await this.#connect(snapshotIdleMs);
+    const channel = await this.#deps.peers.connect(this.#deps.peerId, snapshotIdleMs);
     try {
       const { body } = await channel.call('snapshot', {});
       return body.once('close', () => channel.close());

@@ -11,6 +11,7 @@
 import type { Readable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import type { Platform } from '../../lib/executable.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -18,6 +19,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { RpcChannel } from '../../lib/rpc/channel.ts';
 import { dispatchTo } from '../../lib/rpc/operations.ts';
 import { pause } from '../../lib/system/clock.ts';
+import { version } from '../../lib/version.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import { notLeaderError } from '../../platform/store/journal/etcd-journal.ts';
 import type { LeaderLease, SharedStore } from '../../platform/store/ports.ts';
@@ -34,7 +36,7 @@ import { ReplicatedBlobs, type ReplicatedBlobsDeps } from './files/replicated-bl
 import { Followers } from './followers.ts';
 import { addKeys, digestOf, readKeys, removeOldAuthorities } from './key-files.ts';
 import { Leader } from './leader.ts';
-import { type ControllerSet, isNewer } from './model/controller-set.ts';
+import { type ControllerSet, includesNode, isNewer } from './model/controller-set.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
 import {
   type ControllerStatus,
@@ -66,6 +68,7 @@ const resignDelayMs = 200;
 /** A promotion must wait for this long after the leader's last response. */
 const failoverMs = 10_000;
 const applyRetryMs = 2000;
+const leaderQueryMs = 5000;
 /** An incoming connection is idle while its follower installs a snapshot. */
 const incomingIdleMs = 300_000;
 
@@ -85,6 +88,8 @@ export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adop
   readonly log: Log;
   address(): ControllerAddress;
   membership(this: void): JoinAnswer;
+  /** Streams the signed executable of this controller's version. */
+  openExecutable(platform: Platform): Promise<Readable>;
   /** @param epoch The epoch of the leader lease, or 0 without an election. */
   openController(epoch: number): Promise<void>;
   closeController(): Promise<void>;
@@ -204,15 +209,15 @@ export class ControllerRole implements Leadership {
 
   /** Serves a connection from another node. Returns false if it must be closed. */
   accept(socket: TLSSocket): boolean {
-    const peerId = this.peers.admit(socket);
-    if (peerId === null) return false;
-    if (socket.alpnProtocol === peerProtocols.controllerSet) {
-      this.#sendSet(socket.resume()).catch(() => socket.destroy());
-    } else if (socket.alpnProtocol === peerProtocols.etcd) {
-      if (!this.#etcd?.member.record) return false;
-      this.#etcd.member.accept(socket.setTimeout(incomingIdleMs));
-    } else this.#serve(peerId, socket.setTimeout(incomingIdleMs));
-    return true;
+    const { alpnProtocol: protocol } = socket;
+    if (protocol === peerProtocols.etcd && !this.#etcd?.member.record) return false;
+    return this.peers.admit(socket, (peerId) => {
+      if (protocol === peerProtocols.controllerSet)
+        this.#sendSet(socket.resume()).catch(() => socket.destroy());
+      else if (protocol === peerProtocols.etcd)
+        this.#etcd?.member.accept(socket.setTimeout(incomingIdleMs));
+      else this.#serve(peerId, socket.setTimeout(incomingIdleMs));
+    });
   }
 
   engine(): StoreEngine {
@@ -295,14 +300,27 @@ export class ControllerRole implements Leadership {
     await this.#leader?.distributeKeys();
   }
 
-  /** Returns what a promotion would lose. Rejects with CONFLICT if it is unnecessary or impossible. */
-  async checkPromotion() {
-    const { store, home, clock } = this.#deps;
-    const isLed = clock.now() - this.#lastUpdateMs < failoverMs;
+  /** Streams the executable of another controller's version. Rejects with UNAVAILABLE. */
+  async downloadExecutable(nodeId: string, platform: Platform): Promise<Readable> {
+    const channel = await this.peers.connect(nodeId, incomingIdleMs);
+    try {
+      const { body } = await channel.call('executable', { platform });
+      return body.once('close', () => channel.close());
+    } catch (error) {
+      channel.close();
+      throw error;
+    }
+  }
+
+  /**
+   * Returns what a promotion would lose. Rejects with CONFLICT if it is unnecessary or impossible.
+   * @param isForced Skips the check for a running leader.
+   */
+  async checkPromotion(isForced: boolean) {
+    const { store, home } = this.#deps;
     if (this.#etcd === null) throw promotionUnnecessary('any controller can lead with PostgreSQL');
     if (this.holdsLease) throw promotionUnnecessary('this node is the leader');
-    if (isLed)
-      throw promotionUnnecessary(`a leader has responded in the last ${failoverMs / 1000} s`);
+    if (!isForced) await this.#assertNoLeader();
     // Without a majority, a restarted etcd member serves no reads.
     await this.#etcd.replica.applyLocalEntries().catch(() => {});
     const hasCluster = (await store.document('settings', 'cluster')) !== undefined;
@@ -318,6 +336,27 @@ export class ControllerRole implements Leadership {
       last_contact: isoTimeOrNull(this.#inSyncAt),
       missing_files: this.#missingFiles,
     };
+  }
+
+  #hasLeader(): boolean {
+    return this.holdsLease || this.#deps.clock.now() - this.#lastUpdateMs < failoverMs;
+  }
+
+  /** Queries the others too, because this node may have just started, or may not reach the leader. */
+  async #assertNoLeader(): Promise<void> {
+    const period = `in the last ${failoverMs / 1000} s`;
+    if (this.#hasLeader()) throw leaderIsRunning(`a leader has responded ${period}`);
+    const check = async (other: ControllerAddress) => {
+      await this.#pollers.get(other.node_id)?.contacted;
+      const channel = await this.peers.connect(other.node_id, leaderQueryMs).catch(() => null);
+      const hasLeader = await channel?.call('hasLeader', {}).catch(() => false);
+      channel?.close();
+      if (hasLeader)
+        throw leaderIsRunning(`${nameOf(other)} is the leader, or has reached it ${period}`);
+    };
+    await Promise.all(this.#others().map(check));
+    if (!includesNode(this.knownSet(), this.#deps.nodeId))
+      throw leaderIsRunning('other controllers have replaced this one');
   }
 
   async #sendSet(socket: TLSSocket): Promise<void> {
@@ -411,6 +450,8 @@ export class ControllerRole implements Leadership {
         if (!this.#etcd || !this.#isOpen) throw notLeaderError();
         return { body: await this.#etcd.snapshot() };
       },
+      hasLeader: () => this.#hasLeader(),
+      executable: async ({ platform }) => ({ body: await this.#deps.openExecutable(platform) }),
     });
     return new RpcChannel({
       input: socket,
@@ -447,7 +488,9 @@ export class ControllerRole implements Leadership {
         address: address(),
         keysDigest: digestOf(await readKeys(home)),
         position: this.#etcd?.replica.position ?? null,
+        version,
         hasEtcdMember: Boolean(this.#etcd?.member.record),
+        isEtcdReady: this.#etcd?.member.isReady ?? false,
         settings: this.#settings,
         problem: (this.#followProblem ?? this.#etcd?.member.problem)?.slice(0, 1024) ?? null,
       }),
@@ -510,6 +553,14 @@ function promotionUnnecessary(details: string): MusterError {
   return new MusterError('CONFLICT', 'this controller does not need to be promoted', {
     details,
     suggestion: 'to change the leader, run: muster controllers transfer NODE',
+  });
+}
+
+function leaderIsRunning(details: string): MusterError {
+  return new MusterError('CONFLICT', 'the cluster has a leader, which a promotion would replace', {
+    details,
+    suggestion:
+      'to change the leader, run: muster controllers transfer NODE; to discard its newer state, add --force',
   });
 }
 

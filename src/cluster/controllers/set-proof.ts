@@ -6,7 +6,7 @@ import { type KeyObject, sign, verify, X509Certificate } from 'node:crypto';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { matches } from '../../lib/validate.ts';
 import type { ControllerAddress, JoinAnswer } from '../enrolment/model/join-messages.ts';
-import type { TlsCredentials } from '../identity/ports.ts';
+import type { NodeIdentity, TlsCredentials } from '../identity/ports.ts';
 import { type ControllerSet, controllerSetOf } from './model/controller-set.ts';
 import { peerProtocols } from './model/peer-protocols.ts';
 import { ProvedSet, setStatement } from './model/set-proof.ts';
@@ -55,16 +55,17 @@ function newestCaKey(caPem: string, links: readonly string[]): KeyObject {
 
 interface FetchDeps {
   readonly clock: Clock;
+  readonly identity: NodeIdentity;
   membership(this: void): JoinAnswer;
   credentials(this: void): TlsCredentials;
 }
 
 /** Requests the set from a node that claims to be the leader. Resolves with null on any failure. */
 export async function fetchProvedSet(
-  { clock, membership, credentials }: FetchDeps,
+  { clock, identity, membership, credentials }: FetchDeps,
   claimant: ControllerAddress,
 ): Promise<ControllerSet | null> {
-  const peers = new Peers({ credentials, controllers: () => [claimant] });
+  const peers = new Peers({ identity, credentials, controllers: () => [claimant] });
   const cancel = clock.after(responseMsMax, () => peers.close());
   try {
     const socket = await peers.dial(claimant.node_id, peerProtocols.controllerSet);

@@ -27,6 +27,7 @@ interface PkiDeps {
     readonly queue: Queue;
     readonly keyRotation: GossipKeyRotation;
     broadcastClusterInfo(): void;
+    onCaChanged(): void;
   };
 }
 
@@ -49,7 +50,10 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
       });
     },
     follow: followCa,
-    notifyNodes: () => later().broadcastClusterInfo(),
+    notifyNodes() {
+      later().broadcastClusterInfo();
+      later().onCaChanged();
+    },
     changeGossipKey: () => later().keyRotation.begin(),
     emitEvents: (all) => events.record(all),
   });

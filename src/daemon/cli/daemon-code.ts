@@ -27,8 +27,13 @@ interface RestoredBackup {
 }
 
 interface CommandsModule {
-  restoreBackup(directory: string, home: string): Promise<RestoredBackup>;
-  restoreArchive(path: string, recoveryKey: string, home: string): Promise<RestoredBackup>;
+  restoreBackup(directory: string, home: string, isForced: boolean): Promise<RestoredBackup>;
+  restoreArchive(
+    path: string,
+    recoveryKey: string,
+    home: string,
+    isForced: boolean,
+  ): Promise<RestoredBackup>;
   migrateStore(home: string, migration: StoreMigration): Promise<MigratedStore>;
   backUpAsRoot(
     home: string,

@@ -94,6 +94,7 @@ export function createControllerModules(
       keys: accounts.keys,
       keyRotation: gossip.keyRotation,
       broadcastClusterInfo,
+      onCaChanged: (): void => backups.backups.onCaChanged(),
     }),
   });
   const { ca } = pki;
@@ -222,7 +223,12 @@ export function createControllerModules(
       .filter(({ id, roles }) => id !== context.node().id && roles.includes('worker'))
       .toSorted((a, b) => a.joinedAt - b.joinedAt);
   const { links } = queue;
-  const backups = backupsModule(context, { links, trustedWorkers, neededFiles: tasks.neededFiles });
+  const backups = backupsModule(context, {
+    links,
+    trustedWorkers,
+    neededFiles: tasks.neededFiles,
+    caFingerprint: () => ca.fingerprint,
+  });
   const backup = () => backups.backups.view();
   const alerts = alertsModule(context, {
     backup,

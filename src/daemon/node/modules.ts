@@ -1,5 +1,6 @@
 /** The ordered list of modules that every node runs. See ../README.md. */
 
+import type { Readable } from 'node:stream';
 import { authFailureReporter } from '../../accounts/node.ts';
 import type { ControllerSet } from '../../cluster/controllers/model/controller-set.ts';
 import type { ControllerRequirements } from '../../cluster/controllers/model/link-messages.ts';
@@ -16,6 +17,7 @@ import { pkiModule } from '../../cluster/pki/node-module.ts';
 import { upgradeModule } from '../../install/node-module.ts';
 import type { Upgrader } from '../../install/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
+import type { Platform } from '../../lib/executable.ts';
 import { startInOrder, stopInReverse } from '../../lib/lifecycle.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
@@ -46,6 +48,8 @@ export interface NodeModulesDeps {
   /** Checks that this node can become a controller, and returns the addresses that it would use. */
   checkController(requirements: ControllerRequirements): Promise<ControllerAddress>;
   readonly upgrader: Upgrader;
+  /** Streams the executable of another controller's version. Rejects unless this is a controller. */
+  downloadExecutable(nodeId: string, platform: Platform): Promise<Readable>;
   /** Requests a node's controller set. Resolves with null unless the CA key has signed it. */
   fetchProvedSet(claimant: ControllerAddress): Promise<ControllerSet | null>;
   stopDaemon(): void;
@@ -110,7 +114,8 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
   });
   const upgrade = upgradeModule(context, {
     upgrader: deps.upgrader,
-    async download(platform) {
+    async download(platform, source) {
+      if (source !== undefined) return await deps.downloadExecutable(source, platform);
       if (!worker) throw new MusterError('UNAVAILABLE', 'this node has no control link');
       return await worker.controllerClient.client.openExecutable(platform);
     },

@@ -1,4 +1,4 @@
-/** Handler for `muster upgrade --all`, which upgrades the other nodes to the leader's version. */
+/** Handler for `muster upgrade --all`, which upgrades all nodes to the newest controller's version. */
 import type { Cli } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { type UpgradeOutcome, upgradeNodes } from '../../client/rolling-upgrade.ts';

@@ -17,12 +17,20 @@ export const UpgradeStatus = Type.Object({
 });
 export type UpgradeStatus = Wire<typeof UpgradeStatus>;
 
+/** Starts an upgrade. Has one of the two fields. */
+const UpgradeRequest = Type.Object({
+  /** The hash of the leader's executable. */
+  sha256: Type.Optional(Type.String({ pattern: '^[0-9a-f]{64}$' })),
+  /** The id of another controller, from which a controller downloads the executable instead. */
+  source: Type.Optional(text(64)),
+});
+export type UpgradeRequest = Wire<typeof UpgradeRequest>;
+
 /** The messages by type. */
 export const upgradeMessages = defineMessages({
   upgrade_status_request: { data: {}, response: UpgradeStatus },
-  /** Starts an upgrade to the controller's executable, which has this hash. */
   upgrade_request: {
-    data: { sha256: Type.String({ pattern: '^[0-9a-f]{64}$' }) },
+    data: UpgradeRequest.properties,
     response: UpgradeStatus,
   },
 });

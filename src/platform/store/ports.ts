@@ -170,7 +170,10 @@ export interface LeaderLease {
    * include every commit of earlier leaders.
    */
   acquire(nodeId: string, durationMs: number): Promise<number | null>;
-  /** Extends the lease by its duration. Resolves with false if the lease has been lost. */
+  /**
+   * Extends the lease by its duration. Resolves with false if the lease has been lost. Calls may
+   * overlap; an engine that cannot run them concurrently rejects the later one.
+   */
   renew(): Promise<boolean>;
   /** Frees the lease at once. Does nothing if this instance does not hold it. */
   release(): Promise<void>;

@@ -32,12 +32,19 @@ interface BackupFacts {
   readonly ageMs: number | null;
   readonly intervalMs: number;
   readonly hasFailed: boolean;
+  /** Whether the CA was rotated after the newest backup. */
+  readonly isOutdated: boolean;
 }
 
 /** The state of a cluster that needs backups and has a destination for them. */
-export function backupState({ ageMs, intervalMs, hasFailed }: BackupFacts): BackupState {
+export function backupState({
+  ageMs,
+  intervalMs,
+  hasFailed,
+  isOutdated,
+}: BackupFacts): BackupState {
   if (ageMs === null) return hasFailed ? 'missing' : 'pending';
-  return hasFailed && ageMs > 2 * intervalMs ? 'stale' : 'ok';
+  return isOutdated || (hasFailed && ageMs > 2 * intervalMs) ? 'stale' : 'ok';
 }
 
 export function needsAttention(state: BackupState): boolean {

@@ -17,6 +17,7 @@ const controllerView = viewOf<ControllerStateView>('name', {
   voter: { as: yesNo },
   online: { as: yesNo, tone: (it) => (it.online ? 'plain' : 'danger') },
   lag: {},
+  version: {},
   https: { title: 'address' },
   id: [],
   problem: [],
@@ -55,6 +56,7 @@ export async function transferLeadership(cli: Cli, [node = '']: Arguments): Prom
 
 interface PromoteOptions {
   readonly yes?: boolean;
+  readonly force?: boolean;
   readonly from?: string;
   readonly keyFile?: string;
 }
@@ -63,7 +65,8 @@ interface PromoteOptions {
 export async function promote(cli: Cli, _: Arguments, options: PromoteOptions): Promise<number> {
   const client = await cli.localClient();
   const from = options.from === undefined ? {} : { from: resolve(options.from) };
-  const plan = await client.promote({ ...from, dry_run: true });
+  const force = options.force === true;
+  const plan = await client.promote({ ...from, force, dry_run: true });
   const { backup } = plan;
   await cli.note((backup ? backupPlan(plan, backup) : promotionPlan(plan)).join('\n'));
   if (
@@ -75,7 +78,7 @@ export async function promote(cli: Cli, _: Arguments, options: PromoteOptions): 
     from: backup.path,
     recovery_key: await readRecoveryKey(cli, options.keyFile, 'muster promote --yes'),
   };
-  const { unknown_nodes: unknown = [] } = await client.promote({ ...fromBackup });
+  const { unknown_nodes: unknown = [] } = await client.promote({ ...fromBackup, force });
   await cli.note(
     'This node is now the only controller. Add others with: muster controllers add NODE',
   );

@@ -46,6 +46,7 @@ export function define(program: MusterCommand, run: Run): void {
       'encrypted backup, or a directory of them (default: this worker’s own)',
     )
     .option('--key-file <file>', 'file with the recovery key (default: a prompt, or stdin)')
+    .option('--force', 'promote even if the leader is still running; it then loses its role')
     .option('--yes', 'skip the confirmation prompt')
     .action(run(async () => (await actions()).promote));
 }

@@ -1,4 +1,5 @@
 /** Summarises the state of the controllers: whether the cluster survives a failure, and what to fix. */
+import { version } from '../../../lib/version.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { majorityOf } from './controller-set.ts';
 import { voterCountFor } from './voters.ts';
@@ -8,6 +9,8 @@ export type StoreEngine = 'sqlite' | 'etcd' | 'postgres';
 
 /** What the leader knows about one controller, which may be itself. */
 export interface ControllerStatus {
+  /** The version of Muster that it last reported, or null. */
+  readonly version: string | null;
   /** Whether it can become the leader without `muster promote`. */
   readonly isVoter: boolean;
   /** Whether it has contacted the leader in the last few seconds. */
@@ -33,6 +36,7 @@ export interface FileStatus {
 
 /** The status of the leader itself, on a store without a journal. */
 export const leaderStatus: ControllerStatus = {
+  version,
   isVoter: true,
   isOnline: true,
   lagEntries: null,
@@ -62,6 +66,7 @@ export function describeControllers(
     voter: status.isVoter,
     online: status.isOnline,
     lag: status.lagEntries,
+    version: status.version,
     https: status.address.https,
     problem: problemOf(engine, status),
   }));

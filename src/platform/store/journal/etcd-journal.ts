@@ -20,8 +20,8 @@ import type { EtcdClient, EtcdResponse, KeyValue } from './etcd-client.ts';
 const chunkBytes = 512 << 10;
 const chunkCountBytes = 4;
 const entriesPerRead = 64;
-/** Deadline of a lease call. It allows several attempts within a lease. */
-const leaseCallMs = 1000;
+/** Deadline of a release. A lease that is not released expires. */
+const releaseCallMs = 1000;
 const journalCallMs = 3000;
 const retryMs = 100;
 /** After this long without a known outcome, a write gives up the lease. */
@@ -54,11 +54,17 @@ function unknownOutcomeError(): MusterError {
   );
 }
 
+interface HeldLease {
+  readonly leaseId: string;
+  readonly epoch: number;
+  readonly durationMs: number;
+}
+
 /** One controller's access to the lease and the journal, through its own etcd member. */
 export class EtcdJournal implements LeaderLease {
   readonly #etcd: EtcdClient;
   readonly #clock: Clock;
-  #held: { readonly leaseId: string; readonly epoch: number } | null = null;
+  #held: HeldLease | null = null;
 
   constructor(etcd: EtcdClient, clock: Clock) {
     this.#etcd = etcd;
@@ -71,26 +77,30 @@ export class EtcdJournal implements LeaderLease {
   }
 
   async acquire(nodeId: string, durationMs: number): Promise<number | null> {
-    if ((await this.holder()) !== null) return null;
+    if (!(await this.seemsFree(durationMs))) return null;
+    const deadlineMs = Math.max(journalCallMs, durationMs);
     const grant = { TTL: Math.ceil(durationMs / 1000) };
-    const { ID: leaseId } = await this.#etcd.call('lease/grant', grant, leaseCallMs);
+    const { ID: leaseId } = await this.#etcd.call('lease/grant', grant, deadlineMs);
     const transaction = {
       compare: [{ key: leaderKey, target: 'CREATE', create_revision: 0 }],
       success: [{ request_put: { key: leaderKey, value: base64(nodeId), lease: leaseId } }],
     };
-    const { succeeded, header } = await this.#etcd.call('kv/txn', transaction, journalCallMs);
+    const { succeeded, header } = await this.#etcd.call('kv/txn', transaction, deadlineMs);
     if (!succeeded) return null;
-    this.#held = { leaseId, epoch: Number(header.revision) };
+    this.#held = { leaseId, epoch: Number(header.revision), durationMs };
     return this.#held.epoch;
   }
 
   async renew(): Promise<boolean> {
     const held = this.#held;
     if (held === null) return false;
-    const { result } = await this.#etcd.call('lease/keepalive', { ID: held.leaseId }, leaseCallMs);
+    // On a busy machine, a response is slow but still useful for as long as the lease lasts.
+    const { leaseId, epoch, durationMs } = held;
+    const { result } = await this.#etcd.call('lease/keepalive', { ID: leaseId }, durationMs);
     // etcd's leader renews a lease without a quorum, even while it is partitioned. The read needs
     // a quorum.
-    const isHeld = Number(result?.TTL) > 0 && (await this.holder())?.epoch === held.epoch;
+    const isHeld =
+      Number(result?.TTL) > 0 && (await this.#holder(false, durationMs))?.epoch === epoch;
     if (!isHeld && this.#held === held) this.#held = null;
     return this.#held === held;
   }
@@ -98,15 +108,24 @@ export class EtcdJournal implements LeaderLease {
   async release(): Promise<void> {
     const held = this.#held;
     this.#held = null;
-    if (held) await this.#etcd.call('lease/revoke', { ID: held.leaseId }, leaseCallMs);
+    if (held) await this.#etcd.call('lease/revoke', { ID: held.leaseId }, releaseCallMs);
   }
 
-  async holder(): Promise<LeaseHolder | null> {
-    const { kvs: [found] = [] } = await this.#etcd.call(
-      'kv/range',
-      { key: leaderKey },
-      leaseCallMs,
-    );
+  holder(): Promise<LeaseHolder | null> {
+    return this.#holder(false, journalCallMs);
+  }
+
+  /**
+   * Whether the lease is free according to this member's copy, which may be stale. The read does not
+   * depend on other members, so it cannot be lost in an election, and it can have a long deadline.
+   */
+  async seemsFree(durationMs: number): Promise<boolean> {
+    return (await this.#holder(true, Math.max(journalCallMs, durationMs))) === null;
+  }
+
+  async #holder(isLocal: boolean, deadlineMs: number): Promise<LeaseHolder | null> {
+    const range = { key: leaderKey, serializable: isLocal };
+    const { kvs: [found] = [] } = await this.#etcd.call('kv/range', range, deadlineMs);
     if (!found) return null;
     return { nodeId: bytesOf(found).toString(), epoch: Number(found.create_revision) };
   }

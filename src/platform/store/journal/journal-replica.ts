@@ -16,7 +16,7 @@ import { dirname } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { zstdCompressSync, zstdDecompressSync } from 'node:zlib';
-import { MusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError } from '../../../lib/errors.ts';
 import { Mutex } from '../../../lib/mutex.ts';
 import { Notifier } from '../../../lib/notifier.ts';
 import { syncPath } from '../../../lib/system/private-files.ts';
@@ -93,7 +93,7 @@ export class JournalReplica implements LeaderLease {
 
   /** Resolves with null also if this replica cannot lead, because it lacks trimmed entries. */
   async acquire(nodeId: string, durationMs: number): Promise<number | null> {
-    if ((await this.holder()) !== null) return null;
+    if (!(await this.#journal.seemsFree(durationMs))) return null;
     return await this.#exclusive.run(async () => {
       // Catch up before acquiring as well, so that little of the lease is spent on it.
       if (!(await this.#catchUp()) || !(await this.#store.hasFreeSpace())) return null;
@@ -202,8 +202,8 @@ export class JournalReplica implements LeaderLease {
       // The entry is committed, but this replica lacks it, so another controller has to lead.
       await this.release().catch(() => {});
       throw new MusterError('UNAVAILABLE', 'the leader could not write to its store and resigned', {
-        details: error instanceof Error ? error.message : String(error),
-        suggestion: 'check the disk of that controller',
+        details: `the request may still take effect on the next leader: ${errorText(error)}`,
+        suggestion: 'check before you repeat the request, and check the disk of that controller',
       });
     }
   }

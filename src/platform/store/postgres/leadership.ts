@@ -57,6 +57,7 @@ interface Term {
   readonly durationMs: number;
   readonly commits: GroupCommit;
   counter: number;
+  isRenewing?: boolean;
 }
 
 export class Leadership implements LeaderLease {
@@ -117,6 +118,9 @@ export class Leadership implements LeaderLease {
   async renew(): Promise<boolean> {
     const term = this.#term;
     if (term === null) return false;
+    // A call that waited for the connection would have too little time left to open a new one.
+    if (term.isRenewing) throw new MusterError('UNAVAILABLE', 'the lease is already being renewed');
+    term.isRenewing = true;
     const { epochId, durationMs } = term;
     // Leave time for another attempt on a new connection.
     const deadlineMs = Math.min(this.#deadlines.leaseMs, durationMs / 2);
@@ -124,7 +128,7 @@ export class Leadership implements LeaderLease {
       'muster.extend_lease($1, $2)',
       [epochId, durationMs],
       deadlineMs,
-    );
+    ).finally(() => (term.isRenewing = false));
     if (!isHeldBy(term, state)) this.#end(term);
     return this.#term === term;
   }

@@ -1,0 +1,99 @@
+/** Detects that a cluster is still running, before a backup of it replaces its controllers. */
+import { readFile } from 'node:fs/promises';
+import type { IncomingMessage } from 'node:http';
+import { request } from 'node:https';
+import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
+import { membershipPath } from '../../lib/data-directory.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { addressText, splitHostPort } from '../../lib/ip-address.ts';
+import type { Endpoint } from '../../lib/ports/network.ts';
+import { matches } from '../../lib/validate.ts';
+import { isNodeAt } from '../../platform/link/tls/connection.ts';
+import { storeFileName } from '../../platform/store/data-directory.ts';
+import { type ControllerAddress, JoinAnswer } from '../enrolment/model/join-messages.ts';
+import type { NodeRecord } from '../identity/model/node-record.ts';
+import { trustedCas } from '../pki/model/ca-rotation.ts';
+import { checkNodeIdentity } from '../pki/model/certificates.ts';
+
+const probeMs = 3000;
+/** Any one node that reaches the leader is enough, so a large cluster is sampled. */
+const probedAddressesMax = 200;
+
+/** Returns the address of a controller that responds, or undefined. */
+export async function findRunningController(
+  controllers: readonly ControllerAddress[],
+  caPem: string,
+): Promise<string | undefined> {
+  const check = async ({ node_id: id, https }: ControllerAddress) => {
+    const endpoint = splitHostPort(https);
+    return endpoint && (await isNodeAt(id, endpoint, caPem)) ? [https] : [];
+  };
+  return (await Promise.all(controllers.map(check))).flat()[0];
+}
+
+/**
+ * Rejects with CONFLICT if a controller in the backup responds, or if any of its nodes has a leader.
+ * The second check finds controllers that were added, promoted or renumbered after the backup.
+ * @param directory A verified backup.
+ */
+export async function assertClusterIsDown(directory: string): Promise<void> {
+  const membership: unknown = await readFile(membershipPath(directory), 'utf8')
+    .then(JSON.parse)
+    .catch(() => null);
+  if (!matches(JoinAnswer, membership)) return;
+  const caPem = trustedCas(membership).join('\n');
+  const [controller, member] = await Promise.all([
+    findRunningController(membership.controllers, caPem),
+    findNodeWithLeader(directory, membership.controllers, caPem),
+  ]);
+  if (controller === undefined && member === undefined) return;
+  throw new MusterError('CONFLICT', 'the cluster in this backup is still running', {
+    details: `${controller ? `a controller responds at ${controller}` : `the node at ${member} has a leader`}; the restored node would replace all controllers, and their newer state would be lost`,
+    suggestion:
+      'stop the controllers first, or run `muster promote` on one of them if there is no leader; to restore anyway, add --force',
+  });
+}
+
+async function findNodeWithLeader(
+  directory: string,
+  controllers: readonly ControllerAddress[],
+  caPem: string,
+): Promise<string | undefined> {
+  // The store has no ports, so this finds only the nodes that use the same port as the controller.
+  const port = splitHostPort(controllers[0]?.https ?? '')?.port;
+  if (port === undefined) return undefined;
+  const candidates = readNodes(join(directory, storeFileName))
+    .filter(({ state, isUntrusted }) => state === 'active' && !isUntrusted)
+    .flatMap(({ id, addresses }) => addresses.map((host) => ({ id, to: { host, port } })));
+  const found = await Promise.all(
+    candidates
+      .slice(0, probedAddressesMax)
+      .map(async ({ id, to }) => ((await hasLeader(id, to, caPem)) ? [addressText(to)] : [])),
+  );
+  return found.flat()[0];
+}
+
+function readNodes(storePath: string): readonly NodeRecord[] {
+  using database = new DatabaseSync(storePath, { readOnly: true });
+  const rows = database.prepare(`select body from documents where collection = 'nodes'`).all();
+  // Only a controller wrote these documents.
+  return rows.map(({ body }) => JSON.parse(String(body)) as NodeRecord);
+}
+
+/** Requests a page that needs no credentials and that only the leader serves. Never rejects. */
+async function hasLeader(nodeId: string, to: Endpoint, caPem: string): Promise<boolean> {
+  const call = request({
+    ...to,
+    path: '/api/v1/join/install.sh',
+    agent: false,
+    signal: AbortSignal.timeout(probeMs),
+    ca: caPem,
+    rejectUnauthorized: true,
+    checkServerIdentity: checkNodeIdentity(nodeId),
+  });
+  const { promise, resolve } = Promise.withResolvers<boolean>();
+  call.on('response', ({ statusCode }: IncomingMessage) => resolve(statusCode === 200));
+  call.on('error', () => resolve(false)).end();
+  return await promise.finally(() => void call.destroy());
+}
