@@ -73,6 +73,8 @@ export class LocalController {
   #controller: Controller | null = null;
   #app: ServedApp | null = null;
   #epoch = 0;
+  /** Why this node last failed to follow the controller set. */
+  #failure: MusterError | null = null;
 
   constructor(deps: LocalControllerDeps) {
     this.#deps = deps;
@@ -102,7 +104,8 @@ export class LocalController {
       clock,
       () => this.#exclusive.run(() => this.#followSet()).then(() => checkMs),
       (error) => {
-        const { message: problem, details, suggestion } = toMusterError(error);
+        this.#failure = toMusterError(error);
+        const { message: problem, details, suggestion } = this.#failure;
         log.error('this node cannot act as a controller', { problem, details, suggestion });
         return retryMs;
       },
@@ -184,7 +187,7 @@ export class LocalController {
     const { config, clock, ports } = context;
     const membership = context.membership();
     const { discovery, gossip } = later().node.modules;
-    if (membership.node.roles.includes('controller')) throw hasOwnState();
+    if (membership.node.roles.includes('controller')) throw this.#failure ?? stillStarting();
     const { assertNoController, chooseBackup, installBackup } = await import(
       '../cluster/backups/promotion.ts'
     );
@@ -271,6 +274,7 @@ export class LocalController {
       await this.#chooseLinkPort();
       await this.#takeUpRole();
     }
+    this.#failure = null;
     this.#announce();
   }
 
@@ -434,7 +438,13 @@ function promotionNotSaved(): MusterError {
 
 function hasOwnState(): MusterError {
   return new MusterError('CONFLICT', 'a controller cannot be promoted from a backup', {
-    suggestion: 'omit --from; if the controller fails to start, see the cause in `muster logs`',
+    suggestion: 'omit --from',
+  });
+}
+
+function stillStarting(): MusterError {
+  return new MusterError('UNAVAILABLE', 'this controller is still starting', {
+    suggestion: 'try again in a few seconds',
   });
 }
 

@@ -2,8 +2,9 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
-import { writeFile } from 'node:fs/promises';
+import { rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { DatabaseSync } from 'node:sqlite';
 import { Readable } from 'node:stream';
 import { describe, test } from 'node:test';
 import type { ControllerStateView } from '../../src/cluster/controllers/api.ts';
@@ -146,12 +147,34 @@ describe('three controllers', () => {
     const refusal = await until('the node has taken up its role', async () => {
       const client = await follower.client();
       const outcome = await client.promote({ dry_run: true }).then(() => 'allowed', errorText);
-      return !outcome.includes('cannot be promoted from a backup') && outcome;
+      return !outcome.includes('still starting') && outcome;
     });
     const forced = await (await follower.client()).promote({ dry_run: true, force: true });
     await follower.machine.execute('ip', ['route', 'delete', ...route]);
     assert.match(refusal, /the cluster has a leader/);
     assert.equal(forced.dropped_controllers.length, 2);
+    await untilRedundant(worker);
+  });
+
+  test('a follower reports a newer schema, and recovers from the loss of its etcd data', async () => {
+    const [follower = worker] = except(await untilLeader(worker, all));
+    async function restartWith(sql: string): Promise<void> {
+      await follower.stop();
+      await rm(join(follower.home, 'etcd', 'data'), { recursive: true, force: true });
+      const database = new DatabaseSync(join(follower.home, 'store.sqlite'));
+      database.exec(sql);
+      database.close();
+      await follower.up();
+    }
+    await restartWith(`insert into schema_migrations values (9999, 'future', '', 0)`);
+    await until('the cause is reported', async () =>
+      (await follower.muster(['promote', '--yes'])).stderr.includes('from a newer Muster'),
+    );
+    await until(
+      'the follower is absent',
+      async () => !(await controllersOf(worker))?.survives_failure,
+    );
+    await restartWith('delete from schema_migrations where number = 9999');
     await untilRedundant(worker);
   });
 

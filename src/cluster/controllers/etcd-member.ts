@@ -7,7 +7,7 @@
  */
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { rmSync } from 'node:fs';
+import { existsSync, rmSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { connect, createServer, type Server } from 'node:net';
 import { join } from 'node:path';
@@ -25,6 +25,7 @@ import { etcdEnvironment } from './etcd-program.ts';
 /** etcd's directory in the data directory. */
 export const etcdDirectory = 'etcd';
 const recordName = 'member.json';
+const dataName = 'data';
 /** Far more than the streams and requests that etcd keeps open to one peer. */
 const relayedConnectionsMax = 64;
 const restartMs = 1000;
@@ -113,17 +114,19 @@ export class EtcdMember {
     return isRecent ? (this.#exit?.problem ?? null) : null;
   }
 
-  /** Reads the record of an existing member, without starting it. */
+  /** Reads the record of an existing member, without starting it. Discards one that has lost its data. */
   async load(): Promise<void> {
     const text = await readPrivateFile(join(this.directory, recordName));
     // Only `create` writes this file.
     this.#record = text === undefined ? null : (JSON.parse(text) as MemberRecord);
+    // The leader replaces a member without a record. With one, etcd would fail to start forever.
+    if (this.#record && !existsSync(join(this.directory, dataName))) await this.destroy();
   }
 
   /** Starts a new member with no data. */
   async create(record: MemberRecord): Promise<void> {
     await this.destroy();
-    await mkdir(this.directory, { recursive: true, mode: 0o700 });
+    await mkdir(join(this.directory, dataName), { recursive: true, mode: 0o700 });
     await writePrivateFile(join(this.directory, recordName), JSON.stringify(record));
     await syncPath(this.#deps.home);
     this.#record = record;
@@ -161,7 +164,7 @@ export class EtcdMember {
     }
     this.#record = null;
     this.#exit = null;
-    await rm(join(this.directory, 'data'), { recursive: true, force: true });
+    await rm(join(this.directory, dataName), { recursive: true, force: true });
   }
 
   /** Listens for etcd's connections to exactly these controllers. */
@@ -255,7 +258,7 @@ export class EtcdMember {
     const electionMs = Math.round(this.#deps.leaseMs / 4);
     return Object.entries({
       name,
-      'data-dir': 'data',
+      'data-dir': dataName,
       'listen-peer-urls': peerUrlOf(name),
       'initial-advertise-peer-urls': peerUrlOf(name),
       'listen-client-urls': peerUrlOf('client'),
