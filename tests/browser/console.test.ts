@@ -226,7 +226,7 @@ test('the upgrade dialog reports the result for each node', async () => {
   await page.getByRole('button', { name: 'Upgrade…' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Upgrade', exact: true }).click();
   const results = page.getByRole('table', { name: 'Upgrade results' });
-  await results.getByText('it is the leader').waitFor();
+  await results.getByText('the other nodes get its version').waitFor();
   assert.equal(await results.getByText(/^(up to date|skipped)$/).count(), 2);
   await page.getByRole('button', { name: 'Done' }).click();
 });

@@ -17,9 +17,9 @@ export const UpgradeStatus = Type.Object({
 });
 export type UpgradeStatus = Wire<typeof UpgradeStatus>;
 
-/** Starts an upgrade. Has one of the two fields. */
+/** Starts an upgrade to the leader's executable, or to that of `source`. */
 const UpgradeRequest = Type.Object({
-  /** The hash of the leader's executable. */
+  /** The hash of the leader's executable. A node that already runs it does nothing. */
   sha256: Type.Optional(Type.String({ pattern: '^[0-9a-f]{64}$' })),
   /** The id of another controller, from which a controller downloads the executable instead. */
   source: Type.Optional(text(64)),

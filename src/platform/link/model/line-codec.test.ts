@@ -152,6 +152,7 @@ test('every message type with required fields rejects empty data', () => {
     'region_list_request',
     'auth_request',
     'attempt_list_request',
+    'upgrade_request',
     'upgrade_status_request',
   ];
   for (const type of Object.keys(linkMessages)) {
