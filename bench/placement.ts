@@ -1,6 +1,9 @@
 /** Benchmark of the scheduler. */
+
 import { makeTaskId } from '../src/lib/ids.ts';
 import type { OutgoingMessage } from '../src/platform/link/model/messages.ts';
+import { hypercorePolicy, policyOf, rule } from '../src/policy/testing/policies.ts';
+import type { ClusterPolicy } from '../src/tasks/model/placement/task-policy.ts';
 import { Dispatcher } from '../src/tasks/model/scheduler/dispatcher.ts';
 import type { TaskSpec } from '../src/tasks/model/spec.ts';
 import { defaultTiming } from '../src/tasks/model/timing.ts';
@@ -12,6 +15,26 @@ const cpus = 4;
 const ends = 500;
 /** Number of tasks that finish between two scheduling passes, regardless of cluster size. */
 const endsAtOnce = 100;
+
+/** Every node passes these policies, so that the same number of tasks run with and without them. */
+const policies = {
+  'ten policy rules': [
+    ['admit', 'task.cpus <= 4 || user.role == "admin"'],
+    ['admit', 'task.gpus == 0 || task.timeout_ms > 0'],
+    ['admit', 'task.image_registry in ["", "ghcr.io"]'],
+    ['admit', 'task.mounts.all(m, m.startsWith("/data/"))'],
+    ['place', 'node.trusted || !task.has_inputs'],
+    ['place', 'task.memory_bytes * 2 <= node.memory_bytes'],
+    ['place', '!node.name.matches("^laptop-")'],
+    ['place', 'node.latency_ms < 100 && node.reliability > 0.5'],
+    ['prefer', '-node.price'],
+    ['prefer', 'task.gpus == 0 && node.gpus == 0 ? 1 : 0'],
+  ]
+    .map(([kind = '', expression = ''], at) => rule(kind, expression, `r${at}`))
+    .join(''),
+  // Its score reads the number of tasks on a node, so it changes with every placement.
+  'a Hypercore policy': hypercorePolicy({ max_latency_ms: 200, max_queue_depth: 100 }, []),
+};
 
 /**
  * Scheduler speed, in CPU time of the controller's thread. Measures placements per second with
@@ -28,6 +51,12 @@ export async function run(): Promise<void> {
       console.log(`${waiting}: ${formatRate(steadyState)} placements/s${filled}`);
     }
   }
+  for (const [title, source] of Object.entries(policies)) {
+    const without = placementsPerSecond(1000, 8).steadyState;
+    const rate = placementsPerSecond(1000, 8, policyOf(source)).steadyState;
+    const share = `${Math.round((100 * rate) / without)} % of the rate without a policy`;
+    console.log(`1000 nodes, 8 task shapes, ${title}: ${formatRate(rate)} placements/s, ${share}`);
+  }
   for (const kinds of [1000, 5000]) {
     const sizes = refillMs(kinds, (index) => ({
       resources: { cpus: 1 + (index % 2), memory_bytes: (1 + (index % kinds)) * 2 ** 19 },
@@ -42,8 +71,8 @@ export async function run(): Promise<void> {
 }
 
 /** Fills empty nodes, then finishes tasks in batches until every queued task has been placed. */
-function placementsPerSecond(nodes: number, kinds: number) {
-  const cluster = new Cluster();
+function placementsPerSecond(nodes: number, kinds: number, policy: ClusterPolicy | null = null) {
+  const cluster = new Cluster(policy);
   cluster.submit(waitingMax, (index) => ({
     resources: { memory_bytes: (1 + (index % kinds)) << 20 },
   }));
@@ -96,12 +125,18 @@ class Cluster {
   nowMs = 10_000;
   #count = 0;
 
+  constructor(policy: ClusterPolicy | null = null) {
+    this.#handle({ type: 'policy', policy });
+  }
+
   join(nodes: number): void {
     const data = registration({ cpus });
     for (let index = 0; index < nodes; index++) {
       const nodeId = `n${index}`;
-      this.#handle({ type: 'member', member: { id: nodeId, name: nodeId, draining: false } });
+      const member = { id: nodeId, name: nodeId, draining: false, price: (index % 10) / 1000 };
+      this.#handle({ type: 'member', member });
       this.#handle({ type: 'register', nodeId, session: 1, data });
+      this.#handle({ type: 'ping', nodeId, roundTripMs: 1 + index / 100 });
     }
   }
 

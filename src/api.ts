@@ -22,6 +22,7 @@ import { memory } from './memory/api.ts';
 import { alerts } from './observability/alerts/api.ts';
 import { events } from './observability/events/api.ts';
 import type { Input, Output } from './platform/http/api/endpoint.ts';
+import { policies } from './policy/api.ts';
 import { services } from './services/api.ts';
 import { projects } from './services/compose/api.ts';
 import { secrets } from './services/secrets/api.ts';
@@ -54,6 +55,7 @@ export const apiResources = {
   network,
   nodes,
   orphans,
+  policies,
   programs,
   projects,
   promotion,

@@ -33,11 +33,13 @@ const navItems = [
   ['terminal', '❯', 'Terminal'],
   ['events', '◷', 'Events'],
   ['alerts', '△', 'Alerts'],
+  ['policies', '§', 'Policies'],
   ['settings', '⚙', 'Settings'],
 ] as const;
 
 const Members = lazy(async () => (await import('./members.tsx')).Members);
 const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
+const Policies = lazy(async () => (await import('./policies.tsx')).Policies);
 const Projects = lazy(async () => (await import('./projects/projects.tsx')).Projects);
 const Services = lazy(async () => (await import('./services.tsx')).Services);
 const Settings = lazy(async () => (await import('./settings.tsx')).Settings);
@@ -83,7 +85,7 @@ export function Shell() {
           <a
             key={key}
             href={`/${key}`}
-            class={key === 'memory' || key === 'projects' ? 'wide' : ''}
+            class={key === 'memory' || key === 'projects' || key === 'policies' ? 'wide' : ''}
             aria-current={(secondaryPages[view]?.[1] ?? view) === key ? 'page' : undefined}
           >
             <span aria-hidden="true">{icon}</span>
@@ -136,6 +138,8 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
       return <Memory />;
     case 'terminal':
       return <Terminal />;
+    case 'policies':
+      return <Policies />;
     case 'members':
       return <Members />;
     case 'settings':

@@ -177,6 +177,17 @@ function TaskPlacement({ taskId }: { readonly taskId: string }) {
                 <span class="muted">{sanitise(rule.detail)}</span>
               </li>
             ))}
+            {node.policy?.map(({ policy, rule, mode, pass, score, detail }) => (
+              <li key={`${policy}/${rule}`}>
+                <span class={pass ? 'ok' : mode === 'warn' ? 'warning' : 'danger'}>
+                  {pass ? '✓' : mode === 'warn' ? '△' : '✗'}
+                </span>{' '}
+                {policy}/{rule}
+                {score === undefined ? '' : `: score ${score}`}
+                {mode === 'warn' ? ' (warn mode)' : ''}{' '}
+                <span class="muted">{sanitise(detail)}</span>
+              </li>
+            ))}
           </ul>
         </details>
       ))}

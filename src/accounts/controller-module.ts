@@ -97,6 +97,13 @@ export function accountsModule(
     }
   }
 
+  /** Returns the name of the user behind an owner, or '' if the owner belongs to no user. */
+  function userNameOf(owner: string): string {
+    const link = parseLinkActor(owner);
+    if (link) return userNameOf(link.creator);
+    return /^user:(.*)\/\d+$/s.exec(accountOf(owner))?.[1] ?? '';
+  }
+
   /**
    * Returns the role with which an owner's tasks are placed. Work outlives its owner, and then has
    * the lowest role that can submit. An expired sign-in link keeps the role of its creator.
@@ -142,6 +149,7 @@ export function accountsModule(
     signin,
     oidc,
     accountOf,
+    userNameOf,
     workloadRoleOf,
   };
 }

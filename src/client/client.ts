@@ -63,6 +63,7 @@ export type {
   TableSnapshot,
   TableUpdate,
 } from '../platform/http/model/live-table.ts';
+export type { PolicyTestView, PolicyView } from '../policy/api.ts';
 export type { AccessLogEntryView, ServiceView } from '../services/api.ts';
 export type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
 export type { SecretView } from '../services/secrets/api.ts';

@@ -221,14 +221,17 @@ export class MusterClient {
    */
   async submitTasks(
     specs: readonly TaskSpec[],
-    options: SubmitOptions = {},
+    options: SubmitOptions & {
+      /** Receives each violated policy rule whose mode is `warn`. */
+      readonly onPolicyWarning?: (warning: string) => void;
+    } = {},
   ): Promise<readonly string[]> {
     const path = apiPath('tasks', 'batch');
-    const result = await this.#transport.submit<{ ids: readonly string[] }>(
-      path,
-      { tasks: specs },
-      options.idempotencyKey,
-    );
+    const result = await this.#transport.submit<{
+      ids: readonly string[];
+      policy_warnings?: readonly string[];
+    }>(path, { tasks: specs }, options.idempotencyKey);
+    for (const warning of result.policy_warnings ?? []) options.onPolicyWarning?.(warning);
     return result.ids;
   }
 

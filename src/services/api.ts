@@ -1,4 +1,5 @@
 /** API schemas and endpoints for services and the access log. */
+
 import { GatewaySettings } from '../gateway/model/settings.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
@@ -12,7 +13,7 @@ import {
   refTo,
 } from '../platform/http/api/endpoint.ts';
 import { platformLimits } from '../platform/limits.ts';
-import { Spec, State } from '../tasks/api/tasks.ts';
+import { PolicyWarnings, Spec, State } from '../tasks/api/tasks.ts';
 import { TaskSpec } from '../tasks/model/spec.ts';
 import { serviceLimits } from './limits.ts';
 import { serviceStates } from './model/service.ts';
@@ -42,6 +43,7 @@ export const Service = namedObject('Service', {
   ),
   command: Texts,
   created_at: Time,
+  policy_warnings: PolicyWarnings,
   /** The last update that failed and was rolled back. */
   failure: nullable(Type.Object({ version: Version, reason: Type.String(), at: Time })),
   /** This field and the following ones are returned only for a single service, not in lists. */

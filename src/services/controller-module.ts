@@ -10,7 +10,6 @@ import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import type { FileOperations } from '../tasks/controller/files.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
-import type { OwnerOf } from '../tasks/model/scheduler/active-task.ts';
 import { services as serviceEndpoints } from './api.ts';
 import { projects as projectEndpoints } from './compose/api.ts';
 import { ProjectOperations } from './compose/controller/projects.ts';
@@ -34,7 +33,6 @@ interface ServicesDeps {
     readonly queue: Queue;
     readonly secrets: Secrets;
     readonly files: FileOperations;
-    readonly ownerOf: OwnerOf;
   } & Pick<ServiceOperationsDeps, 'tasks' | 'identities' | 'gateways' | 'hosts' | 'acme'>;
 }
 

@@ -112,6 +112,7 @@ export const lines: readonly string[] = [
   line('retained_files_request', { ...ref, path: 'a', packed: false, stream_id: 's' }),
   line('attempt_deleted', ref),
   line('attempt_list_request', {}),
+  line('ping_request', {}),
   line('node_log_request', { stream_id: 's', level: 'info', lines: 10, follow: true, since_ms: 5 }),
   line('renew', { csr_pem: 'x', signature: `${'A'.repeat(86)}==` }),
   line('lending_request', {

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { request } from 'node:https';
+import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
 import {
@@ -28,7 +29,8 @@ const { root } = protobuf.parse(
   message VmLogsResponse { string logs = 1; }
   message Node { string id = 1; string ip = 2; }
   message WorkloadState { string id = 1; VmSpawnRequest source_request = 2; }
-  message NodeStateResponse { Node node = 1; repeated WorkloadState workloads = 2; }
+  message NodeStateResponse { Node node = 1; repeated WorkloadState workloads = 2; PolicyContext policy = 4; }
+  message PolicyContext { string policy_id = 1; repeated string tags = 2; string enforcement_level = 3; }
   message NodesStateResponse { repeated NodeStateResponse states = 1; }`,
   { keepCase: true },
 );
@@ -113,6 +115,17 @@ test('a Hypercore client spawns a workload, reaches it, reads its logs and stops
   await assert.rejects(call('Spawn', tooMuch), { code: status.FAILED_PRECONDITION });
   await call('Spawn', { ...spawnRequest, dry_run: true });
   assert.equal(await home.muster('services', 'list', '--format', 'json'), '[]\n');
+
+  const example = '../../docs/examples/policies/registry-allow-list.toml';
+  await home.muster('policy', 'apply', join(import.meta.dirname, example), '--name', 'images');
+  await assert.rejects(call('Spawn', spawnRequest), { code: status.PERMISSION_DENIED });
+  const listed = await call<{ states: { policy: object }[] }>('List', {});
+  assert.deepEqual(listed.states[0]?.policy, {
+    policy_id: 'images',
+    tags: ['images/allowed-registries', 'images/image-required'],
+    enforcement_level: 'ENFORCE',
+  });
+  await home.muster('policy', 'remove');
 
   const { id, url } = await call<{ id: string; url: string }>('Spawn', spawnRequest);
   assert.match(id, /^image-[0-9a-f]{6}$/);

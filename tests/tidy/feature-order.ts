@@ -12,6 +12,7 @@ export const featureOrder: readonly string[] = [
   'install',
   'cluster',
   'tasks',
+  'policy',
   'memory',
   'gateway',
   'services',

@@ -60,7 +60,7 @@ const daemonImporters: readonly Layer[] = ['api', 'cli', 'client', 'wiring'];
 
 /** The only packages that the model layer may import. None of them performs I/O. */
 const purePackages =
-  /^(ajv|typebox(\/.*)?|smol-toml|croner|dns-packet|re2js|tar-stream|yaml|node:zlib)$/;
+  /^(@bufbuild\/cel|ajv|typebox(\/.*)?|smol-toml|croner|dns-packet|re2js|tar-stream|yaml|node:zlib)$/;
 
 /** Finds imports that break the layer rules. Tests may import anything. */
 export function importRules(files: readonly SourceFile[]): readonly Finding[] {

@@ -1,4 +1,5 @@
 /** Generates docs/reference/limits.md from the limit tables and their doc comments. */
+
 import { readFileSync } from 'node:fs';
 import { accountLimits } from '../../src/accounts/limits.ts';
 import { serfLimits, swimLimits, wireLimits } from '../../src/cluster/gossip/model/wire/limits.ts';
@@ -12,6 +13,7 @@ import { mcpLimits } from '../../src/mcp/limits.ts';
 import { memoryLimits } from '../../src/memory/limits.ts';
 import { observabilityLimits } from '../../src/observability/limits.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
+import { policyLimits } from '../../src/policy/limits.ts';
 import { serviceLimits } from '../../src/services/limits.ts';
 import { taskLimits } from '../../src/tasks/limits.ts';
 import { webLimits } from '../../src/web/limits.ts';
@@ -31,6 +33,7 @@ const sections: readonly Section[] = [
     values: clusterLimits,
   },
   { title: 'Tasks', source: 'src/tasks/limits.ts', values: taskLimits },
+  { title: 'Policies', source: 'src/policy/limits.ts', values: policyLimits },
   { title: 'Drivers and images', source: 'src/drivers/limits.ts', values: driverLimits },
   { title: 'Services', source: 'src/services/limits.ts', values: serviceLimits },
   { title: 'Gateway', source: 'src/gateway/limits.ts', values: gatewayLimits },

@@ -1,4 +1,5 @@
 /** The list of files that `npm run docs` generates. */
+
 import { renderResults } from '../../bench/support/results.ts';
 import { commandsPage } from './commands-page.ts';
 import { composePage } from './compose-page.ts';
@@ -6,6 +7,7 @@ import { configPage } from './config-page.ts';
 import { licensesPage } from './licenses-page.ts';
 import { limitsPage } from './limits-page.ts';
 import { metricsPage } from './metrics-page.ts';
+import { policyFieldsPage } from './policy-fields-page.ts';
 import { statesPage } from './states-page.ts';
 
 /** A file that is generated from the source code, so that it stays accurate. */
@@ -26,6 +28,7 @@ export const generatedPages: readonly GeneratedPage[] = [
   { path: 'bench/RESULTS.md', generate: renderResults },
   { path: 'docs/reference/limits.md', generate: limitsPage },
   { path: 'docs/reference/metrics.md', generate: metricsPage },
+  { path: 'docs/reference/policy-fields.md', generate: policyFieldsPage },
   { path: 'docs/reference/states.md', generate: statesPage },
   { path: 'src/cli/licenses.txt', generate: licensesPage },
 ];

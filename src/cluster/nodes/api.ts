@@ -83,6 +83,7 @@ export const Node = namedObject('Node', {
   last_seen_at: nullable(Time),
   joined_at: Time,
   labels: Type.Record(Type.String(), Type.String()),
+  price: nullable(Type.Number({ description: 'set by an admin, for use in policies' })),
 });
 export type NodeView = Wire<typeof Node>;
 
@@ -274,6 +275,19 @@ export const nodes = defineEndpoints('nodes', {
       action: 'node.label',
       subject: id,
       details: labels.join(' ').slice(0, 1000),
+    }),
+  }),
+  setPrice: endpoint({
+    route: 'POST /nodes/:id/price',
+    summary: 'Set or remove the price of a node',
+    description: 'Policies read the price as `node.price`. Omit `price` to remove it.',
+    role: 'admin',
+    input: { id: Id, price: Type.Optional(Type.Number({ minimum: 0, maximum: 1e9 })) },
+    output: refTo(Node),
+    audit: ({ id, price }) => ({
+      action: 'node.price',
+      subject: id,
+      details: String(price ?? 'none'),
     }),
   }),
   rename: endpoint({

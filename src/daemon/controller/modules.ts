@@ -35,6 +35,7 @@ import {
 } from '../../observability/metrics/controller-module.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
+import { policyModule } from '../../policy/controller-module.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
@@ -143,7 +144,6 @@ export function createControllerModules(
       identities,
       secrets: secrets.secrets,
       files: tasks.operations.files,
-      ownerOf,
     }),
   });
   const arrays = arraysModule(context, { notifications, later: scheduling });
@@ -284,6 +284,8 @@ export function createControllerModules(
     schedules,
     secrets,
     memory,
+    // `policy` comes before `scheduler`, so that no task is placed without the policies.
+    policy: policyModule(context, { queue, userNameOf: accounts.userNameOf }),
     // `scheduler` starts the commit loop, so it comes after the modules whose state that loop
     // reads.
     scheduler,

@@ -108,7 +108,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addTerminalRoutes(context, modules.terminals);
   metricsRoutes(app, metrics);
   addMcpRoutes(context, modules.tasks.operations);
-  addHypercoreRoutes(context, modules.tasks.operations.logs);
+  addHypercoreRoutes(context, modules.tasks.operations.logs, modules.policy.policies);
   addTextRoutes(context, metrics);
   return app;
 }

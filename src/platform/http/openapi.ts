@@ -30,7 +30,7 @@ const tags = [
   { name: 'commands', description: 'Remote execution of CLI commands' },
   { name: 'files', description: 'Inputs, outputs and standard input of tasks' },
   { name: 'nodes', description: 'Nodes, GPUs and enrolment' },
-  { name: 'cluster', description: 'Cluster status, events, alerts and the CA' },
+  { name: 'cluster', description: 'Cluster status, events, alerts, policies and the CA' },
   { name: 'keys', description: 'API keys' },
   { name: 'users', description: 'User accounts' },
   { name: 'sessions', description: 'Console sessions' },

@@ -92,6 +92,7 @@ export function linkModule(
       link.start();
     },
     stop: () => link.stop(),
+    linkHandlers: { ping_request: async () => ({}) },
     onCredentialsChanged(isNewCertificate) {
       if (isNewCertificate) link.renew();
     },

@@ -13,6 +13,7 @@ import { printable } from '../../lib/printable.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import { replicasWithoutController } from '../../tasks/cli/local-logs.ts';
 import { showLocalLogs } from '../../tasks/cli/logs.ts';
+import { printPolicyWarnings } from '../../tasks/cli/notices.ts';
 import { prepareSpec } from '../../tasks/cli/prepare-spec.ts';
 import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
@@ -63,6 +64,7 @@ export async function deploy(
     ...gatewayFields(options),
   };
   const service = await client.request('POST /services', input);
+  await printPolicyWarnings(cli, service);
   return await showDeployed(cli, client, service, options);
 }
 
@@ -318,6 +320,7 @@ const serviceView = viewOf<ServiceView>('name', {
   spec: [],
   tasks: [],
   previous_versions: [],
+  policy_warnings: [],
 });
 
 const replicaColumns = columnsOf<NonNullable<ServiceView['tasks']>[number]>({

@@ -39,6 +39,7 @@ import {
   earlierVersions,
   type GroupMember,
   gatewaySettingsOf,
+  replicaSpec,
   rolledBack,
   type ServiceRecord,
   type ServiceVersion,
@@ -90,6 +91,8 @@ export interface ServiceOperationsDeps {
     readonly dispatcher: DispatcherView;
     nodes(): readonly { readonly id: string; readonly name: string }[];
     checkSatisfiable(spec: TaskSpec, owner: string): void;
+    checkPolicies(spec: TaskSpec, owner: string): void;
+    policyWarnings(specs: readonly TaskSpec[], owner: string): Pick<ServiceView, 'policy_warnings'>;
   };
 }
 
@@ -130,9 +133,9 @@ export class ServiceOperations {
     },
     deploy: async (request, { caller, commit }) => {
       const { service, related } = (await this.prepare(request, caller))();
-      if (request.dry_run) return this.#view(service);
-      await this.#deps.services.save(service, commit, related);
-      return this.#view(service);
+      if (!request.dry_run) await this.#deps.services.save(service, commit, related);
+      const warnings = this.#deps.queue.policyWarnings([service.spec], service.owner);
+      return { ...this.#view(service), ...warnings };
     },
     update: async ({ id, change = {}, ...settings }, { caller, commit }) => {
       const service = this.#findAuthorised(caller, id);
@@ -399,6 +402,9 @@ export class ServiceOperations {
       batch && stored ? [stored, ...others] : others,
       this.#deps.hosts.consoleHost,
     );
+    // Without this check, a restart could stop a replica whose replacement the policies then hold.
+    if (startsReplicas(service, stored))
+      this.#deps.queue.checkPolicies(replicaSpec(service), service.owner);
   }
 
   /** Throws if the service's published ports or project address conflict with those of another service. */
@@ -634,4 +640,11 @@ function versionOf(service: ServiceRecord, requested: number | undefined): Servi
         : `${name} was already rolled back after version ${failure.generation} failed`,
     suggestion: `deploy a new version with \`muster deploy ${name} -- COMMAND\``,
   });
+}
+
+/** Whether saving the service starts new replicas. `stored` is its current record. */
+function startsReplicas(service: ServiceRecord, stored: ServiceRecord | undefined): boolean {
+  if (service.isStopped || service.replicas === 0) return false;
+  if (stored === undefined || stored.isStopped) return true;
+  return service.generation !== stored.generation || service.replicas > stored.replicas;
 }

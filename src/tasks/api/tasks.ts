@@ -12,6 +12,7 @@ import {
 } from '../../platform/http/api/endpoint.ts';
 import { taskLimits } from '../limits.ts';
 import { Usage } from '../model/outcome.ts';
+import { policyRuleKinds, policyRuleModes } from '../model/placement/task-policy.ts';
 import { OutputFile, TaskSpec } from '../model/spec.ts';
 import { type AttemptState, attemptTransitions, taskStates } from '../model/states.ts';
 
@@ -21,6 +22,23 @@ export const State = Type.Enum(taskStates);
 const AttemptStateName = Type.Enum(Object.keys(attemptTransitions) as AttemptState[]);
 
 export const Spec = named('TaskSpec', TaskSpec);
+
+export const PolicyWarnings = Type.Optional(
+  Type.Array(Type.String(), {
+    description:
+      'only in the response to a submission: the violated `admit` rules with the mode `warn`',
+  }),
+);
+
+const PolicyVerdict = Type.Object({
+  policy: Type.String(),
+  rule: Type.String(),
+  kind: Type.Enum([...policyRuleKinds]),
+  mode: Type.Enum([...policyRuleModes]),
+  pass: Type.Boolean({ description: 'false if the rule is violated or cannot be evaluated' }),
+  score: Type.Optional(Type.Number({ description: 'value of a `prefer` rule' })),
+  detail: Type.String(),
+});
 
 export const Attempt = namedObject('Attempt', {
   attempt: Type.Integer({ minimum: 1 }),
@@ -68,6 +86,7 @@ export const Task = namedObject('Task', {
   index: nullable(Type.Integer({ description: 'index in the job array, as in `MUSTER_INDEX`' })),
   stdout_bytes: Count,
   stderr_bytes: Count,
+  policy_warnings: PolicyWarnings,
   /**
    * This field and the following ones are returned only for a single task. Attempts are listed
    * oldest first.
@@ -92,6 +111,12 @@ export const Explanation = namedObject('Explanation', {
       score: Type.Optional(
         Type.Number({
           description: 'placement score; the node with the lowest score is preferred',
+        }),
+      ),
+      policy: Type.Optional(Type.Array(PolicyVerdict)),
+      preference: Type.Optional(
+        Type.Number({
+          description: 'sum of the enforced `prefer` rules; a higher value outweighs `score`',
         }),
       ),
     }),

@@ -10,7 +10,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { Spec, Task, waitMsMax } from '../api/tasks.ts';
+import { PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
 import { taskLimits } from '../limits.ts';
 import { FileRef } from '../model/spec.ts';
 
@@ -36,6 +36,7 @@ export const Group = namedObject('Group', {
     description: 'how the output files of different elements are distinguished',
   }),
   created_at: Time,
+  policy_warnings: PolicyWarnings,
   ended_at: nullable(Time),
   is_owner: Type.Optional(
     Type.Boolean({ description: 'whether the caller owns the job array; omitted in lists' }),

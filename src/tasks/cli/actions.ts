@@ -1,4 +1,5 @@
 /** Handlers for listing, inspecting, cancelling, retrying, pruning and waiting for tasks. */
+
 import { basename } from 'node:path';
 import type { InputOf } from '../../api.ts';
 import type { Cli } from '../../cli/cli.ts';
@@ -15,9 +16,10 @@ import type { PrunableView } from '../api/files.ts';
 import type { ExplanationView, TaskView } from '../api/tasks.ts';
 import { endOfGroup, showGroup, showNewestGroups, waitForGroup } from '../arrays/cli/actions.ts';
 import type { NodeVerdict } from '../model/placement/explanation.ts';
+import type { PolicyVerdict } from '../model/placement/task-policy.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import { taskExitCode } from './notices.ts';
-import { type RunOptions, taskSpec } from './spec.ts';
+import { imageFile, localFlags, type RunOptions, taskSpec } from './spec.ts';
 import { attemptColumns, type TaskEnd, taskEndView, taskListView, taskView } from './views.ts';
 
 type Arguments = readonly string[];
@@ -102,6 +104,39 @@ const verdictColumns = columnsOf<NodeVerdict>({
   ],
 });
 
+const preferenceColumns = columnsOf<NodeVerdict>({ preference: { align: 'right' } });
+
+const policyColumns = columnsOf<PolicyVerdict & { readonly node: string }>({
+  node: { mayShrink: true },
+  policy: { isDroppable: true },
+  rule: {},
+  kind: { isDroppable: true },
+  pass: {
+    title: 'result',
+    text: ({ pass, mode }) => (pass ? 'pass' : mode === 'warn' ? 'warning' : 'fail'),
+    tone: ({ pass }) => (pass ? 'ok' : 'warning'),
+  },
+  score: {
+    align: 'right',
+    text: ({ score, mode }) =>
+      `${score ?? '-'}${score !== undefined && mode === 'warn' ? ' (unused)' : ''}`,
+  },
+  detail: { title: 'message', mayShrink: true },
+});
+
+/** Prints the result of each policy rule. An `admit` rule is the same on all nodes, so it has one row. */
+async function showPolicyVerdicts(cli: Cli, nodes: ExplanationView['nodes']): Promise<void> {
+  const rows = nodes.flatMap(({ node, policy = [] }, at) =>
+    policy.flatMap((verdict) => {
+      if (verdict.kind !== 'admit') return { ...verdict, node };
+      return at === 0 ? { ...verdict, node: '*' } : [];
+    }),
+  );
+  if (rows.length === 0 || cli.format !== 'table' || cli.quiet) return;
+  await cli.out.write('\n');
+  await cli.showList({ id: ({ node }) => node, columns: policyColumns }, rows, '');
+}
+
 export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   const client = await cli.client();
   const group = await resolveArrayId(client, id);
@@ -113,20 +148,27 @@ export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   const isWaiting = waiting.some((state) => state === explanation.state);
   const nodes = isWaiting || cli.format !== 'table' ? explanation.nodes : [];
   await showVerdicts(cli, { ...explanation, nodes }, explanation.summary);
+  await showPolicyVerdicts(cli, explanation.nodes);
 }
 
-/** Handles `muster plan`. Inputs are ignored because they do not affect placement. */
+/** Handles `muster plan`. It reads no files: placeholders stand in for inputs and variable values. */
 export async function plan(cli: Cli, command: Arguments, options: RunOptions): Promise<void> {
-  // An image file has the same node requirements as a named image.
-  const { image: given, ...others } = options;
-  const image = given !== undefined && { image: basename(given) };
-  // The command does not affect placement, so use a placeholder if none was given.
+  const file = imageFile(options.image);
+  const paths = file ? [basename(file.name)] : localFlags(options.input).slice(0, 1).fill('input');
+  const inputs = paths.map((path) => ({ path, sha256: '0'.repeat(64), size_bytes: 0 }));
+  const names = (options.env ?? []).map((flag) => flag.replace(/=.*/s, ''));
+  const env = Object.fromEntries(names.map((name) => [name, '']));
   const any = command.length === 0 ? ['true'] : command;
-  const spec = taskSpec(any, { ...others, ...image }, { env: {}, inputs: [], stdin: false });
+  const spec = taskSpec(
+    any,
+    { ...options, ...(file && { image: file.name }) },
+    { env, inputs, stdin: options.stdin === true },
+  );
   const found = await cli.request('POST /tasks/plan', spec);
   if (cli.quiet) return cli.out.write(found.node === null ? '' : `${found.node}\n`);
   const where = found.node === null ? 'would be queued' : `would run on ${found.node}`;
   await showVerdicts(cli, found, `${where}: ${found.summary}`);
+  await showPolicyVerdicts(cli, found.nodes);
 }
 
 async function showVerdicts(
@@ -141,7 +183,9 @@ async function showVerdicts(
     await cli.out.write(`${printable(summary)}\n`);
     if (cli.quiet || explanation.nodes.length === 0) return;
   }
-  await cli.showList({ id: ({ node }) => node, columns: verdictColumns }, explanation.nodes, '');
+  const hasPreference = explanation.nodes.some(({ preference }) => preference !== undefined);
+  const columns = verdictColumns.toSpliced(2, 0, ...(hasPreference ? preferenceColumns : []));
+  await cli.showList({ id: ({ node }) => node, columns }, explanation.nodes, '');
 }
 
 interface CancelOptions {

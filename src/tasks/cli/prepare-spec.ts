@@ -1,12 +1,19 @@
 /** Builds a task spec from command-line options, and uploads its input files. */
 import { existsSync, statSync } from 'node:fs';
-import { basename, posix } from 'node:path';
+import { posix } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { readFileArgument } from '../../cli/prompt.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { collectInputs, splitInput, uploadInputs } from './inputs.ts';
 import { printStatus } from './notices.ts';
-import { localFlags, parseVariables, type RunOptions, taskEnvironment, taskSpec } from './spec.ts';
+import {
+  imageFile,
+  localFlags,
+  parseVariables,
+  type RunOptions,
+  taskEnvironment,
+  taskSpec,
+} from './spec.ts';
 
 /** Builds the task spec from the flags and uploads its inputs. */
 export async function prepareSpec(
@@ -61,13 +68,6 @@ function localProgram(
 
 export function isFile(path: string): boolean {
   return statSync(path, { throwIfNoEntry: false })?.isFile() ?? false;
-}
-
-/** An image file is uploaded as an input: `../images/site.tar` becomes `./site.tar`. */
-function imageFile(image = ''): { readonly name: string; readonly input: string } | undefined {
-  if (!/^\.{0,2}\//.test(image)) return undefined;
-  const name = basename(image);
-  return { name: `./${name}`, input: `${image}:${name}` };
 }
 
 export async function readEnvironment(

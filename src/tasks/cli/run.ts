@@ -10,6 +10,7 @@ import { sendStdin, stdinSource, TaskFollower, takesStdin } from './follow-task.
 import {
   endNotice,
   forgottenFiles,
+  printPolicyWarnings,
   printStatus,
   shellHint,
   signalExitCode,
@@ -58,6 +59,7 @@ export async function run(
   const following = options.detach ? undefined : new TaskFollower(cli, client, attach);
   const task = await client.submitTask(spec, submitOptions(options));
   const transfer = stdin ? sendStdin(client, task.id, process.stdin) : undefined;
+  await printPolicyWarnings(cli, task);
   if (!following) {
     await printId(cli, task);
     if (options.tty)

@@ -225,6 +225,15 @@ export function portsOf(
   });
 }
 
+/** An image file is uploaded as an input: `../images/site.tar` becomes `./site.tar`. */
+export function imageFile(
+  image = '',
+): { readonly name: string; readonly input: string } | undefined {
+  if (!/^\.{0,2}\//.test(image)) return undefined;
+  const name = basename(image);
+  return { name: `./${name}`, input: `${image}:${name}` };
+}
+
 /** Maps the flags to spec fields. The server validates the values. */
 export function taskSpec(
   command: readonly string[],

@@ -1,6 +1,7 @@
 /**
  * Handler for `muster submit`, and the parser for task files in JSON, JSON Lines, YAML and TOML.
  */
+
 import type { Command } from 'commander';
 import { parse as parseToml, TomlError } from 'smol-toml';
 import type { Cli } from '../../cli/cli.ts';
@@ -13,6 +14,7 @@ import { suggestionFor } from '../../lib/suggestions.ts';
 import { taskLimits } from '../limits.ts';
 import { topologicalOrder } from '../model/scheduler/dependencies.ts';
 import { TaskSpec } from '../model/spec.ts';
+import { printPolicyWarnings } from './notices.ts';
 import { prepareSpec } from './prepare-spec.ts';
 import {
   defineInputs,
@@ -43,13 +45,14 @@ export async function submitTasks(
   const bar = showProgress(cli, 'submitting', specs.length, String);
   const ids: string[] = [];
   const idOf = new Map<string, string>();
+  const warnings = new Set<string>();
   try {
     for (const batch of batches(order.map((at) => specs[at] ?? { command: [] }))) {
       // An idempotency key identifies one request, so each batch needs its own.
       const options = key === undefined ? {} : { idempotencyKey: `${key}/${ids.length}` };
       const submitted = await client.submitTasks(
         batch.map((spec) => withIds(spec, idOf)),
-        options,
+        { ...options, onPolicyWarning: (warning) => void warnings.add(warning) },
       );
       ids.push(...submitted);
       for (const [at, { name }] of batch.entries()) if (name) idOf.set(name, submitted[at] ?? name);
@@ -59,6 +62,7 @@ export async function submitTasks(
     throw ids.length === 0 ? error : partlySubmitted(error, ids.length, specs.length);
   } finally {
     await bar.end();
+    await printPolicyWarnings(cli, { policy_warnings: [...warnings] });
     const placed = ids.map((id, at) => ({ id, place: order[at] ?? 0 }));
     const inFile = placed.toSorted((a, b) => a.place - b.place);
     await printIds(

@@ -141,6 +141,7 @@ export const taskView = viewOf<TaskView>('id', {
   is_owner: [],
   spec: [],
   attempts: [],
+  policy_warnings: [],
 });
 
 export const attemptColumns = columnsOf<AttemptView>({

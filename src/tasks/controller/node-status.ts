@@ -49,6 +49,7 @@ export function nodeStatus(
     lastSeenAt: live?.lastContactWallMs ?? null,
     joinedAt: record.joinedAt,
     labels: record.labels ?? {},
+    price: record.price ?? null,
   };
 }
 

@@ -29,6 +29,7 @@ import { CommitLoop, type Turn } from '../../platform/store/controller/commit-lo
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
 import { priorityOf } from '../model/placement/demand.ts';
 import { type Explanation, impossibleTask } from '../model/placement/explanation.ts';
+import { type ClusterPolicy, PolicyRejection } from '../model/placement/task-policy.ts';
 import { trustNeedOf } from '../model/placement/trust.ts';
 import {
   type AttemptRecord,
@@ -220,8 +221,8 @@ export class Queue {
   }
 
   /**
-   * Submits the tasks atomically and resolves once they are durable. Rejects with UNSATISFIABLE,
-   * RESOURCE_EXHAUSTED (too many active tasks) or STORAGE_FULL.
+   * Submits the tasks atomically and resolves once they are durable. Rejects with PERMISSION_DENIED
+   * (policy), UNSATISFIABLE, RESOURCE_EXHAUSTED (too many active tasks) or STORAGE_FULL.
    * @param ids Unused ids for the tasks. Generated if omitted.
    */
   async submit(
@@ -509,8 +510,58 @@ export class Queue {
     this.#input({ type: 'limits', limits: granted });
   }
 
-  /** Throws UNSATISFIABLE if no node could ever run a task with this spec. */
+  /** Replaces the cluster's policies. Null means that there are none. */
+  setPolicy(policy: ClusterPolicy | null): void {
+    this.#isFleetChanged = true;
+    this.#input({ type: 'policy', policy });
+  }
+
+  /** Records the round-trip time of a node's control link, or null for a ping that was lost. */
+  recordPing(nodeId: string, roundTripMs: number | null): void {
+    this.#input({ type: 'ping', nodeId, roundTripMs });
+  }
+
+  /**
+   * Like `checkSatisfiable`, but throws only if a policy is involved. Use it when work that was accepted
+   * earlier is started again.
+   */
+  checkPolicies(spec: TaskSpec, owner: string): void {
+    if (!this.#dispatcher.hasPolicy) return;
+    this.#checkAdmitted(spec, owner);
+    if (spec.queue_if_unsatisfiable) return;
+    const refusal = this.#dispatcher.explainUnsatisfiable(spec, owner);
+    const isByPolicy = refusal?.nodes.some(({ rules }) =>
+      rules.some(({ rule, pass }) => rule === 'policy' && !pass),
+    );
+    if (refusal && isByPolicy) throw impossibleTask(refusal, spec.requirements?.node);
+  }
+
+  #checkAdmitted(spec: TaskSpec, owner: string): void {
+    const rejection = this.#policyFor(spec, owner)?.rejection;
+    if (rejection) throw new PolicyRejection(rejection);
+  }
+
+  /** Returns the `policy_warnings` field of the response to a submission, if there are warnings. */
+  policyWarnings(specs: readonly TaskSpec[], owner: string): { policy_warnings?: string[] } {
+    const all = specs.flatMap((spec) => this.#policyFor(spec, owner)?.warnings ?? []);
+    return all.length === 0 ? {} : { policy_warnings: [...new Set(all)] };
+  }
+
+  /** The number of unfinished tasks that an enforced `admit` rule rejects. */
+  countRejectedByPolicy(): number {
+    return this.#dispatcher.countRejectedByPolicy();
+  }
+
+  #policyFor(spec: TaskSpec, owner: string) {
+    return this.#dispatcher.hasPolicy ? this.#dispatcher.demandFor(spec, owner).policy : null;
+  }
+
+  /**
+   * Throws PERMISSION_DENIED if an enforced `admit` rule rejects a task with this spec, or UNSATISFIABLE
+   * if no node could ever run it.
+   */
   checkSatisfiable(spec: TaskSpec, owner: string): void {
+    this.#checkAdmitted(spec, owner);
     if (spec.queue_if_unsatisfiable) return;
     const refusal = this.#dispatcher.explainUnsatisfiable(spec, owner);
     if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
@@ -540,7 +591,8 @@ export class Queue {
     this.#compensateForStall(moment);
     this.#dispatcher.handle(moment, input);
     const news = this.#dispatcher.takeNodeChanges();
-    const isMeasured = input.type === 'message' && isMeasurement(input.message);
+    const isMeasured =
+      input.type === 'ping' || (input.type === 'message' && isMeasurement(input.message));
     if (news.length > 0 || !isMeasured) this.#fleetVersion += 1;
     // A registration counts as a change, because it can change the node's gateway port. The service
     // routes contain that port, so they must be rebuilt.

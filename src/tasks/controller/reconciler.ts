@@ -11,7 +11,15 @@ import type { Moment } from '../model/timing.ts';
 /** The read-only methods of the dispatcher. */
 export type DispatcherView = Pick<
   Dispatcher,
-  'activeTasks' | 'membersOf' | 'node' | 'nodes' | 'task' | 'explain' | 'plan' | 'nodesFor'
+  | 'activeTasks'
+  | 'membersOf'
+  | 'node'
+  | 'nodes'
+  | 'task'
+  | 'explain'
+  | 'plan'
+  | 'nodesFor'
+  | 'demandFor'
 >;
 
 /** A task that a reconciler creates. */

@@ -96,7 +96,12 @@ export class TaskOperations {
     await this.check(spec);
     const [task] = await this.#submit(caller, [spec], key);
     if (task === undefined) throw new Error('the queue returned no task for a submission');
-    return this.view(task);
+    return { ...this.view(task), ...this.policyWarnings(caller, [spec]) };
+  }
+
+  /** Returns the `policy_warnings` field for specs that the caller has submitted. */
+  policyWarnings({ principal }: AuthenticatedCaller, specs: readonly TaskSpec[]) {
+    return this.#deps.queue.policyWarnings(specs, principal.actor);
   }
 
   /** Submits the tasks atomically, and returns their ids in the order of the specs. */

@@ -15,7 +15,7 @@ import {
   uploadBody,
 } from '../../platform/http/route-schema.ts';
 import { streamingRoutes } from '../../platform/http/streams.ts';
-import { Spec, Task, taskFilter } from '../api/tasks.ts';
+import { PolicyWarnings, Spec, Task, taskFilter } from '../api/tasks.ts';
 import type { FileOperations } from '../controller/files.ts';
 import type { LiveTaskOperations } from '../controller/live-tasks.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
@@ -82,7 +82,10 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
         ),
         headers: SubmitHeaders,
         body: Batch,
-        response: jsonResponses(201, Type.Object({ ids: Type.Array(Type.String()) })),
+        response: jsonResponses(
+          201,
+          Type.Object({ ids: Type.Array(Type.String()), policy_warnings: PolicyWarnings }),
+        ),
       },
     },
     async (request, reply) => {
@@ -93,7 +96,8 @@ export function taskRoutes(app: App, tasks: TaskOperations): void {
         body.tasks,
         headers['idempotency-key'],
       );
-      return success(request, { ids });
+      const warnings = tasks.policyWarnings(authenticatedCaller(caller), body.tasks);
+      return success(request, { ids, ...warnings });
     },
   );
   retryRoute(app, tasks);

@@ -9,7 +9,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { Spec } from '../api/tasks.ts';
+import { PolicyWarnings, Spec } from '../api/tasks.ts';
 import { missedRuns, overlaps } from './model/schedule.ts';
 
 const Cron = Type.String({
@@ -44,6 +44,7 @@ export const Schedule = namedObject('Schedule', {
   owner: Type.String(),
   command: Texts,
   created_at: Time,
+  policy_warnings: PolicyWarnings,
 });
 export type ScheduleView = Wire<typeof Schedule>;
 

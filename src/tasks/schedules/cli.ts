@@ -4,7 +4,7 @@ import { type Cli, listing } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { printStatus } from '../cli/notices.ts';
+import { printPolicyWarnings, printStatus } from '../cli/notices.ts';
 import type { RunOptions } from '../cli/spec.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import type { ScheduleView } from './api.ts';
@@ -19,6 +19,7 @@ export async function createSchedule(cli: Cli, spec: TaskSpec, options: RunOptio
   const { every: cron = '', zone = localZone(), overlap, missed } = options;
   const timing = { cron, zone, ...(overlap && { overlap }), ...(missed && { missed }) };
   const schedule = await cli.request('POST /schedules', { spec, ...timing });
+  await printPolicyWarnings(cli, schedule);
   if (cli.format === 'table') await cli.out.write(`${schedule.id}\n`);
   else await cli.showOne(scheduleView, schedule);
   const next = schedule.next_at === null ? 'never' : localTime(schedule.next_at, schedule.zone);
@@ -94,6 +95,7 @@ const scheduleView = viewOf<ScheduleView>('id', {
   skipped: [],
   owner: [],
   created_at: [],
+  policy_warnings: [],
 });
 
 export const listSchedules = listing(

@@ -35,7 +35,7 @@ export function scheduleOperations(deps: {
   readonly schedules: Schedules;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
-  readonly queue: Pick<Queue, 'checkSatisfiable' | 'checkCapacity' | 'flush'>;
+  readonly queue: Pick<Queue, 'checkPolicies' | 'checkSatisfiable' | 'checkCapacity' | 'flush'>;
 }): Operations<typeof scheduleEndpoints, Call> {
   const { schedules, tasks, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
@@ -53,6 +53,7 @@ export function scheduleOperations(deps: {
     const schedule = findForUpdate(caller, id);
     if (!isPaused) tasks.checkPrivilegedAccess(caller, schedule.spec);
     if (!isPaused) tasks.checkLinks(caller, schedule.spec);
+    if (!isPaused) queue.checkPolicies(schedule.spec, schedule.owner);
     return view(await schedules.save({ ...schedule, isPaused }, commit));
   };
   return {
@@ -75,7 +76,8 @@ export function scheduleOperations(deps: {
       checkOwnerQuota('schedules', schedules.all, caller.principal.actor, taskLimits.schedulesMax);
       const state = { overlap, missed, isPaused: false };
       const definition = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };
-      return view(await schedules.add(definition, commit));
+      const added = await schedules.add(definition, commit);
+      return { ...view(added), ...tasks.policyWarnings(caller, [spec]) };
     },
     pause: ({ id }, call) => pause(id, true, call),
     resume: ({ id }, call) => pause(id, false, call),
@@ -83,6 +85,7 @@ export function scheduleOperations(deps: {
       const schedule = findForUpdate(caller, id);
       tasks.checkPrivilegedAccess(caller, schedule.spec);
       tasks.checkLinks(caller, schedule.spec);
+      queue.checkPolicies(schedule.spec, schedule.owner);
       queue.checkCapacity(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);
       // Wait until the scheduler has created the task, so that the response contains its id.

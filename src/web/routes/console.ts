@@ -19,6 +19,7 @@ const consolePaths = [
   '/terminal',
   '/events',
   '/alerts',
+  '/policies',
   '/members',
   '/settings',
   '/trust',

@@ -5,12 +5,16 @@
  * On a busy machine, a leader can lose its lease at any time. The tests therefore retry requests,
  * and record recovery times without asserting them.
  */
+
 import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { after, describe, type TestContext, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { toMusterError } from '../../../src/lib/errors.ts';
 import { Random } from '../../../src/lib/testing/random.ts';
 import { testDiskSkipReason } from '../../../src/platform/store/testing/disk.ts';
+import { rule } from '../../../src/policy/testing/policies.ts';
 import { postgresSkipReason, startPostgres, type TestPostgres } from '../../support/postgres.ts';
 import { seed } from '../../support/soak.ts';
 import { until } from '../../support/until.ts';
@@ -68,6 +72,7 @@ export function describeMachineLossOnEtcd({
       cutMajority(cluster));
     test(`the cluster recovers when all machines return with new addresses (MUSTER_TEST_SEED=${seed})`, () =>
       moveAllMachines(cluster));
+    test('a policy from before the failovers is still enforced', () => checkPolicy(cluster));
     test('afterwards, the CA can be replaced and a new machine joins', () =>
       regenerateAndJoin(cluster));
   });
@@ -98,6 +103,7 @@ export function describeMachineLossOnPostgres({
       cutLeaders(cluster, powerCuts, context));
     test('a frozen leader commits nothing, and an exclusive task keeps running', () =>
       freezeLeader(cluster, freezeMs));
+    test('a policy from before the failovers is still enforced', () => checkPolicy(cluster));
     test('afterwards, the CA can be replaced and a new machine joins', () =>
       regenerateAndJoin(cluster));
   });
@@ -109,6 +115,9 @@ async function startCluster(bed: TestBed, options: StartOptions): Promise<Cluste
   await untilSuccess(one, 'nodes', 'local-role', 'worker', 'admin');
   await untilSuccess(one, 'controllers', 'add', 'two', 'three');
   const traces = await bed.sharedDirectory('traces');
+  const policy = join(bed.directory, 'policy.toml');
+  await writeFile(policy, rule('admit', 'task.name != "forbidden"'));
+  await one.expect('policy', 'apply', policy);
   return { bed, controllers: [one, two, three], worker, options, traces };
 }
 
@@ -361,4 +370,11 @@ function assertNoOverlap(witness: Witness): void {
 
 function seconds(ms: number): string {
   return `${(ms / 1000).toFixed(1)} s`;
+}
+
+async function checkPolicy({ worker }: Cluster): Promise<void> {
+  await until('the leader rejects the task', async () => {
+    const { stderr } = await worker.muster(['run', '--name', 'forbidden', '--', 'true']);
+    return stderr.includes('rejected by policy');
+  });
 }

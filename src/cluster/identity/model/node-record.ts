@@ -46,6 +46,8 @@ export interface NodeRecord {
   readonly isUntrusted?: boolean;
   /** User-assigned labels. Absent if there are none. */
   readonly labels?: Readonly<Record<string, string>>;
+  /** Set by an admin for policies, in a unit of the admin's choice. Absent if there is none. */
+  readonly price?: number | undefined;
 }
 
 /** The cluster in the store (collection `settings`, id `cluster`). */

@@ -40,6 +40,7 @@ export function testNode(name: string, usage: number): NodeView {
     last_seen_at: null,
     joined_at: '',
     labels: {},
+    price: null,
     nic_mbps: null,
     nic_max_mbps: null,
     clock_drift_s: null,

@@ -182,6 +182,16 @@ export async function labelNode(cli: Cli, [name = '', ...labels]: Arguments): Pr
   await showChanged(cli, node);
 }
 
+export async function setPrice(cli: Cli, [id = '', text = '']: Arguments): Promise<void> {
+  if (!/^(none|\d+(\.\d*)?|\.\d+)$/.test(text)) {
+    throw new MusterError('INVALID_ARGUMENT', `invalid price: ${text.slice(0, 64)}`, {
+      suggestion: 'use a number such as 0.35, or none to remove the price',
+    });
+  }
+  const price = text !== 'none' && { price: Number(text) };
+  await cli.showOne(nodeView, await cli.request('POST /nodes/:id/price', { id, ...price }));
+}
+
 /** Shows the updated node as a single table row, or in full for other formats. */
 async function showChanged(cli: Cli, node: NodeView): Promise<void> {
   if (cli.format === 'table') return await cli.showList(nodeListView, [node], '');

@@ -58,6 +58,11 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster nodes label nas ssd=', 'an empty value removes the label'],
   ]).remoteAction(run(async () => (await actions()).labelNode));
 
+  leaf(nodes, 'price <node> <price>', 'set or remove the price of a node, for use in policies', [
+    ['muster nodes price rig 0.35', 'any unit, such as cost per hour; policies read node.price'],
+    ['muster nodes price rig none', 'remove the price'],
+  ]).remoteAction(run(async () => (await actions()).setPrice));
+
   leaf(nodes, 'rename <node> <name>', 'rename a node', [
     ['muster nodes rename n2 rig', 'running tasks are not affected'],
   ]).remoteAction(run(async () => (await actions()).renameNode));

@@ -116,6 +116,7 @@ const nodeFields: Fields<NodeView> = {
         .map(([label, value]) => `${label}=${value}`)
         .join(','),
   },
+  price: {},
   last_seen_at: { as: timeAndAge },
   joined_at: { as: timeAndAge },
   // Hide these fields, because `machineView` shows them in more detail from the node's own report.

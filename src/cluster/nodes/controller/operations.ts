@@ -122,6 +122,11 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       await enrolment.updateNode(id, change, commit);
       return nodeView(find(id));
     },
+    async setPrice({ id: nameOrId, price }, { commit }) {
+      const { id } = find(nameOrId);
+      await enrolment.updateNode(id, () => ({ price }), commit);
+      return nodeView(find(id));
+    },
     async rename({ id: nameOrId, name }, { commit }) {
       const { id, isUntrusted } = find(nameOrId);
       const configuredName = isUntrusted
@@ -350,5 +355,6 @@ export function nodeView(node: NodeStatus): NodeView {
     last_seen_at: isoTimeOrNull(node.lastSeenAt),
     joined_at: isoTime(node.joinedAt),
     labels: node.labels,
+    price: node.price,
   };
 }

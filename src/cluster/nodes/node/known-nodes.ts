@@ -152,6 +152,7 @@ const unknown: DeviceView = {
   last_seen_at: null,
   joined_at: isoTime(0),
   labels: {},
+  price: null,
   gpus: [],
 };
 

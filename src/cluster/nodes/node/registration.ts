@@ -7,7 +7,7 @@ import { hostNetworkRuleOf } from '../../../drivers/network/model/network-mode.t
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/version.ts';
 import { type Config, listOf, textOf, timingOf } from '../../../platform/config/model/config.ts';
-import { gatewayAuthFeature } from '../../../platform/link/model/core-messages.ts';
+import { gatewayAuthFeature, pingFeature } from '../../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
@@ -74,6 +74,7 @@ export function registration(
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
       ),
       gatewayAuthFeature,
+      pingFeature,
     ],
     isolation_levels: [...runs.isolationLevels],
     policy: runs.policy,

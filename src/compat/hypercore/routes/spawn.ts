@@ -20,6 +20,7 @@ import { requireSameOriginForAnyMethod } from '../../../platform/http/browser-se
 import { type ErrorSender, errorHandler } from '../../../platform/http/error-handler.ts';
 import type { RouteContext } from '../../../platform/http/route-context.ts';
 import { requestAbortSignal } from '../../../platform/http/streams.ts';
+import type { Policies, PolicyStatus } from '../../../policy/controller/policies.ts';
 import type { ServiceView } from '../../../services/api.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
@@ -61,7 +62,11 @@ type SpawnRequest = Static<typeof SpawnRequest>;
 const WorkloadRequest = Type.Object({ id: Type.String({ maxLength: 128 }) }, closed);
 
 interface WorkloadDeps {
-  readonly operations: { readonly logs: LogOperations; readonly endpoints: ControllerEndpoints };
+  readonly operations: {
+    readonly logs: LogOperations;
+    readonly endpoints: ControllerEndpoints;
+    readonly policies: Pick<Policies, 'statusOn'>;
+  };
   readonly clock: Clock;
 }
 
@@ -120,7 +125,8 @@ class Workloads {
     const on = (node: string | null) =>
       workloads.filter((one) => one.node === node).map(({ workload }) => workload);
     const states = (await this.#nodes()).map(({ name, view: node }) => {
-      return { node, workloads: on(name) };
+      const policy = this.#deps.operations.policies.statusOn(node.id);
+      return { node, workloads: on(name), ...(policy && { policy: policyContextOf(policy) }) };
     });
     const waiting = on(null);
     return {
@@ -244,6 +250,15 @@ function placementsOf({ name: id, spec, tasks = [], url }: ServiceView) {
   return [...new Set(nodes)].map((node) => ({ node, workload }));
 }
 
+function policyContextOf({ names, rules, isEnforced, isNodeExcluded }: PolicyStatus) {
+  const level = isEnforced ? 'ENFORCE' : 'PERMISSIVE';
+  return {
+    policy_id: names.join(','),
+    tags: rules,
+    enforcement_level: isNodeExcluded ? 'DENY' : level,
+  };
+}
+
 function portOf(url: string | null): number {
   return Number(/:(\d+)$/.exec(url ?? '')?.[1] ?? 443);
 }
@@ -298,8 +313,9 @@ type Deps = WorkloadDeps & { readonly stopping: AbortSignal };
 export function addHypercoreRoutes(
   { app, endpoints, clock, stopping }: RouteContext,
   logs: LogOperations,
+  policies: Pick<Policies, 'statusOn'>,
 ): void {
-  const deps = { operations: { endpoints, logs }, clock, stopping };
+  const deps = { operations: { endpoints, logs, policies }, clock, stopping };
   app.register(async (scope: App) => httpRoutes(scope, deps));
   for (const one of rpcs) app.register(async (scope: App) => grpcRoute(scope, one, deps));
 }

@@ -47,6 +47,7 @@ function machine(name: string): NodeStatus {
     lastSeenAt: null,
     joinedAt: 0,
     labels: {},
+    price: null,
   };
 }
 

@@ -91,6 +91,9 @@ export const coreMessages = defineMessages({
     },
   },
 
+  /** Measures the round-trip time. Sent only to nodes that report `pingFeature`. */
+  ping_request: { data: {}, response: Type.Object({}) },
+
   ack: {
     data: {
       original_message_id: text(128),
@@ -115,3 +118,5 @@ export const coreMessages = defineMessages({
 
 /** An entry of `features` in `register`: the node's gateway enforces the sign-in of services. */
 export const gatewayAuthFeature = 'gateway_auth';
+/** An entry of `features` in `register`: the node responds to `ping_request`. */
+export const pingFeature = 'ping';

@@ -154,6 +154,7 @@ test('every message type with required fields rejects empty data', () => {
     'attempt_list_request',
     'upgrade_request',
     'upgrade_status_request',
+    'ping_request',
   ];
   for (const type of Object.keys(linkMessages)) {
     if (withoutRequiredFields.includes(type)) continue;

@@ -14,7 +14,14 @@ export const acceptedFromUntrusted: ReadonlySet<MessageType> = new Set([
 
 /** Not listed: custom certificates, and requests for the node's images and access log. */
 export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
-  ...(['ack', 'error', 'cluster_info', 'metrics_request', 'lending_request'] as const),
+  ...([
+    'ack',
+    'error',
+    'ping_request',
+    'cluster_info',
+    'metrics_request',
+    'lending_request',
+  ] as const),
   ...([
     'task_assign',
     'task_cancel',

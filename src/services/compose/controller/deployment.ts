@@ -1,4 +1,5 @@
 /** Plans the deployment of a Compose project against the current state of the cluster. */
+
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
@@ -18,6 +19,7 @@ import {
   checkOwnerQuota,
 } from '../../../platform/store/controller/collection.ts';
 import { parseNodeSelector } from '../../../tasks/model/placement/selector.ts';
+import { PolicyRejection } from '../../../tasks/model/placement/task-policy.ts';
 import type { TaskSpec } from '../../../tasks/model/spec.ts';
 import { mountedVolumesOf, volumesOf, writesToShare } from '../../../tasks/model/storage-spec.ts';
 import type { ProjectBatch } from '../../controller/operations.ts';
@@ -207,7 +209,7 @@ export class Deployment {
   }
 
   #place(): Placement {
-    const { services, volumes, queue, ownerOf } = this.#deps;
+    const { services, volumes, queue } = this.#deps;
     const { project, drafts, volumeKeys, externalVolumes } = this.#scope;
     const { node: selector, build_contexts: contexts = {}, allow_untrusted } = this.#request;
     const selectorProblem = selector === undefined ? null : parseNodeSelector(selector).problem;
@@ -225,7 +227,7 @@ export class Deployment {
     const known = services.findProject(project.name);
     return placeProject(this.#scope, {
       nodes: nodes.filter(({ online }) => online),
-      owner: ownerOf(this.#caller.principal.actor),
+      demandFor: (spec) => queue.dispatcher.demandFor(spec, this.#caller.principal.actor),
       currentNodeId: known?.nodeId ?? null,
       isTied:
         selector === undefined &&
@@ -294,7 +296,7 @@ export class Deployment {
     )
       throw error;
     const { code, message, details, suggestion } = error;
-    if (code !== 'PERMISSION_DENIED')
+    if (code !== 'PERMISSION_DENIED' || error instanceof PolicyRejection)
       return at.problem([message, details, suggestion].filter(Boolean).join('; '));
     const role = /admin role|role admin/.test(`${message} ${details}`) ? 'admin' : 'operator';
     const permission = this.#roleGrant(

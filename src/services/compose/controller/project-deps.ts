@@ -3,7 +3,6 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import type { FileOperations } from '../../../tasks/controller/files.ts';
 import type { DispatcherView } from '../../../tasks/controller/reconciler.ts';
 import type { TaskOperations } from '../../../tasks/controller/tasks.ts';
-import type { OwnerOf } from '../../../tasks/model/scheduler/active-task.ts';
 import type { ServiceOperations } from '../../controller/operations.ts';
 import type { Services } from '../../controller/services.ts';
 import type { Secrets } from '../../secrets/controller.ts';
@@ -18,5 +17,4 @@ export interface ProjectDeps {
   readonly tasks: TaskOperations;
   readonly files: Pick<FileOperations, 'storeBlob'>;
   readonly queue: { readonly dispatcher: DispatcherView };
-  readonly ownerOf: OwnerOf;
 }

@@ -3,7 +3,7 @@ import { hostPathOf, isInside, missingShare } from '../../../cluster/lending/mod
 import { consentCommand } from '../../../drivers/container/model/privileges.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import type { Candidate } from '../../../tasks/model/placement/candidate.ts';
-import { demandOf, type TaskOwner } from '../../../tasks/model/placement/demand.ts';
+import type { Demand } from '../../../tasks/model/placement/demand.ts';
 import { freeMemory, rules } from '../../../tasks/model/placement/rules.ts';
 import type { TaskSpec } from '../../../tasks/model/spec.ts';
 import { hostMountsOf } from '../../../tasks/model/storage-spec.ts';
@@ -22,7 +22,8 @@ export interface Permission {
 export interface Cluster {
   /** The nodes that are online. */
   readonly nodes: readonly Candidate[];
-  readonly owner: TaskOwner;
+  /** What placement checks for a service of the project’s owner. */
+  demandFor(spec: TaskSpec): Demand;
   /** The node on which the project runs now. */
   readonly currentNodeId: string | null;
   /** The colocated services must stay on the current node, which has their data. */
@@ -64,7 +65,10 @@ function evaluate(
   const { shares = {} } = node;
   const permissions: Permission[] = [];
   const obstacles: { readonly draft: Draft; readonly text: string }[] = [];
+  const warnings: typeof obstacles = [];
   const reserved = { milliCpus: 0, memoryBytes: 0, gpus: 0 };
+  let preference = 0;
+  let isHeld = false;
   const services = drafts.map((draft) => {
     const completed = completeSpec(draft, scope, { ...cluster.surroundings, sharedAs });
     const adjusted = cluster.adjust(completed.spec);
@@ -73,7 +77,9 @@ function evaluate(
       where === ''
         ? adjusted
         : { ...adjusted, requirements: { ...adjusted.requirements, node: where } };
-    const demand = demandOf(spec, null, cluster.owner);
+    const demand = cluster.demandFor(spec);
+    preference += demand.policy?.preference(node) ?? 0;
+    isHeld ||= Boolean(demand.policy?.refusal(node));
     const grant = (reason: string, command: string) =>
       permissions.push({
         reason: `${draft.key} ${reason}`,
@@ -100,6 +106,7 @@ function evaluate(
         obstacles.push({ draft, text: 'build needs Docker or Podman on the node' });
       } else obstacles.push({ draft, text: rule.describe(node, demand) });
     }
+    for (const text of demand.policy?.warnings ?? []) warnings.push({ draft, text });
     if (draft.replicas === 0) return { ...completed, spec };
     reserved.milliCpus += demand.resources.milliCpus;
     reserved.memoryBytes += demand.resources.memoryBytes;
@@ -127,11 +134,13 @@ function evaluate(
     obstacles.length,
     Number(node.draining || node.closedReason !== null),
     Number(node.id !== cluster.currentNodeId),
+    Number(isHeld),
     permissions.length,
+    -preference,
     -directMounts,
     -freeMemory(node),
   ];
-  return { node, services, permissions, obstacles, costs };
+  return { node, services, permissions, obstacles, warnings, costs };
 }
 
 function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector?: string) {
@@ -147,6 +156,7 @@ function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector
       `no node can run the service. On the closest match, ${chosen?.node.name}: ${text}`,
     );
   }
+  for (const { draft, text } of chosen?.warnings ?? []) draft.at.note(`policy warning: ${text}`);
   for (const service of chosen?.services ?? []) service.report();
   return chosen;
 }

@@ -1,4 +1,5 @@
 /** Handlers for job arrays: `muster map`, `run --array`, `run --each` and `muster groups`. */
+
 import type { InputOf } from '../../../api.ts';
 import { type Cli, commandName, listing, showing } from '../../../cli/cli.ts';
 import type { Tone } from '../../../cli/output.ts';
@@ -10,7 +11,7 @@ import { commandText, shellWords } from '../../../lib/command-text.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { collectInputs, type Input, uploadInputs } from '../../cli/inputs.ts';
-import { printStatus } from '../../cli/notices.ts';
+import { printPolicyWarnings, printStatus } from '../../cli/notices.ts';
 import { fetchHint, prepareDirectory } from '../../cli/outputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
@@ -167,6 +168,7 @@ async function submit(
     ...(options.failFast && { fail_fast: true }),
     ...(options.idempotencyKey !== undefined && { idempotency_key: options.idempotencyKey }),
   });
+  await printPolicyWarnings(cli, group);
   if (detach) {
     if (cli.format === 'table') await cli.out.write(`${group.id}\n`);
     else await cli.showOne(groupView, group);
@@ -328,6 +330,7 @@ const groupView = viewOf<GroupView>('id', {
   ended_at: { as: timeAndAge },
   outputs_keyed_by: [],
   is_owner: [],
+  policy_warnings: [],
 });
 
 export const showGroup = showing(groupView, (cli, id) => cli.request('GET /groups/:id', { id }));

@@ -40,7 +40,7 @@ export interface GroupOperationsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly blobs: Pick<Blobs, 'get'>;
-  readonly queue: Pick<Queue, 'checkSatisfiable' | 'watch'> & {
+  readonly queue: Pick<Queue, 'checkPolicies' | 'checkSatisfiable' | 'watch'> & {
     readonly dispatcher: DispatcherView;
   };
 }
@@ -82,7 +82,8 @@ export class GroupOperations {
       const existing = groups.all.find((one) => one.key === key && one.owner === actor);
       if (key !== null && existing !== undefined) return this.#view(existing);
       const group = await this.#newRecord(caller, submission);
-      return this.#view(await groups.add(group, commit));
+      const warnings = this.#deps.tasks.policyWarnings(caller, [group.spec]);
+      return { ...this.#view(await groups.add(group, commit)), ...warnings };
     },
     wait: async ({ id, timeout_ms: timeoutMs }, { abortSignal }) => {
       const group = this.#find(id);
@@ -125,6 +126,7 @@ export class GroupOperations {
       const isLeft = endedAt !== null && next < group.count;
       if (failed + cancelled === 0 && !isLeft) throw nothingFailed(group);
       this.#deps.tasks.checkSpecAccess(caller, group.spec, group);
+      this.#deps.queue.checkPolicies(group.spec, group.owner);
       const retried = { ...group, cancelReason: null, repeats: group.repeats + 1 };
       await this.#deps.groups.save(retried, commit);
       return this.#view(this.#find(id));
@@ -171,7 +173,8 @@ export class GroupOperations {
     };
     await this.#check({ ...group, id: '' });
     tasks.checkSpecAccess(caller, spec);
-    if (!submission.each_node) queue.checkSatisfiable(spec, group.owner);
+    if (submission.each_node) queue.checkPolicies(spec, group.owner);
+    else queue.checkSatisfiable(spec, group.owner);
     return group;
   }
 

@@ -1,6 +1,8 @@
 /** The view of a node that placement uses, and arithmetic on resources. */
 
+import type { SystemMetrics } from '../../../cluster/inventory/model/schemas.ts';
 import type { Shares } from '../../../cluster/lending/model/shares.ts';
+import type { NodeObservations } from '../../../cluster/nodes/model/observations.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import type { NodeGpus } from './node-gpus.ts';
 import type { Resources } from './resources.ts';
@@ -61,6 +63,16 @@ export interface Candidate {
    * unhealthy.
    */
   readonly wasLastAttemptLost: boolean;
+  /** The price that an admin has set, if any. */
+  readonly price?: number | undefined;
+  /** The latest measurements that the node has reported. */
+  readonly metrics?: SystemMetrics;
+  readonly observations?: Pick<NodeObservations, 'link' | 'reliability'>;
+  /**
+   * Increases whenever a property that policies read may have changed, other than `attemptCount`.
+   * Results are cached until then. If absent, they are not cached.
+   */
+  readonly revision?: number;
 }
 
 export const noResources: Resources = { milliCpus: 0, memoryBytes: 0 };

@@ -17,6 +17,7 @@ import { type ContainerDemand, containerDemandOf } from './container-demand.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
 import { defaultMemoryBytes, type GpuDemand, type Resources } from './resources.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
+import type { TaskPolicy } from './task-policy.ts';
 import { type TrustNeed, trustNeedOf } from './trust.ts';
 
 /** Default CPU reservation of a task. */
@@ -59,6 +60,8 @@ export interface Demand extends PolicyDemand {
   readonly container: ContainerDemand | null;
   /** Null if the task may run on an untrusted node. */
   readonly trustNeed: TrustNeed | null;
+  /** Null if the cluster has no policy. */
+  readonly policy: TaskPolicy | null;
 }
 
 const systemPorts = 1024;
@@ -127,6 +130,7 @@ export function demandOf(
   spec: TaskSpec,
   group: string | null = null,
   { account, role } = unknownOwner,
+  policy: TaskPolicy | null = null,
 ): Demand {
   const { node = null } = spec.requirements ?? {};
   const where = node === null ? null : parseNodeSelector(node);
@@ -156,6 +160,7 @@ export function demandOf(
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
     container: containerDemandOf(spec),
     trustNeed: trustNeedOf(spec),
+    policy,
   };
 }
 
@@ -229,6 +234,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.network && Object.values(demand.network).join(),
     demand.container && Object.values(demand.container).join(),
     demand.trustNeed,
+    demand.policy?.key,
     demand.platform,
     demand.architecture,
     ...tags,

@@ -3,6 +3,7 @@
 import { MusterError } from '../../../lib/errors.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { selectorFieldNames } from './selector.ts';
+import type { PolicyVerdict } from './task-policy.ts';
 
 /** The result of one rule for one node. */
 export interface RuleVerdict {
@@ -19,6 +20,10 @@ export interface NodeVerdict {
   readonly rules: readonly RuleVerdict[];
   /** Lower is better. Present only if the task fits. */
   readonly score?: number;
+  /** The result of each policy rule. Absent if the cluster has no policy. */
+  readonly policy?: readonly PolicyVerdict[];
+  /** The sum of the enforced `prefer` rules, if they exist and can be evaluated. Higher is better. */
+  readonly preference?: number;
 }
 
 /**

@@ -90,6 +90,11 @@ export class NodeGpus {
     return this.#gpus.length === 0 ? test(null) : this.#gpus.some(test);
   }
 
+  /** The GPUs that tasks can use. */
+  get all(): readonly LentGpu[] {
+    return this.#gpus;
+  }
+
   /** Number of GPUs that tasks can use. */
   get count(): number {
     return this.#gpus.length;

@@ -212,7 +212,9 @@ test('an explanation lists every rule for every node and has a summary', () => {
       ['name-c', false, undefined],
     ],
   );
-  assert.ok(fits.nodes.every((each) => each.rules.length === rules.length));
+  // The policy rules are listed only if the cluster has a policy.
+  const listed = rules.filter(({ name }) => !name.startsWith('policy'));
+  assert.ok(fits.nodes.every((each) => each.rules.length === listed.length));
   const full = explain(nodes, demand({ resources: { cpus: 5 } }));
   assert.match(full.summary, /^name-a, name-b, name-c: needs 5 CPUs, /);
   const [size] = full.nodes[0]?.rules.filter(({ pass }) => !pass) ?? [];

@@ -28,7 +28,7 @@ const coldCacheCost = 0.5;
  * `coldCacheCost` if the node lacks one of the task's caches.
  */
 export function costOf(node: Candidate, demand: Demand): number {
-  const { capacity, reserved, gpus, wasLastAttemptLost } = node;
+  const { capacity, reserved, gpus } = node;
   const { resources } = demand;
   const share = (used: number, total: number) => (total > 0 ? used / total : 0);
   const load = Math.max(
@@ -36,33 +36,59 @@ export function costOf(node: Candidate, demand: Demand): number {
     share(reserved.memoryBytes + resources.memoryBytes, capacity.memoryBytes),
     gpus.count === 0 ? 0 : share(gpus.heldCount + (demand.gpus?.count ?? 0), gpus.count),
   );
-  const others = demand.group === null ? 0 : (node.groups?.get(demand.group) ?? 0);
   const isCold = demand.caches.length > 0 && demand.caches.some((name) => !node.caches?.has(name));
-  return (
-    (demand.isPacked ? 1 - load : load) +
-    others +
-    Number(wasLastAttemptLost) +
-    (isCold ? coldCacheCost : 0)
-  );
+  return (demand.isPacked ? 1 - load : load) + riskOf(node, demand) + (isCold ? coldCacheCost : 0);
+}
+
+/** The penalties in `costOf` that protect the availability of work. */
+function riskOf({ groups, wasLastAttemptLost }: Candidate, { group }: Demand): number {
+  return (group === null ? 0 : (groups?.get(group) ?? 0)) + Number(wasLastAttemptLost);
 }
 
 /**
- * Returns the lowest-cost node that admits the task, or null if none does. Ties go to the node with
+ * How well a node suits a task. The fields are compared in this order, so a policy's preference
+ * outweighs load, but never puts all replicas of a service on one node.
+ */
+export interface Rank {
+  /** 0 unless a policy has a preference. Lower is better. */
+  risk: number;
+  /** Higher is better. */
+  preference: number;
+  cost: number;
+}
+
+/** Updates `rank` in place, because rankings call this for every placement. */
+export function setRank(rank: Rank, node: Candidate, demand: Demand): Rank {
+  rank.cost = costOf(node, demand);
+  if (demand.policy?.hasPreference) {
+    rank.risk = riskOf(node, demand);
+    rank.preference = demand.policy.preference(node);
+  }
+  return rank;
+}
+
+/** Negative if `a` is better, and 0 for a tie. */
+export function compareRanks(a: Rank, b: Rank): number {
+  // Two preferences of -Infinity give NaN, which `||` treats as a tie.
+  return a.risk - b.risk || b.preference - a.preference || a.cost - b.cost;
+}
+
+/**
+ * Returns the best-ranked node that admits the task, or null if none does. Ties go to the node with
  * fewer attempts, then to the first in the list.
  */
 export function place<Node extends Candidate>(nodes: Iterable<Node>, demand: Demand): Node | null {
-  let best: Node | null = null;
-  let least = { cost: Number.POSITIVE_INFINITY, attemptCount: Number.POSITIVE_INFINITY };
+  let best: { readonly node: Node; readonly rank: Rank } | null = null;
   for (const node of nodes) {
     if (firstFailedRule(node, demand) !== null) continue;
-    const cost = costOf(node, demand);
-    const { attemptCount } = node;
-    const isBetter = cost === least.cost ? attemptCount < least.attemptCount : cost < least.cost;
-    if (!isBetter) continue;
-    best = node;
-    least = { cost, attemptCount };
+    const rank = setRank({ risk: 0, preference: 0, cost: 0 }, node, demand);
+    const order: number =
+      best === null
+        ? -1
+        : compareRanks(rank, best.rank) || node.attemptCount - best.node.attemptCount;
+    if (order < 0) best = { node, rank };
   }
-  return best;
+  return best?.node ?? null;
 }
 
 /** Whether any of the nodes could run the task if it were online, empty and not draining. */
@@ -85,10 +111,17 @@ export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation
   const verdicts: NodeVerdict[] = [];
   for (const node of nodes) {
     const fits = firstFailedRule(node, demand) === null;
+    const { policy } = demand;
+    const preference = policy?.hasPreference ? policy.preference(node) : Number.NaN;
+    const shown = (node.hasRegistered === false ? unregisteredNodeRules : rules).filter(
+      ({ name }) => policy !== null || !name.startsWith('policy'),
+    );
     verdicts.push({
       node: node.name,
       fits,
-      rules: (node.hasRegistered === false ? unregisteredNodeRules : rules).map((rule) => ({
+      ...(policy && { policy: policy.verdicts(node) }),
+      ...(Number.isFinite(preference) && { preference }),
+      rules: shown.map((rule) => ({
         rule: rule.name,
         pass: rule.passes(node, demand),
         detail: rule.describe(node, demand),

@@ -5,7 +5,7 @@
 import { Heap } from '../../../lib/heap.ts';
 import type { Candidate } from './candidate.ts';
 import { anywhereKey, type Demand } from './demand.ts';
-import { costOf, firstFailedRule } from './place.ts';
+import { compareRanks, firstFailedRule, type Rank, setRank } from './place.ts';
 import { hasCpus, rules } from './rules.ts';
 
 /**
@@ -47,7 +47,7 @@ interface Change<Node> {
   worsened: number;
 }
 
-interface Ranked<Node> {
+interface Ranked<Node> extends Rank {
   /** The node's latest change at the time when it was ranked. */
   readonly change: Change<Node>;
   /**
@@ -55,7 +55,6 @@ interface Ranked<Node> {
    * more tasks since then, and its cost must be recomputed.
    */
   worsened: number;
-  cost: number;
   /** Tie-breaker for equal costs: fewer attempts first, then the node that was added first. */
   tie: number;
 }
@@ -164,15 +163,18 @@ export class Rankings<Node extends RankedNode> {
     return this.#first(kind.own, mayUse) ?? null;
   }
 
+  /** Discards all rankings. Each is rebuilt when it is next needed. */
+  clear(): void {
+    this.#rankings.clear();
+    this.#kinds = new WeakMap();
+    this.#rankedCount = 0;
+    this.#isAnyPacked = false;
+  }
+
   #rankingOf(key: string, demandOf: () => Demand): Ranking<Node> {
     const cached = this.#rankings.get(key);
     if (cached) return cached;
-    if (this.#rankedCount + this.#rankings.size >= rankedMax) {
-      this.#rankings.clear();
-      this.#kinds = new WeakMap();
-      this.#rankedCount = 0;
-      this.#isAnyPacked = false;
-    }
+    if (this.#rankedCount + this.#rankings.size >= rankedMax) this.clear();
     const ranking = newRanking<Node>(demandOf());
     this.#rankings.set(key, ranking);
     this.#isAnyPacked ||= ranking.demand.isPacked;
@@ -184,7 +186,7 @@ export class Rankings<Node extends RankedNode> {
       const change = this.#changes[at];
       if (change === undefined || change.number <= ranking.changeNumber) break;
       if (!change.isLast || !admits(change.node, ranking.demand)) continue;
-      const ranked = { change, worsened: 0, cost: 0, tie: 0 };
+      const ranked = { change, worsened: 0, risk: 0, preference: 0, cost: 0, tie: 0 };
       rescore(ranked, ranking.demand);
       ranking.nodes.push(ranked);
     }
@@ -243,12 +245,12 @@ export function admits(node: RankedNode, demand: Demand, among = rules): boolean
 function rescore(ranked: Ranked<RankedNode>, demand: Demand): void {
   const { node, joinOrder, worsened } = ranked.change;
   ranked.worsened = worsened;
-  ranked.cost = costOf(node, demand);
+  setRank(ranked, node, demand);
   ranked.tie = node.attemptCount * 2 ** 32 + joinOrder;
 }
 
 function isBefore(a: Ranked<unknown>, b: Ranked<unknown>): boolean {
-  return a.cost === b.cost ? a.tie < b.tie : a.cost < b.cost;
+  return (compareRanks(a, b) || a.tie - b.tie) < 0;
 }
 
 function anywhere(demand: Demand): Demand {

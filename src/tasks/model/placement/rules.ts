@@ -208,6 +208,22 @@ export const rules: readonly Rule[] = [
     },
   },
   {
+    name: 'policy',
+    isPermanent: true,
+    passes: (node, { policy }) => !policy?.permanentRefusal(node),
+    describe: (node, { policy }) =>
+      policy?.permanentRefusal(node) ?? 'no policy rule excludes the node permanently',
+  },
+  {
+    // Every attempt of every task passes this rule, however the task was created. Checks at submission
+    // only report a violation earlier.
+    name: 'policy now',
+    isPermanent: false,
+    passes: (node, { policy }) => !(policy?.rejection ?? policy?.refusal(node)),
+    describe: (node, { policy }) =>
+      policy?.rejection ?? policy?.refusal(node) ?? 'the policies allow the task on this node',
+  },
+  {
     name: 'online',
     isPermanent: false,
     passes: (node) => node.online,
@@ -285,5 +301,5 @@ export const rules: readonly Rule[] = [
 
 /** The rules that can be evaluated for a node that has not registered yet. */
 export const unregisteredNodeRules = rules.filter(
-  ({ name }) => name === 'node' || name === 'trust' || name === 'online',
+  ({ name }) => name === 'node' || name === 'trust' || name === 'policy' || name === 'online',
 );

@@ -2,6 +2,7 @@
 
 import type { Readiness } from '../outcome.ts';
 import { type Demand, demandKey, demandOf, type TaskOwner } from '../placement/demand.ts';
+import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { reportsReadiness } from '../port-spec.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
@@ -70,6 +71,7 @@ export class ActiveTask implements ReadyTask {
     isStored: boolean,
     order = 0,
     owner = separateOwner(record.owner),
+    policy: ClusterPolicy | null = null,
   ) {
     this.record = record;
     this.order = order;
@@ -80,10 +82,25 @@ export class ActiveTask implements ReadyTask {
     const { placement } = record.spec;
     const isApart = placement === undefined ? group?.index === undefined : placement === 'spread';
     const apart = isApart ? group?.id : null;
-    this.demand = demandOf(record.spec, apart, owner);
+    this.demand = demandOf(
+      record.spec,
+      apart,
+      owner,
+      policy?.forTask(record.spec, record.owner, owner.role),
+    );
     this.demandKey = demandKey(this.demand, record.priority);
     this.slotCount = slotsOf(record.spec);
     this.isStored = isStored;
+  }
+
+  /** Evaluates a new policy for the task. The caller must rebuild the ready queue. */
+  setPolicy(policy: ClusterPolicy | null): void {
+    const { spec, owner, priority } = this.record;
+    this.demand = {
+      ...this.demand,
+      policy: policy?.forTask(spec, owner, this.demand.role) ?? null,
+    };
+    this.demandKey = demandKey(this.demand, priority);
   }
 
   get id(): string {

@@ -12,6 +12,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { Heap } from '../../../lib/heap.ts';
 import { taskLimits } from '../../limits.ts';
 import { type AttemptOutcome, describeExit, type Readiness, withoutTails } from '../outcome.ts';
+import type { ClusterPolicy } from '../placement/task-policy.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import { canTransition, isTerminal, type TaskState } from '../states.ts';
@@ -58,7 +59,8 @@ export class ActiveTasks {
   readonly #outbox: Outbox;
   readonly #tasks = new Map<string, ActiveTask>();
   readonly #slotsByOwner = new Map<string, number>();
-  readonly #ready = new ReadyQueue<ActiveTask>();
+  #ready = new ReadyQueue<ActiveTask>();
+  #policy: ClusterPolicy | null = null;
   readonly #delayed = new DelayedTasks();
   readonly #dependents = new Dependents();
   readonly #groups = new Map<string, Set<ActiveTask>>();
@@ -109,6 +111,20 @@ export class ActiveTasks {
   /** Monotonic time at which the next delayed task is due, or Infinity if there is none. */
   get nextMs(): number {
     return this.#delayed.nextMs;
+  }
+
+  get policy(): ClusterPolicy | null {
+    return this.#policy;
+  }
+
+  /** Applies a policy to all unfinished and future tasks. Attempts that have been assigned continue. */
+  setPolicy(policy: ClusterPolicy | null): void {
+    this.#policy = policy;
+    this.#ready = new ReadyQueue();
+    for (const task of this.#tasks.values()) {
+      task.setPolicy(policy);
+      if (task.isReady) this.#ready.push(task);
+    }
   }
 
   /** Adds a task that was loaded from the store. */
@@ -180,7 +196,13 @@ export class ActiveTasks {
   }
 
   #make(record: TaskRecord, isStored: boolean): ActiveTask {
-    const task = new ActiveTask(record, isStored, this.#count++, this.#ownerOf(record.owner));
+    const task = new ActiveTask(
+      record,
+      isStored,
+      this.#count++,
+      this.#ownerOf(record.owner),
+      this.#policy,
+    );
     this.#add(task);
     return task;
   }

@@ -22,6 +22,7 @@ import type { AttemptOutcome } from '../outcome.ts';
 import { type Demand, demandOf } from '../placement/demand.ts';
 import type { Explanation } from '../placement/explanation.ts';
 import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
+import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { isTrustedFor } from '../placement/trust.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
 import { isAdoptable, type TaskRecord } from '../records.ts';
@@ -100,6 +101,10 @@ export type DispatcherInput =
   | { readonly type: 'volumes' }
   /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
   | { readonly type: 'limits'; readonly limits: ReadonlyMap<string, AccountLimits> }
+  /** Replaces the cluster's policies. Null means that there are none. */
+  | { readonly type: 'policy'; readonly policy: ClusterPolicy | null }
+  /** The result of a ping on a node's control link. Null means that it was not acknowledged. */
+  | { readonly type: 'ping'; readonly nodeId: string; readonly roundTripMs: number | null }
   /** The controller stalled for `ms` and received nothing. Pass this before any other input. */
   | { readonly type: 'stalled'; readonly ms: number }
   /** The result of looking up a possible orphan in the store. See orphans.ts. */
@@ -226,12 +231,28 @@ export class Dispatcher {
     return this.#fleet.get(nodeId);
   }
 
+  /** Returns what placement would check for a task with this spec and owner, including the policies. */
+  demandFor(spec: TaskSpec, owner: string): Demand {
+    const known = this.#ownerOf(owner);
+    return demandOf(spec, null, known, this.#tasks.policy?.forTask(spec, owner, known.role));
+  }
+
+  countRejectedByPolicy(): number {
+    return this.#tasks
+      .values()
+      .reduce((sum, { demand }) => sum + (demand.policy?.rejection ? 1 : 0), 0);
+  }
+
+  get hasPolicy(): boolean {
+    return this.#tasks.policy !== null;
+  }
+
   /**
    * Explains why no node could ever run the spec. Returns null if one could, or if a node that has
    * not registered yet might.
    */
   explainUnsatisfiable(spec: TaskSpec, owner: string): Explanation | null {
-    const demand = demandOf(spec, null, this.#ownerOf(owner));
+    const demand = this.demandFor(spec, owner);
     if (couldEverFit(this.#fleet.values(), demand)) return null;
     const nodes = [...this.#fleet.values()];
     // For a node that has not registered yet, only its names, labels and trust are known. Assume
@@ -240,6 +261,7 @@ export class Dispatcher {
       (node) =>
         !node.hasRegistered &&
         isTrustedFor(node, spec) &&
+        !demand.policy?.permanentRefusal(node) &&
         demand.where?.missing(node, false) === undefined,
     );
     return mayYetFit ? null : explain(nodes, demand);
@@ -248,7 +270,7 @@ export class Dispatcher {
   /** Returns the online nodes that could run the spec if they were empty. */
   nodesFor(spec: TaskSpec, owner: string): readonly Readonly<FleetNode>[] {
     const online = [...this.#fleet.values()].filter((node) => node.online && !node.removed);
-    return nodesFor(online, demandOf(spec, null, this.#ownerOf(owner)));
+    return nodesFor(online, this.demandFor(spec, owner));
   }
 
   /** Explains why a task waits or would wait. `task` has no id if it has not been submitted. */
@@ -265,7 +287,10 @@ export class Dispatcher {
       taskOf: (id: string) => this.#tasks.get(id),
       wallMs,
     };
-    return whyWaiting(context, demandOf(spec, null, owner), task.id);
+    const demand = this.demandFor(spec, task.owner ?? '');
+    // An unfinished task is placed with the role that its owner had when it was created.
+    const { policy } = this.#tasks.get(task.id ?? '')?.demand ?? demand;
+    return whyWaiting(context, { ...demand, policy }, task.id);
   }
 
   /**
@@ -281,7 +306,7 @@ export class Dispatcher {
     const open = [...this.#fleet.values()].filter((_, index) => found.nodes[index]?.fits);
     return {
       ...found,
-      node: place(open, demandOf(spec, null, this.#ownerOf(owner)))?.name ?? null,
+      node: place(open, this.demandFor(spec, owner))?.name ?? null,
     };
   }
 
@@ -320,6 +345,13 @@ export class Dispatcher {
         this.#shares.limits = input.limits;
         this.#isPlacementDue = true;
         return;
+      case 'policy':
+        this.#tasks.setPolicy(input.policy);
+        this.#fleet.setPolicy(input.policy);
+        this.#isPlacementDue = true;
+        return;
+      case 'ping':
+        return this.#recordPing(input.nodeId, input.roundTripMs);
       case 'orphan_checked':
       case 'orphans_described':
       case 'stop_orphan':
@@ -330,6 +362,13 @@ export class Dispatcher {
       case 'tick':
         return this.#tick(at);
     }
+  }
+
+  #recordPing(nodeId: string, roundTripMs: number | null): void {
+    const node = this.#fleet.get(nodeId);
+    if (!node) return;
+    node.observations.recordPing(roundTripMs);
+    this.#fleet.measured(node);
   }
 
   /** Returns the node state changes since the last call. */
@@ -428,6 +467,7 @@ export class Dispatcher {
   }
 
   #assign(at: Moment, task: ActiveTask, node: FleetNode): void {
+    task.demand.policy?.onAssigned(task.id, node);
     this.#tasks.assigned(at, task, node.id);
     // After a restore, the node may be running this very attempt already.
     node.orphans.delete(task.ref);
@@ -626,6 +666,8 @@ export class Dispatcher {
       case 'heartbeat': {
         const wasOnline = node.online;
         if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
+        node.observations.decay(at.nowMs);
+        this.#fleet.measured(node);
         if (message.data.status === 'stopping') node.stopping = true;
         this.#fleet.markSeen(at, node);
         this.#afterContact(at, node, wasOnline);
@@ -633,7 +675,7 @@ export class Dispatcher {
       }
       case 'metrics':
         if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
-        return;
+        return this.#fleet.measured(node);
       case 'lending':
         this.#fleet.lend(at, node, message.data);
         return this.#updatePauseReasons(node);
@@ -729,6 +771,8 @@ export class Dispatcher {
   ): void {
     const ran = this.#fleet.get(task.record.nodeId ?? '');
     if (ran) this.#free(ran, task);
+    ran?.observations.recordAttempt(state === 'lost');
+    if (ran && state === 'lost') this.#fleet.measured(ran);
     const fall = state === 'lost' ? ran?.suspectedCrashBy(task.id) : null;
     task.suspectedCrashes = fall ? [...task.suspectedCrashes, fall] : [];
     this.#tasks.endAttempt(at, task, state, reason, outcome);

@@ -16,6 +16,7 @@ import {
   type NodeState,
   nextChangeMs,
 } from '../../../cluster/nodes/model/liveness.ts';
+import { NodeObservations } from '../../../cluster/nodes/model/observations.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { taskLimits } from '../../limits.ts';
@@ -81,6 +82,7 @@ export interface NodeStatus {
   /** When the node joined the cluster, in wall-clock ms. */
   readonly joinedAt: number;
   readonly labels: Readonly<Record<string, string>>;
+  readonly price: number | null;
 }
 
 export interface NodeProfile {
@@ -135,6 +137,7 @@ export interface Member {
   readonly roles?: readonly string[];
   readonly labels?: Readonly<Record<string, string>>;
   readonly formerNames?: readonly string[];
+  readonly price?: number | undefined;
 }
 
 /**
@@ -162,6 +165,9 @@ export class FleetNode implements RankedNode, LivenessFacts {
   readonly id: string;
   name: string;
   labels: ReadonlySet<string> = new Set();
+  price: number | undefined;
+  readonly observations: NodeObservations;
+  revision = 0;
   #isOnline = false;
   draining: boolean;
   isUntrusted: boolean;
@@ -279,6 +285,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   ) {
     this.volumes = volumes;
     this.id = member.id;
+    this.price = member.price;
+    this.observations = new NodeObservations(nowMs);
     this.name = member.name;
     this.labels = labelsOf(member);
     this.draining = member.draining;
@@ -333,6 +341,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 
   admit(member: Member): void {
+    this.revision += 1;
+    this.price = member.price;
     this.name = member.name;
     this.labels = labelsOf(member);
     this.draining = member.draining;
@@ -354,6 +364,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.wasActiveAtClose = false;
     this.lostOnLink.clear();
     this.registration = data;
+    this.revision += 1;
     this.wasLastAttemptLost = false;
     const scale = Math.max(1, data.heartbeat_ms / timing.heartbeatMs);
     this.leaseMs = timing.leaseMs * scale;
@@ -380,6 +391,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
 
   lend(state: LendingState): void {
     this.lending = state;
+    this.revision += 1;
     this.capacity = {
       milliCpus: Math.floor(state.cpus * 1000),
       memoryBytes: state.memory_bytes,
@@ -425,6 +437,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     attempts = [],
   }: DataOf<'metrics'>): boolean {
     this.metrics = metrics;
+    this.revision += 1;
     this.diskFreeBytes = metrics.disk_free_bytes ?? this.diskFreeBytes;
     this.loads = attempts;
     this.#memoryUsedBytes = attempts.reduce((sum, { task_id: taskId, memory_bytes: bytes = 0 }) => {

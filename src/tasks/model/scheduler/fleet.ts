@@ -1,8 +1,10 @@
 /** The dispatcher's set of nodes, with their liveness, rankings and newly freed capacity. */
+
 import type { LendingState } from '../../../cluster/lending/model/rules.ts';
 import type { NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import type { Demand } from '../placement/demand.ts';
 import { admits, type RankedNode, Rankings } from '../placement/rankings.ts';
+import type { ClusterPolicy } from '../placement/task-policy.ts';
 import type { VolumeLocations } from '../placement/volume-locations.ts';
 import type { Moment, Timing } from '../timing.ts';
 import { FleetNode, type Member } from './fleet-node.ts';
@@ -22,6 +24,7 @@ export class Fleet {
   #nextSweepMs = Number.POSITIVE_INFINITY;
   /** Whether the total capacity has changed since the last `takeResized`. */
   #isResized = false;
+  #policy: ClusterPolicy | null = null;
 
   /** @param onNodeOnline Called when a node may accept work that it did not accept before. */
   constructor(timing: Timing, volumes: VolumeLocations, onNodeOnline: () => void) {
@@ -70,13 +73,29 @@ export class Fleet {
       this.#rankings.changed(node);
       this.openings.add(node);
     };
-    node.worsened = () => this.#rankings.worsened(node);
+    // A policy that reads the number of tasks may rank a fuller node higher.
+    node.worsened = () =>
+      this.#policy?.readsLoad ? this.#rankings.changed(node) : this.#rankings.worsened(node);
     node.resized = () => {
       this.#isResized = true;
     };
     node.changed();
     this.sweepBefore(node.leaseUntilMs);
     return node;
+  }
+
+  /** Discards the rankings that the previous policy produced. */
+  setPolicy(policy: ClusterPolicy | null): void {
+    this.#policy = policy;
+    this.#rankings.clear();
+  }
+
+  /** Reports that a node's measurements or observations have changed. */
+  measured(node: FleetNode): void {
+    node.revision += 1;
+    if (!this.#policy?.readsMeasurements) return;
+    node.changed();
+    this.#onNodeOnline();
   }
 
   /** When the next sweep is due, or Infinity if no deadline is pending. */

@@ -27,6 +27,8 @@ interface WaitContext {
 export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string): Explanation {
   const { nodes, reservation, reachedLimits } = context;
   const found = explain(nodes, demand);
+  const rejection = demand.policy?.rejection;
+  if (rejection) return { ...found, summary: `held by policy: ${rejection}` };
   if (reachedLimits !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimits);
   const verdicts = found.nodes.map((verdict, index) => {
     const node = nodes[index];
@@ -61,7 +63,12 @@ function explainAccountLimit(
   const rule: RuleVerdict = { rule: 'account', pass: false, detail };
   return {
     summary: `${detail}: this task starts when one of them ends (muster users limit)`,
-    nodes: nodes.map(({ node, rules }) => ({ node, fits: false, rules: [rule, ...rules] })),
+    nodes: nodes.map((one) => ({
+      node: one.node,
+      ...(one.policy && { policy: one.policy }),
+      fits: false,
+      rules: [rule, ...one.rules],
+    })),
   };
 }
 

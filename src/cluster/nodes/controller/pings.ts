@@ -1,0 +1,64 @@
+/** Measures the round-trip time of the control links. */
+
+import type { Clock } from '../../../lib/ports/clock.ts';
+import { pingFeature } from '../../../platform/link/model/core-messages.ts';
+import type { Queue } from '../../../tasks/controller/queue.ts';
+
+const intervalMs = 5000;
+
+/** Pings the connected nodes while it is enabled, and passes the results to the queue. */
+export class Pings {
+  readonly #queue: Pick<Queue, 'links' | 'dispatcher' | 'recordPing'>;
+  readonly #clock: Clock;
+  /** A node has at most one ping in flight. */
+  readonly #pending = new Map<string, Promise<void>>();
+  #cancelTimer: (() => void) | null = null;
+
+  constructor(queue: Pick<Queue, 'links' | 'dispatcher' | 'recordPing'>, clock: Clock) {
+    this.#queue = queue;
+    this.#clock = clock;
+  }
+
+  setEnabled(isEnabled: boolean): void {
+    if (isEnabled === (this.#cancelTimer !== null)) return;
+    this.#cancelTimer?.();
+    this.#cancelTimer = null;
+    if (isEnabled) this.#repeat();
+  }
+
+  /** Pings a node that has just registered, so that it need not wait for the next round. */
+  onRegister(nodeId: string): void {
+    if (this.#cancelTimer !== null) queueMicrotask(() => void this.#ping(nodeId));
+  }
+
+  /** Resolves when every connected node has responded or timed out. Never rejects. */
+  async pingAll(): Promise<void> {
+    await Promise.all(this.#queue.links.nodeIds.map((nodeId) => this.#ping(nodeId)));
+  }
+
+  #repeat(): void {
+    this.#cancelTimer = this.#clock.after(intervalMs, () => this.#repeat());
+    void this.pingAll();
+  }
+
+  #ping(nodeId: string): Promise<void> {
+    const pending =
+      this.#pending.get(nodeId) ??
+      this.#measure(nodeId).finally(() => this.#pending.delete(nodeId));
+    this.#pending.set(nodeId, pending);
+    return pending;
+  }
+
+  async #measure(nodeId: string): Promise<void> {
+    const { links, dispatcher } = this.#queue;
+    const session = links.get(nodeId);
+    if (!session || !dispatcher.node(nodeId)?.features.has(pingFeature)) return;
+    const sentMs = this.#clock.now();
+    const roundTripMs = await links.request(nodeId, 'ping_request', {}).then(
+      () => this.#clock.now() - sentMs,
+      () => null,
+    );
+    // A link that has closed, for example because the daemon restarted, has not lost the ping.
+    if (links.get(nodeId) === session) this.#queue.recordPing(nodeId, roundTripMs);
+  }
+}
