@@ -390,6 +390,8 @@ export class Services implements Reconciler {
     const projectNode = this.#homeOf(service);
     const dataNode = projectNode === null ? dataNodeOf(service, placedOn ?? undefined) : undefined;
     const isNewlyProven = steps.isSettled && !isProven && shape.replicas > 0;
+    // The idle timer runs only for a proven service, and no request may ever trigger another pass.
+    if (isNewlyProven && gatewaySettingsOf(service).idle_ms !== null) this.#again.set(id, 0);
     if (isNewlyProven || dataNode !== service.dataNode) {
       const { dataNode: _earlier, ...rest } = service;
       const proof = isNewlyProven && { isProven: true, provenAt: at.wallMs };
@@ -691,6 +693,9 @@ export function membersOf(
     const times = failures > 1 && !isReady ? `${failures} times in a row` : null;
     const node = record.nodeId === null ? undefined : tasks.node(record.nodeId);
     const isPlaced = record.state === 'assigned' || record.state === 'running';
+    const exits = times && `the replica exited ${times}`;
+    // The reason of a placed attempt describes its progress, not an exit.
+    const repetition = isPlaced && record.reason !== null ? exits : times;
     return {
       taskId: record.id,
       generation: record.group?.generation ?? 0,
@@ -702,8 +707,7 @@ export function membersOf(
       needsSubstitute: needsSubstitute(tasks, task),
       mustMove: isPlaced && node !== undefined && (node.draining || node.closedReason !== null),
       failures,
-      reason:
-        why && times ? `${why} (${times})` : (why ?? (times && `the replica exited ${times}`)),
+      reason: why && repetition ? `${why} (${repetition})` : (why ?? exits),
       slot: record.nodeId ?? pinOf(record.spec),
       ageMs: at.wallMs - record.createdAt,
     };
