@@ -101,6 +101,9 @@ describe('volume transfers and backups', () => {
     assert.equal((await stat(join(usb, 'restic', 'config'))).uid, 12_345);
     await volumes('restore', 'data', '--into', 'first', '--on', 'controller');
     assert.equal(listing(filesOf(controller, 'first')), expected);
+    await volumes('restore', 'data', '--into', 'beside');
+    assert.equal(listing(filesOf(nas, 'beside')), expected);
+    await volumes('remove', 'beside', '--yes');
 
     await volumes('backup', 'copy', '--to', 'nas');
     await volumes('remove', 'copy', '--yes');

@@ -1,6 +1,7 @@
 /** Handlers for the commands that transfer, back up and restore volumes. */
 import { createWriteStream } from 'node:fs';
-import { open, rename, rm } from 'node:fs/promises';
+import { access, constants, open, rename, rm } from 'node:fs/promises';
+import { dirname } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { setTimeout as delay } from 'node:timers/promises';
@@ -64,12 +65,19 @@ async function follow(cli: Cli, started: VolumeOperationView): Promise<void> {
   throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, { details: error });
 }
 
+const fileError = (action: 'read' | 'write', path: string) => (error: unknown) => {
+  throw new MusterError('INVALID_ARGUMENT', `cannot ${action} ${path}`, {
+    details: error instanceof Error ? error.message : String(error),
+  });
+};
+
 export async function exportVolume(cli: Cli, [name = '', path = '-']: Arguments): Promise<void> {
   if (path === '-' && cli.out.isTty) {
     throw new MusterError('INVALID_ARGUMENT', 'cannot write an archive to a terminal', {
       suggestion: `name a file: muster volumes export ${name} ${name}.tar`,
     });
   }
+  if (path !== '-') await access(dirname(path), constants.W_OK).catch(fileError('write', path));
   const archive: AsyncIterable<Buffer> = await (await cli.client()).exportVolume(name);
   // An interrupted export must not replace an earlier archive.
   const partial = `${path}.partial`;
@@ -94,14 +102,7 @@ export async function importVolume(
   [name = '', path = '-']: Arguments,
   flags: ReplaceFlags,
 ) {
-  const file =
-    path === '-'
-      ? undefined
-      : await open(path).catch((error: unknown) => {
-          throw new MusterError('INVALID_ARGUMENT', `cannot read ${path}`, {
-            details: errorText(error),
-          });
-        });
+  const file = path === '-' ? undefined : await open(path).catch(fileError('read', path));
   const archive = Readable.from(decompressed(file?.createReadStream() ?? process.stdin), {
     objectMode: false,
   });

@@ -1,12 +1,18 @@
 /** Command definitions for transferring, backing up and restoring volumes. */
 import { leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 
-const stop = ['--stop', 'stop the services that use the volume for the duration'] as const;
+const stop = [
+  '--stop',
+  'stop the services that use the volume, and start them again afterwards',
+] as const;
 const repository = '/DIRECTORY, NODE, NODE:/DIRECTORY or s3:URL';
 
 function withReplaceFlags(command: MusterCommand): MusterCommand {
   return command
-    .option('--on <node>', 'node for the volume (default: its current node, or the only worker)')
+    .option(
+      '--on <node>',
+      'node for the volume (default: that of the existing volume, or the only worker)',
+    )
     .option('--replace', 'overwrite the files of an existing volume')
     .option(...stop);
 }

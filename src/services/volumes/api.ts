@@ -66,7 +66,7 @@ const text = (description: string, maxLength = 4096) =>
   Type.String({ minLength: 1, maxLength, pattern: '^[^\\u0000]*$', description });
 const repository = text('`/DIRECTORY` on the volume’s node, `NODE`, `NODE:/DIRECTORY` or `s3:URL`');
 const stop = Type.Boolean({
-  description: 'stop the services that use the volume for the duration',
+  description: 'stop the services that use the volume, and start them again afterwards',
 });
 
 const repositoryOptions = optional({

@@ -89,7 +89,7 @@ export class VolumeBackups {
     });
   }
 
-  /** The settings whose volume exists, and has not been created again by another user. */
+  /** Backup settings whose volume exists and has not been recreated by another user. */
   #active() {
     return this.#records.all().flatMap(([name, record]) => {
       const volume = this.#deps.volumes.find(name);
@@ -445,7 +445,8 @@ export class VolumeBackups {
   async restore(caller: AuthenticatedCaller, request: RestoreRequest): Promise<Operation> {
     const { transfers, jobs, stopping, volumes } = this.#deps;
     const { id: original, into: name = original, snapshot: wanted = '' } = request;
-    const plan = () => transfers.planReplacement(caller, name, request);
+    const plan = () =>
+      transfers.planReplacement(caller, name, request, volumes.find(original)?.nodeId);
     const { nodeId } = plan();
     const source = this.#sourceOf(caller, request, volumes.find(original)?.nodeId ?? nodeId);
     const all = await this.#listSnapshots(original, source, nodeId);

@@ -195,7 +195,7 @@ export class VolumeTransfers {
       throw new MusterError('CONFLICT', `the volume ${name} is in use`, {
         details: `used by ${isReplica ? spec.name : `task ${id}`}`,
         suggestion: isReplica
-          ? 'pass --stop to stop the service for the duration'
+          ? 'pass --stop to stop the service, and start it again afterwards'
           : 'wait for that task, or cancel it',
       });
     }
@@ -251,11 +251,15 @@ export class VolumeTransfers {
     return { ...view, state: 'succeeded' };
   }
 
-  /** Checks a request to create or replace a volume, and returns the record that it will have. */
+  /**
+   * Checks a request to create or replace a volume, and returns the record that it will have.
+   * @param defaultNodeId The node of a new volume if the request names none.
+   */
   planReplacement(
     caller: AuthenticatedCaller,
     name: string,
     options: ReplaceOptions,
+    defaultNodeId?: string,
   ): VolumeRecord {
     const { volumes, queue, tasks, clock } = this.#deps;
     tasks.checkSpecAccess(caller, { command: [], volumes: [{ name, target: '/data' }] });
@@ -266,7 +270,8 @@ export class VolumeTransfers {
       });
     }
     this.checkStop(caller, name, options.stop);
-    const home = queue.nodes().find(({ id, state }) => id === known?.nodeId && state !== 'removed');
+    const homeId = known?.nodeId ?? defaultNodeId;
+    const home = queue.nodes().find(({ id, state }) => id === homeId && state !== 'removed');
     const nodeId = this.#destination(options.node ?? home?.id, known);
     // A service that names the volume has reserved it for its owner.
     const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
@@ -324,7 +329,7 @@ export class VolumeTransfers {
     if (volume.nodeId === source.nodeId)
       throw new MusterError('CONFLICT', `the volume ${name} is already on ${node}`);
     this.#assertOnline(source.nodeId);
-    this.#assertUsersCanFollow(volume);
+    this.#assertUsersCanFollow(volume, source.project?.name);
     const from = {
       nodeId: source.nodeId,
       job: { action: 'export', name, must_be_idle: true },
@@ -337,7 +342,7 @@ export class VolumeTransfers {
   }
 
   /** Throws CONFLICT if a running replica could not start on the volume's new node. */
-  #assertUsersCanFollow({ name, nodeId }: VolumeRecord): void {
+  #assertUsersCanFollow({ name, nodeId }: VolumeRecord, project: string | undefined): void {
     const { volumes, queue } = this.#deps;
     for (const id of volumes.locations.usersOf(name)) {
       const task = queue.dispatcher.task(id);
@@ -347,6 +352,11 @@ export class VolumeTransfers {
       const isLeftBehind = volumes.locations.findOnOtherNode(nodeId, others) !== undefined;
       const eligible = queue.dispatcher.nodesFor(spec, task.owner);
       if (!isLeftBehind && eligible.some((node) => node.id === nodeId)) continue;
+      if (project !== undefined) {
+        throw new MusterError('CONFLICT', `the volume ${name} cannot leave its running project`, {
+          suggestion: `run muster projects stop ${project}, move each of its volumes, and then run muster deploy -f again`,
+        });
+      }
       throw new MusterError('CONFLICT', `the service ${spec.name} could not run on the new node`, {
         details: isLeftBehind
           ? `it also uses ${others.join(', ')}`
