@@ -29,6 +29,12 @@ function helpCommand(program: Command, argv: readonly string[]): string {
   return `${resolveCommand(program, argv).path} --help`;
 }
 
+/** Muster's equivalents of Docker commands. */
+const dockerCommands = new Map([
+  ['compose', 'muster deploy -f compose.yaml'],
+  ['exec', 'muster attach'],
+]);
+
 function missingCommand(program: Command, argv: readonly string[]): MusterError {
   const { command } = resolveCommand(program, argv);
   const names = listedCommands(command).map((one) => one.name());
@@ -94,7 +100,9 @@ export function usageError(
   const replacement =
     word === ''
       ? undefined
-      : (replacementForLegacyCommand(word) ?? qualifySubcommand(program, word));
+      : (replacementForLegacyCommand(word) ??
+        dockerCommands.get(word) ??
+        qualifySubcommand(program, word));
   const suggested = replacement ?? /Did you mean (.*)\?/.exec(rest.join(' '))?.[1];
   const [message = '', ...details] = first.split(/(?<=\.) (?=[A-Z])/);
   const help = `see: ${helpCommand(program, argv)}`;

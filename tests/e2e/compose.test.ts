@@ -253,6 +253,24 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
     await controller.expect('projects', 'remove', 'notes', '--yes');
   });
 
+  test('an unused service sleeps, and a request waits until it listens again', async () => {
+    const server = `import http.server as s, socket, time
+socket.getfqdn = str
+time.sleep(1)
+s.test(s.SimpleHTTPRequestHandler, port=80)`;
+    const lazy = { command: ['python3', '-c', server], ports: ['8081:80'] };
+    await deployed('lazy', { services: { lazy } }, ['--idle', '5s']);
+    await until('the service sleeps', async () => (await show('lazy')).state === 'sleeping');
+    const resolve = ['--resolve', 'lazy.local:443:127.0.0.1'];
+    const { stdout } = await controller.machine.execute('curl', [
+      '-sk',
+      ...resolve,
+      'https://lazy.local',
+    ]);
+    assert.match(stdout, /Directory listing/);
+    await controller.expect('projects', 'remove', 'lazy', '--yes');
+  });
+
   test('an unhealthy service keeps running, and blocks its dependants', async () => {
     const db = {
       command: idle(),
@@ -270,6 +288,26 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
       tasks?.map(({ state, restarts }) => [state, restarts]),
     );
     assert.deepEqual(replicas, { db: [['running', 0]], app: [] });
+  });
+
+  test('a project moves to another node with its volumes', async () => {
+    const db = {
+      command: idle('echo started >>/data/log; wc -l /data/log'),
+      volumes: ['data:/data'],
+    };
+    const file = { services: { db }, volumes: { data: null } };
+    await controller.expect('nodes', 'drain', 'controller');
+    await deployed('diary', file);
+    await controller.expect('nodes', 'undrain', 'controller');
+    const move = ['volumes', 'move', 'diary_data', 'controller', '--stop'];
+    assert.match((await controller.muster(move)).stderr, /run muster projects stop diary/);
+    await controller.expect('projects', 'stop', 'diary');
+    await controller.expect(...move);
+    const { stderr } = await controller.muster(['projects', 'start', 'diary']);
+    assert.match(stderr, /runs on worker, but its volume diary_data is on controller/);
+    assert.match(await deployed('diary', file), /diary on controller[^]*diary-db +update/);
+    await untilLogged('diary', /2 \/data\/log/);
+    await controller.expect('projects', 'remove', 'diary', '--yes', '--volumes');
   });
 
   test('a project without local data fails over as a whole, in dependency order', async () => {

@@ -124,7 +124,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
       suggestion: 'specify a command: muster run --image IMAGE -- COMMAND',
     });
   }
-  // A starting runner kills all processes that its uid can signal, which includes the holders.
+  // At startup, the runner kills every process that its uid can signal, including namespace holders.
   await runner.ready;
   const rootId = hasHostRoot ? 0 : rootIdOf(uid);
   await prepareDirectory(directory, rootId);

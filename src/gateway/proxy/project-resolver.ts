@@ -14,7 +14,7 @@ import { gatewayLimits } from '../limits.ts';
 import { dnsFraming, FrameReader } from '../model/frames.ts';
 import { readQuery, responseCodes, responseTo } from '../model/project-dns.ts';
 
-/** As in Docker. It is below the five seconds after which the C library repeats a query. */
+/** Docker's timeout, which is shorter than the five seconds after which the C library repeats a query. */
 const nameserverTimeoutMs = 4000;
 const connectionsMax = 16;
 const connectionIdleMs = 10_000;

@@ -19,7 +19,11 @@ import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { AccessLogEntryView, ServiceView } from '../api.ts';
-import { type ComposeOptions, rejectComposeFlags } from '../compose/cli/commands.ts';
+import {
+  type ComposeOptions,
+  rejectComposeFlags,
+  rejectFileAsName,
+} from '../compose/cli/commands.ts';
 import { withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady } from './deployment.ts';
@@ -51,6 +55,7 @@ export async function deploy(
     const names = [name, ...command].filter((one) => one !== '');
     return await deployCompose(cli, options.file, names, options);
   }
+  if (command.length === 0 && options.image === undefined) rejectFileAsName(name);
   rejectComposeFlags(options);
   requireCommand(command, options);
   const spec = await serviceSpec(cli, command, options);

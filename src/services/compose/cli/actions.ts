@@ -1,6 +1,7 @@
 /** Handlers for `muster projects`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../../cli/cli.ts';
+import { withInterruptCleanup } from '../../../cli/environment.ts';
 import { confirm } from '../../../cli/prompt.ts';
 import { ago, columnsOf, columnsWithin, viewOf } from '../../../cli/render/column.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
@@ -83,11 +84,30 @@ function outcomeOf(service: ServiceView, deployedVersion: number): string | null
  * Waits until the services are ready or one of them has failed, and prints the project.
  * @returns The exit status.
  */
-export async function showUntilReady(
+export function showUntilReady(
   cli: Cli,
   client: MusterClient,
   first: ProjectView,
   keys = first.services.map(({ key }) => key),
+): Promise<number> {
+  return withInterruptCleanup(cli.remoteCaller, async (signal) => {
+    try {
+      return await pollUntilReady(cli, client, first, keys, signal);
+    } finally {
+      if (signal.aborted)
+        await cli.note(
+          `muster: stopped waiting, but the services are still starting; see muster projects show ${first.name}`,
+        );
+    }
+  });
+}
+
+async function pollUntilReady(
+  cli: Cli,
+  client: MusterClient,
+  first: ProjectView,
+  keys: readonly string[],
+  signal: AbortSignal,
 ): Promise<number> {
   const versions = new Map(first.services.map(({ key, service }) => [key, service.version]));
   const printed = new Map<string, string>();
@@ -122,7 +142,7 @@ export async function showUntilReady(
       if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
       return problems.length === 0 ? 0 : 1;
     }
-    await delay(pollMs);
+    await delay(pollMs, undefined, { signal });
   }
 }
 
@@ -152,7 +172,7 @@ export async function removeProject(
   if (!yes && !(await confirm(cli, question, true))) return 1;
   await cli.showOne(projectView, await deleteProject(client, id, withData));
   if (!withData && data !== null)
-    await cli.note(`The volumes remain. To delete one, run: muster volumes remove NAME`);
+    await cli.note('muster: the volumes remain; to delete one, run: muster volumes remove NAME');
   return 0;
 }
 

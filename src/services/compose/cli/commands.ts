@@ -57,6 +57,14 @@ export function rejectComposeFlags(options: ComposeOptions): void {
   });
 }
 
+/** Rejects `muster deploy compose.yaml`, which would otherwise fail because it has no command. */
+export function rejectFileAsName(name: string): void {
+  if (name !== '' && name !== '.' && !/\.ya?ml$/.test(name)) return;
+  throw new MusterError('INVALID_ARGUMENT', 'expected a service name, or a Compose file after -f', {
+    suggestion: `run muster deploy -f ${name || 'compose.yaml'}, or muster deploy NAME -- COMMAND`,
+  });
+}
+
 export function defineProjects(program: MusterCommand, run: Run): void {
   const projects = group(program, 'projects', 'manage Compose projects');
   const actions = () => import('./actions.ts');

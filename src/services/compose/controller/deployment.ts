@@ -269,7 +269,7 @@ export class Deployment {
       return reasons.length === 0 ? [] : `${draft.key} (${reasons.join(', ')})`;
     });
     if (uses.length === 0) return [];
-    const reason = `power over the host is requested by ${uses.join(', ')}`;
+    const reason = `privileged access to the node is needed by ${uses.join(', ')}`;
     const flag = { reason, node: null, command: allowPrivilegedCommand };
     const isAdmin = hasRole(this.#caller.principal.role, 'admin');
     return [
@@ -458,12 +458,15 @@ export class Deployment {
         ? { ...same[0], reason: [...new Set(same.map(({ reason }) => reason))].join('; ') }
         : [],
     );
+    const currentNodeId = services.findProject(this.#project.name)?.nodeId;
     const planned = this.#placement.services.map(({ draft, spec, isColocated }) => {
       const { key, name, replicas } = draft;
       const [known, next] = [services.find(name), records.find((record) => record.name === name)];
       const before = known ? gatewaySettingsOf(known) : defaultGatewaySettings;
       const gateway = next ? gatewaySettingsOf(next) : { ...before, ...draft.options };
+      const isMoved = isColocated && this.#placement.node?.id !== currentNodeId;
       const isKept =
+        !isMoved &&
         next?.generation === known?.generation &&
         next?.replicas === known?.replicas &&
         isDeepStrictEqual(gateway, before);

@@ -2,10 +2,12 @@
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { hasRole } from '../../../accounts/model/roles.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
+import { MusterError } from '../../../lib/errors.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
+import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
 import type { ServiceRecord, ServiceState } from '../../model/service.ts';
 import type { projects as endpoints, ProjectView } from '../api.ts';
 import type { ProjectRecord } from '../model/project.ts';
@@ -54,6 +56,7 @@ export class ProjectOperations {
     start: ({ id }, call) =>
       this.#change(id, call, (service) => {
         this.#deps.operations.checkStart(call.caller, service);
+        this.#checkVolumesAreLocal(this.#find(id), service);
         return { ...service, isStopped: false, exits: [] };
       }),
     remove: async ({ id }, { caller, commit }) => {
@@ -87,6 +90,22 @@ export class ProjectOperations {
     const project = this.#findAuthorised(caller, id);
     await services.saveProject(id, project, { saved: services.inProject(id).map(change) }, commit);
     return await this.#view(project);
+  }
+
+  /** Throws CONFLICT if a volume has left the project's node, because the service would wait forever. */
+  #checkVolumesAreLocal({ name, nodeId }: ProjectRecord, { member, spec }: ServiceRecord): void {
+    if (!member?.isColocated) return;
+    const { volumes, queue } = this.#deps;
+    const moved = mountedVolumesOf(spec)
+      .map((volume) => volumes.find(volume))
+      .find((volume) => volume !== undefined && volume.nodeId !== nodeId);
+    if (moved === undefined) return;
+    const nameOf = (id: string | null) => queue.dispatcher.node(id ?? '')?.name ?? 'a removed node';
+    throw new MusterError(
+      'CONFLICT',
+      `the project ${name} runs on ${nameOf(nodeId)}, but its volume ${moved.name} is on ${nameOf(moved.nodeId)}`,
+      { suggestion: 'move all of its volumes to one node, and then run muster deploy -f again' },
+    );
   }
 
   #find(name: string): ProjectRecord {

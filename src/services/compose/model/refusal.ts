@@ -7,7 +7,8 @@ export function invalidProject(problems: readonly Diagnostic[]): MusterError {
   const count = problems.length === 1 ? '1 problem' : `${problems.length} problems`;
   return new MusterError('INVALID_ARGUMENT', `the Compose project has ${count}`, {
     details: problems.map(describeDiagnostic).join('\n  '),
-    suggestion: 'nothing was deployed; docs/reference/compose.md lists the supported keys',
+    suggestion:
+      'nothing was deployed; correct the problems and deploy again. See docs/guides/compose.md',
   });
 }
 

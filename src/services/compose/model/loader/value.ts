@@ -96,7 +96,7 @@ export class Value {
     return new Value(data, this.at, this.#diagnostics, this.tag);
   }
 
-  /** Returns other data with the same location and no tag. */
+  /** Returns a value with the given data, this value's location and no YAML tag. */
   part(data: Data): Value {
     return new Value(data, this.at, this.#diagnostics);
   }

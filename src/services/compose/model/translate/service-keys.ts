@@ -181,7 +181,7 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
   networks: honoured('with `aliases`; fixed addresses are not assigned'),
   network_mode: honoured('`bridge`, `none`, `service:NAME`, and `host`, which is privileged'),
   links: honoured(''),
-  container_name: honoured('a further host name of the service'),
+  container_name: honoured('an additional host name of the service'),
   hostname: honoured('', (value, draft) => {
     if (hasImage(draft)) assign(draft.container, 'hostname', value.text() || undefined);
   }),
