@@ -32,6 +32,7 @@ import { localReplicas } from './tasks/api/local-replicas.ts';
 import { orphans } from './tasks/api/orphans.ts';
 import { tasks } from './tasks/api/tasks.ts';
 import { groups } from './tasks/arrays/api.ts';
+import { receipts } from './tasks/receipts/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
 
 /** The endpoints of every API resource. */
@@ -59,6 +60,7 @@ export const apiResources = {
   programs,
   projects,
   promotion,
+  receipts,
   recoveryKey,
   schedules,
   secrets,

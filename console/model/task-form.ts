@@ -21,6 +21,10 @@ export interface TaskForm extends ContainerForm {
   readonly timeout: string;
   readonly grace: string;
   readonly retries: string;
+  /** Number of nodes that must agree on the result. */
+  readonly verify: string;
+  readonly shouldReuse: boolean;
+  readonly wantsReceipt: boolean;
   readonly priority: string;
   /** `pack` or `spread`; empty for the default. */
   readonly placement: string;
@@ -53,6 +57,9 @@ export const emptyForm: TaskForm = {
   timeout: '',
   grace: '',
   retries: '',
+  verify: '',
+  shouldReuse: false,
+  wantsReceipt: false,
   priority: 'normal',
   placement: '',
   node: '',
@@ -119,7 +126,7 @@ export function specOf(form: TaskForm): SpecResult {
     if (amount === null) return invalid(name, `invalid value ${JSON.stringify(text)}`);
     amounts[field] = amount;
   }
-  const { cpus, memory, gpus, gpuMemory, timeout, grace, retries } = amounts;
+  const { cpus, memory, gpus, gpuMemory, timeout, grace, retries, verify } = amounts;
   if (!(taskCountOf(form) >= 1)) return invalid('array', 'must be a whole number of at least 1');
   const lines = form.variables.split('\n').filter((line) => line.trim() !== '');
   const invalidLine = lines.find((line) => !variableLine.test(line));
@@ -164,6 +171,9 @@ export function specOf(form: TaskForm): SpecResult {
       ...(timeout !== undefined && { timeout_ms: timeout }),
       ...(grace !== undefined && { grace_ms: grace }),
       ...(retries !== undefined && { max_retries: retries }),
+      ...(verify !== undefined && { verify }),
+      ...(form.shouldReuse && { reuse: true }),
+      ...(form.wantsReceipt && { receipt: true }),
       ...(priority !== undefined && priority !== 'normal' && { priority }),
       ...(placement !== undefined && { placement }),
       ...(form.hasNetwork && { network: true }),
@@ -192,6 +202,9 @@ export function formOf(spec: TaskSpec): TaskForm {
     timeout_ms: timeout,
     grace_ms: grace,
     max_retries: retries,
+    verify,
+    reuse: shouldReuse = false,
+    receipt: wantsReceipt = false,
     priority = 'normal',
     placement = '',
     network: hasNetwork = false,
@@ -230,6 +243,9 @@ export function formOf(spec: TaskSpec): TaskForm {
     timeout: withUnit(timeout, timeUnits),
     grace: withUnit(grace, timeUnits),
     retries: retries?.toString() ?? '',
+    verify: verify?.toString() ?? '',
+    shouldReuse,
+    wantsReceipt,
     priority,
     placement,
     node,
@@ -267,4 +283,5 @@ const amountFields = [
   ['timeout', 'timeout_ms', durationOf],
   ['grace', 'grace_ms', durationOf],
   ['retries', 'max_retries', numberOf],
+  ['verify', 'verify', numberOf],
 ] as const;

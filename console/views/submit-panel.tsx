@@ -40,6 +40,7 @@ const advancedFields = [
   ['timeout', 'timeout_ms', 'Timeout', '90s, 5m, 2h'],
   ['grace', 'grace_ms', 'Grace period', '10s'],
   ['retries', 'max_retries', 'Retries', '0'],
+  ['verify', 'verify', 'Nodes that must agree', 'no verification'],
 ] as const;
 /** The fields under "Container settings". */
 const containerFields = [
@@ -177,12 +178,29 @@ export function SubmitPanel() {
           ))}
         </datalist>
         <Fields fields={fields} />
-        <details class="more" open={advancedFields.some(([key]) => form[key] !== '')}>
+        <details
+          class="more"
+          open={
+            form.shouldReuse ||
+            form.wantsReceipt ||
+            advancedFields.some(([key]) => form[key] !== '')
+          }
+        >
           <summary>Advanced options</summary>
           <Fields fields={advancedFields}>
             <SelectField label="Priority" value={field('priority')} options={priorities} />
             <SelectField label="Placement" value={field('placement')} options={placements} />
           </Fields>
+          <Checkbox
+            label="Reuse the result of an identical task"
+            isOn={form.shouldReuse}
+            onChange={(shouldReuse) => set({ shouldReuse })}
+          />
+          <Checkbox
+            label="Sign a receipt, even without output files"
+            isOn={form.wantsReceipt}
+            onChange={(wantsReceipt) => set({ wantsReceipt })}
+          />
         </details>
         <ContainerSettings form={form} />
         <CopiedSettings form={form} />

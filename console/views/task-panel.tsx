@@ -16,11 +16,13 @@ import { editAndRun } from './submit-panel.tsx';
 import { titleOf } from './task-columns.tsx';
 import { TaskFiles } from './task-files.tsx';
 import { TaskLog } from './task-log.tsx';
+import { TaskReceipt } from './task-receipt.tsx';
 
 const tabs = [
   ['log', 'Logs'],
   ['why', 'Placement'],
   ['files', 'Files'],
+  ['receipt', 'Receipt'],
   ['details', 'Details'],
 ] as const;
 
@@ -64,17 +66,20 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
       ) : null}
       {tab === 'why' ? <TaskPlacement taskId={task.id} /> : null}
       {tab === 'files' ? <TaskFiles task={task} /> : null}
+      {tab === 'receipt' ? <TaskReceipt key={task.id} taskId={task.id} /> : null}
       {tab === 'details' ? <TaskDetails task={task} /> : null}
     </Panel>
   );
 }
 
-/** Returns the tabs to show. The Files tab appears only if the task has files. */
+/** Returns the tabs to show. The Files and Receipt tabs appear only if they have content. */
 function tabsOf({
   outputs,
   outputs_missing: hasRetainedFiles,
+  has_receipt: hasReceipt = false,
 }: TaskView): readonly (typeof tabs)[number][] {
-  return tabs.filter(([key]) => key !== 'files' || outputs.length > 0 || hasRetainedFiles);
+  const hasFiles = outputs.length > 0 || hasRetainedFiles;
+  return tabs.filter(([key]) => (key !== 'files' || hasFiles) && (key !== 'receipt' || hasReceipt));
 }
 
 function TaskActions({

@@ -19,6 +19,7 @@ export const files: readonly (readonly [
     'tasks ps show wait stop cancel retry why fetch prune',
     () => import('../tasks/cli/commands.ts'),
   ],
+  ['Workloads:', 'rerun receipt', () => import('../tasks/receipts/cli/commands.ts')],
   ['Workloads:', 'deploy forward projects services', () => import('../services/cli/commands.ts')],
   [
     'Workloads:',

@@ -78,6 +78,7 @@ export type {
 } from '../tasks/api/tasks.ts';
 export type { GroupResultView, GroupView } from '../tasks/arrays/api.ts';
 export type { FileRef, TaskSpec } from '../tasks/model/spec.ts';
+export type { ComparisonView, ReceiptView } from '../tasks/receipts/api.ts';
 export type { ScheduleView } from '../tasks/schedules/api.ts';
 export { type ConnectOptions, connect } from './connect.ts';
 export { describeFile, type OnBytes, saveOutput, uploadFile } from './files.ts';

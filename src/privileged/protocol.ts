@@ -215,6 +215,10 @@ export const privilegedOperations = {
   'files.savePauses': operation(
     fields({ directory, pauses: fields({ totalMs: Amount, ranMs: nullable(Amount) }) }),
   ).returns<void>(),
+  'files.saveImageId': operation(
+    fields({ directory, id: Type.String({ maxLength: 1024 }) }),
+  ).returns<void>(),
+  'files.imageIdOf': operation(fields({ directory })).returns<string | undefined>(),
   'files.progressOf': operation(fields({ directory })).returns<string | null>(),
   'files.locate': operation(fields({ key })).returns<string | undefined>(),
   'files.placeInput': operationWithBody(

@@ -37,6 +37,7 @@ import { Uploads } from './controller/uploads.ts';
 import { taskLimits } from './limits.ts';
 import type { OwnerOf } from './model/scheduler/active-task.ts';
 import type { Blobs } from './ports/blobs.ts';
+import type { Reuse } from './receipts/controller/reuse.ts';
 import type { Schedules } from './schedules/controller.ts';
 
 export interface TasksAdapters {
@@ -76,7 +77,7 @@ interface QueueDeps {
   readonly ownerOf: OwnerOf;
   readonly events: Events;
   readonly notifications: TaskNotifications;
-  later(): { readonly alerts: Alerts };
+  later(): { readonly alerts: Alerts; readonly reuse: Reuse };
 }
 
 /** Runs the scheduler and the commit loop. */
@@ -91,6 +92,10 @@ export function queueModule(context: Context, deps: QueueDeps) {
     reconcilers,
     volumes,
     ownerOf,
+    results: {
+      lookUp: (tasks) => later().reuse.lookUp(tasks),
+      entriesFor: (tasks) => later().reuse.entriesFor(tasks),
+    },
     ownNodeId: context.node().id,
     memoryBytes: ownProcess.memoryBytesMax,
     onEvents(all) {

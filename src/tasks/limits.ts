@@ -124,6 +124,8 @@ export const taskLimits = {
   graceMsMax: 3600 * 1000,
   /** Retries per task. */
   retriesMax: 100,
+  /** Nodes that must agree on the result of a task with `--verify`. */
+  verifyNodesMax: 5,
   /** Lost or rejected attempts per task. At the limit, the task fails with that reason. */
   lostAttemptsMax: 20,
   /**

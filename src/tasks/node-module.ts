@@ -34,7 +34,7 @@ interface TasksDeps {
 }
 
 export function tasksModule(
-  { config, clock, log, membership }: NodeContext,
+  { config, clock, log, identity, membership }: NodeContext,
   adapters: NodeWorkerDeps,
   { link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
@@ -50,6 +50,7 @@ export function tasksModule(
     ports: adapters.ownPorts,
     clock,
     log,
+    identity,
     nodeName: () => membership().node.name,
     baseEnv: adapters.baseEnv,
     regionFiles: adapters.regionFiles,

@@ -52,6 +52,19 @@ function expected(filter: TaskFilter, page: Page) {
   };
 }
 
+storeTest('tasks are found by the hash of an output file', async (store) => {
+  const [wanted, other] = ['a'.repeat(64), 'b'.repeat(64)];
+  const withOutput = (n: number, sha256: string, path = 'out') =>
+    newTask(n, {
+      state: 'completed',
+      outcome: { exit_code: 0, execution_ms: 1, outputs: [{ path, sha256, size_bytes: 1 }] },
+    });
+  const all = [withOutput(1, wanted), withOutput(2, other, `"sha256":"${wanted}"`), newTask(3)];
+  await store.commit(all.map(insert));
+  const found = await store.tasks({ outputSha256: wanted }, { offset: 0, limit: 5 });
+  assert.deepEqual(found, { items: all.slice(0, 1), total: 1 });
+});
+
 storeTest(
   'every combination of filter, order and page returns exactly the matching tasks',
   async (store) => {

@@ -60,6 +60,7 @@ class Rig {
       files: {} as WorkerDeps['files'],
       clock,
       log,
+      identity: { nodeId: 'test', sign: () => new Uint8Array(64) },
       nodeName: () => 'test',
       baseEnv: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       secretsOf: async () => ({}),

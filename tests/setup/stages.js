@@ -155,6 +155,7 @@ export const stages = [
       'restic',
       'busybox',
       'cargo',
+      'cosign',
       'docker.io',
       'e2fsprogs',
       'etcd-server',

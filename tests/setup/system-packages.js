@@ -18,6 +18,7 @@ export const systemPackages = /** @type {const} */ ({
   cargo: 'cargo',
   chromium: 'chromium',
   'chromium-headless-shell': 'chromium-headless-shell',
+  cosign: 'cosign',
   'docker-compose': 'docker-compose',
   'docker.io': 'dockerd',
   e2fsprogs: 'mkfs.ext4',
@@ -57,7 +58,13 @@ export const systemPackages = /** @type {const} */ ({
 /** @typedef {keyof typeof systemPackages} PackageName */
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
-const condaPackages = new Set(['docker-compose', 'garage', 'jupyterlab', 'llama.cpp=*=cpu*']);
+const condaPackages = new Set([
+  'cosign',
+  'docker-compose',
+  'garage',
+  'jupyterlab',
+  'llama.cpp=*=cpu*',
+]);
 export const condaPrefix = fileURLToPath(
   new URL('../../node_modules/.cache/conda', import.meta.url),
 );

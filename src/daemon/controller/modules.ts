@@ -46,6 +46,7 @@ import {
   type TasksAdapters,
   tasksModule,
 } from '../../tasks/controller-module.ts';
+import { receiptsModule } from '../../tasks/receipts/controller-module.ts';
 import { schedulesModule } from '../../tasks/schedules/controller-module.ts';
 import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
 import { type WebAdapters, webModule } from '../../web/controller-module.ts';
@@ -160,7 +161,7 @@ export function createControllerModules(
     ownerOf,
     events,
     notifications,
-    later: () => ({ alerts: alerts.alerts }),
+    later: () => ({ alerts: alerts.alerts, reuse: receipts.reuse }),
   });
   const { queue } = scheduler;
   const secrets = secretsModule(context, { taskCreators, queue, later: scheduling });
@@ -173,6 +174,13 @@ export function createControllerModules(
     notifications,
     secrets: secrets.secrets,
     volumes: volumes.volumes,
+  });
+  const receipts = receiptsModule(context, {
+    enrolment,
+    accountOf,
+    tasks: tasks.operations.tasks,
+    fileSize: (sha256) => tasks.uploads.stat(sha256),
+    onLookup: (taskId, earlier) => queue.finishLookup(taskId, earlier),
   });
   const volumeTransfers = volumeTransfersModule(context, {
     ...{ ...taskCreators, ...scheduling(), audit },
@@ -286,6 +294,7 @@ export function createControllerModules(
     memory,
     // `policy` comes before `scheduler`, so that no task is placed without the policies.
     policy: policyModule(context, { queue, userNameOf: accounts.userNameOf }),
+    receipts,
     // `scheduler` starts the commit loop, so it comes after the modules whose state that loop
     // reads.
     scheduler,

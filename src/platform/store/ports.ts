@@ -40,6 +40,8 @@ export interface TaskFilter {
   readonly group?: string | null;
   /** Matches tasks created at or after this time, in wall-clock milliseconds. */
   readonly createdSince?: number;
+  /** Matches tasks that have an output file with this SHA-256. No index serves this filter. */
+  readonly outputSha256?: string;
 }
 
 export interface Page {

@@ -257,6 +257,11 @@ export function decodeAttempt(row: Row): AttemptRecord {
   };
 }
 
+/** The text that the `outcome` column contains if the task has an output file with this SHA-256. */
+export function outputMarker(sha256: string): string {
+  return `"sha256":${JSON.stringify(sha256)}`;
+}
+
 function decodeOutcome(outcome: string | null): AttemptOutcome | null {
   return outcome === null ? null : (JSON.parse(outcome) as AttemptOutcome); // Written by an encoder.
 }

@@ -33,6 +33,8 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
       }),
     unfinished: () => connection.call('files.unfinished', {}),
     savePauses: (directory, pauses) => connection.call('files.savePauses', { directory, pauses }),
+    saveImageId: (directory, id) => connection.call('files.saveImageId', { directory, id }),
+    imageIdOf: (directory) => connection.call('files.imageIdOf', { directory }),
     progressOf: (directory) => connection.call('files.progressOf', { directory }),
     locate: (key) => connection.call('files.locate', { key: keyOf(key) }),
     placeInput: async (directory, path, body, mode) =>

@@ -37,6 +37,8 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     'files.unfinished': () => directories.unfinished(),
     'files.savePauses': ({ directory, pauses }) =>
       directories.savePauses(checked(directory), pauses),
+    'files.saveImageId': ({ directory, id }) => directories.saveImageId(checked(directory), id),
+    'files.imageIdOf': ({ directory }) => directories.imageIdOf(checked(directory)),
     'files.progressOf': ({ directory }) => directories.progressOf(checked(directory)),
     'files.locate': ({ key }) => directories.locate(key),
     'files.placeInput': ({ directory, path, body, mode }) =>

@@ -86,12 +86,16 @@ export const Task = namedObject('Task', {
   index: nullable(Type.Integer({ description: 'index in the job array, as in `MUSTER_INDEX`' })),
   stdout_bytes: Count,
   stderr_bytes: Count,
+  reused_from: Type.Optional(
+    Type.String({ description: 'id of the earlier task whose result this task has reused' }),
+  ),
   policy_warnings: PolicyWarnings,
   /**
    * This field and the following ones are returned only for a single task. Attempts are listed
    * oldest first.
    */
   is_owner: Type.Optional(Type.Boolean({ description: 'whether the caller owns the task' })),
+  has_receipt: Type.Optional(Type.Boolean()),
   spec: Type.Optional(refTo(Spec)),
   attempts: Type.Optional(Type.Array(refTo(Attempt))),
 });
@@ -251,6 +255,7 @@ export interface LiveTaskView
     | 'stdout_bytes'
     | 'stderr_bytes'
     | 'is_owner'
+    | 'has_receipt'
     | 'spec'
     | 'attempts'
   > {

@@ -11,6 +11,7 @@ import {
 } from '../../cli/command.ts';
 import { taskLimits } from '../limits.ts';
 import { taskStates } from '../model/states.ts';
+import { defineResultFlags } from './run-commands.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];
 
@@ -152,14 +153,14 @@ function defineCancel(parent: MusterCommand, run: Run, shortcut?: string): void 
 
 /** Defines `submit`, which exists both at the top level and under `tasks`. */
 export function defineSubmit(parent: MusterCommand, run: Run): void {
-  leaf(parent, 'submit [file]', 'submit tasks from a TOML, YAML or JSON file', [
+  const submit = leaf(parent, 'submit [file]', 'submit tasks from a TOML, YAML or JSON file', [
     ['muster submit sweep.toml', 'named tasks with dependencies; prints their IDs'],
     ['generate | muster submit -', 'one task or a list, as JSON on stdin'],
     ['echo \'{"command":["date"]}\' | muster submit', 'a minimal task'],
     ['muster submit night.yaml --idempotency-key night-0412', 'safe to repeat'],
-  ])
-    .option('--idempotency-key <key>', 'resubmitting with the same key returns the existing tasks')
-    .action(run(async () => (await import('./submit.ts')).submitTasks));
+  ]).option('--idempotency-key <key>', 'resubmitting with the same key returns the existing tasks');
+  defineResultFlags(submit);
+  submit.action(run(async () => (await import('./submit.ts')).submitTasks));
 }
 
 function defineChanging(tasks: MusterCommand, run: Run): void {

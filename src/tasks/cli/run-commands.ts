@@ -196,6 +196,19 @@ export function defineOutcome(command: MusterCommand): void {
     )
     .choice('--priority <level>', 'scheduling priority', priority.enum)
     .option('-d, --detach', 'print the task ID and return without waiting');
+  defineResultFlags(command);
+}
+
+/** Adds the flags for receipts, reuse and verification. */
+export function defineResultFlags(command: MusterCommand): void {
+  command
+    .optionsGroup('Results:')
+    .option('--receipt', 'have the node sign a receipt, even if the task has no outputs')
+    .option('--reuse', 'return the stored result of an identical earlier task, if there is one')
+    .number('--verify <nodes>', 'run on several nodes until this many report the same result', {
+      min: 2,
+      max: taskLimits.verifyNodesMax,
+    });
 }
 
 /** Adds the flags that constrain placement. */

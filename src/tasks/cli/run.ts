@@ -3,6 +3,7 @@
 import { type Cli, commandName } from '../../cli/cli.ts';
 import type { SubmitOptions } from '../../client/client.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { requireTerminal, stayAttachedToTask } from '../terminals/cli/actions.ts';
@@ -97,6 +98,8 @@ export async function run(
     if (!notice?.includes(glob)) await cli.note(`muster: no output file matches ${glob}`);
   }
   if (notice) await cli.note(notice);
+  else if (end.reason !== null && (spec.reuse || spec.verify))
+    await cli.note(`muster: ${printable(end.reason)}`);
   const hint = end.exit_code === 127 ? shellHint(command) : undefined;
   if (hint) await cli.note(hint);
   // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.

@@ -78,6 +78,9 @@ export interface RunOptions extends ContainerFlags {
   readonly failFast?: boolean;
   readonly queueIfUnsatisfiable?: boolean;
   readonly allowUntrusted?: boolean;
+  readonly receipt?: boolean;
+  readonly reuse?: boolean;
+  readonly verify?: number;
 }
 
 /** Returns the fields that are not undefined, or undefined if there are none. */
@@ -296,6 +299,9 @@ export function taskSpec(
     on_disconnect: options.onDisconnect,
     replace_after_ms: options.replaceAfter,
     allow_untrusted: options.allowUntrusted,
+    receipt: options.receipt,
+    reuse: options.reuse,
+    verify: options.verify,
     queue_if_unsatisfiable: options.queueIfUnsatisfiable,
   };
   return { command: [...command], ...definedFields(fields) };

@@ -31,13 +31,25 @@ const batchBytesMax = taskLimits.requestBytesMax - 1024;
 export async function submitTasks(
   cli: Cli,
   [file = '-']: readonly string[],
-  { idempotencyKey: key }: { readonly idempotencyKey?: string },
+  {
+    idempotencyKey: key,
+    ...flags
+  }: Pick<RunOptions, 'idempotencyKey' | 'receipt' | 'reuse' | 'verify'>,
 ): Promise<void> {
   if (file === '-' && canPrompt(cli)) await cli.note('enter the tasks as JSON, then press Ctrl-D');
   const text = file === '-' ? readStdin() : readFileArgument(file, 'the task file');
+  const { receipt, reuse, verify } = flags;
+  const defaults = {
+    ...(receipt && { receipt }),
+    ...(reuse && { reuse }),
+    ...(verify && { verify }),
+  };
   const specs: TaskSpec[] = [];
   for (const { spec, command, options } of await readJobs(file, String(await text))) {
-    specs.push({ ...(await prepareSpec(cli, command, options, false)), ...spec });
+    specs.push({
+      ...(await prepareSpec(cli, command, { ...defaults, ...options }, false)),
+      ...spec,
+    });
   }
   // Submit dependencies before their dependents, because the two may be in different batches.
   const order = topologicalOrder(specs);

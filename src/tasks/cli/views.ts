@@ -138,6 +138,8 @@ export const taskView = viewOf<TaskView>('id', {
   node_id: [],
   driver: [],
   outputs_missing: [],
+  reused_from: [],
+  has_receipt: [],
   is_owner: [],
   spec: [],
   attempts: [],

@@ -54,6 +54,7 @@ import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import { blobsOf } from '../model/storage-spec.ts';
 import type { Moment, Timing } from '../model/timing.ts';
+import { openVotes, type Vote } from '../receipts/model/result.ts';
 import { nodeStatus } from './node-status.ts';
 import type { DispatcherView, NewMember, Reconciler } from './reconciler.ts';
 
@@ -84,6 +85,13 @@ export interface StoreHealth {
   readonly message: string | null;
 }
 
+/** Finds and records the results that tasks with `reuse` can take over. */
+interface ResultIndex {
+  /** Must lead to one call of `Queue.finishLookup` for each task. */
+  lookUp(tasks: readonly Readonly<TaskRecord>[]): void;
+  entriesFor(tasks: readonly TaskRecord[]): readonly Write[];
+}
+
 /** Records which node holds each volume. */
 interface VolumeTracker {
   readonly locations: ConstructorParameters<typeof Dispatcher>[1];
@@ -102,6 +110,7 @@ export class Queue {
   readonly #dispatcher: Dispatcher;
   readonly #reconcilers: readonly Reconciler[];
   readonly #volumes: VolumeTracker | null;
+  readonly #results: ResultIndex;
   #isFleetChanged = true;
   readonly #members = new Map<string, NodeRecord>();
   readonly links: Links;
@@ -127,6 +136,8 @@ export class Queue {
     reconcilers?: readonly Reconciler[];
     /** If absent, volumes are not tracked. */
     volumes?: VolumeTracker;
+    /** If absent, no result is reused. */
+    results?: ResultIndex;
     /** If absent, each owner is a submitter with a separate account. */
     ownerOf?: OwnerOf;
     /** The id of the node on which the controller runs. */
@@ -172,6 +183,12 @@ export class Queue {
     this.#reconcilers = deps.reconcilers ?? [];
     this.#capacity = queueCapacityFor(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
     this.#volumes = deps.volumes ?? null;
+    this.#results = deps.results ?? {
+      lookUp: (tasks) => {
+        for (const { id } of tasks) this.finishLookup(id, null);
+      },
+      entriesFor: () => [],
+    };
     this.#loop = new CommitLoop({
       store: deps.store,
       clock: deps.clock,
@@ -190,11 +207,13 @@ export class Queue {
       const record = body as NodeRecord;
       if (record.state === 'active') this.#members.set(record.id, record);
     }
-    this.#dispatcher.restore(
-      this.#moment(),
-      [...this.#members.values()],
-      await this.#store.activeTasks(),
-    );
+    const tasks = await this.#store.activeTasks();
+    const votes = new Map<string, readonly Vote[]>();
+    for (const { id, attempt, spec } of tasks) {
+      if (spec.verify !== undefined && attempt > 0)
+        votes.set(id, openVotes(await this.#store.attempts(id), spec.verify));
+    }
+    this.#dispatcher.restore(this.#moment(), [...this.#members.values()], tasks, votes);
     this.#loop.start();
     await this.#reportFinishedDependencies([...this.#dispatcher.activeTasks()]);
   }
@@ -500,6 +519,11 @@ export class Queue {
     this.#input({ type: 'gossip', verdicts: gossipVerdicts(members, ownName, nameOf) });
   }
 
+  /** Completes a task that has `reuse` with the result of `earlier`, or lets it run if that is null. */
+  finishLookup(taskId: string, earlier: TaskRecord | null): void {
+    this.#input({ type: 'lookup', taskId, earlier });
+  }
+
   /** Retries the placement of tasks, after a volume has been unlocked or moved. */
   volumesChanged(): void {
     this.#input({ type: 'volumes' });
@@ -565,6 +589,14 @@ export class Queue {
     if (spec.queue_if_unsatisfiable) return;
     const refusal = this.#dispatcher.explainUnsatisfiable(spec, owner);
     if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
+    if (spec.verify === undefined) return;
+    const count = this.#dispatcher.countCandidates(spec, owner);
+    if (count >= spec.verify) return;
+    throw new MusterError('UNSATISFIABLE', 'too few nodes can verify the task', {
+      details: `--verify ${spec.verify} needs ${spec.verify} nodes that can run the task, but the cluster has ${count}`,
+      suggestion:
+        'add a node or relax the requirements; muster plan shows why each node is excluded',
+    });
   }
 
   /** Throws RESOURCE_EXHAUSTED if the queue has no capacity for this task. */
@@ -650,7 +682,12 @@ export class Queue {
     undo.push(...derived.map((step) => step.apply()));
     const steps = [...reconciled, ...derived];
     this.#sendAll(batch.immediateSends);
-    const writes = [...writesOf(batch), ...steps.map(({ write }) => write)];
+    this.#results.lookUp(this.#dispatcher.takeLookups());
+    const writes = [
+      ...writesOf(batch),
+      ...steps.map(({ write }) => write),
+      ...this.#results.entriesFor(batch.updates),
+    ];
     if (writes.length > 0) this.#fleetVersion += 1;
     return {
       writes,
@@ -693,6 +730,10 @@ export class Queue {
     const at = this.#clock.wallNow();
     const nodeOf = ({ nodeId }: TaskRecord) => this.#members.get(nodeId ?? '')?.name ?? null;
     this.#emitEvents(batch.changed.map((task) => taskEvent(task, nodeOf(task), at)));
+    for (const { nodeId, taskId, description: cause } of this.#dispatcher.takeWrongResults()) {
+      const node = this.#members.get(nodeId)?.name ?? null;
+      this.#emitEvents([{ kind: 'node', what: 'outvoted', node, nodeId, taskId, cause, at }]);
+    }
     if (this.#watchers.size === 0) return;
     for (const task of batch.changed) {
       for (const id of [task.id, task.group?.id ?? '']) {

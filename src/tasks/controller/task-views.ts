@@ -38,6 +38,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     index: task.group?.index ?? null,
     stdout_bytes: outcome?.stdout?.size_bytes ?? 0,
     stderr_bytes: outcome?.stderr?.size_bytes ?? 0,
+    ...(outcome?.reused_from && { reused_from: outcome.reused_from.task_id }),
   };
 }
 
@@ -49,6 +50,7 @@ export function taskDetailView(
 ): TaskView {
   return {
     ...taskView(task, nodeNames),
+    has_receipt: (task.outcome?.receipt ?? task.outcome?.reused_from) !== undefined,
     spec: task.spec,
     attempts: attempts.map((attempt) => attemptView(attempt, nodeNames)),
   };

@@ -287,13 +287,19 @@ export class TaskOperations {
    * Submits a new task with the same spec. It keeps the original owner, so that another user's
    * program does not gain access to the caller's caches and memory regions.
    * @param key An idempotency key, as for `submit`.
+   * @param specOf Derives the new spec from the task.
    */
-  async retry(caller: AuthenticatedCaller, id: string, key?: string): Promise<TaskView> {
+  async retry(
+    caller: AuthenticatedCaller,
+    id: string,
+    key?: string,
+    specOf = ({ spec }: TaskRecord) => spec,
+  ): Promise<TaskView> {
     const task = await this.findAuthorised(caller, id);
-    const { spec, id: fullId } = task;
+    const spec = specOf(task);
     if (spec.stdin === 'stream') {
       throw new MusterError('CONFLICT', 'a task with streamed stdin cannot be retried', {
-        details: `the stdin of ${fullId} was deleted when the task ended`,
+        details: `the stdin of ${task.id} was deleted when the task ended`,
         suggestion: 'submit a new task and send the input again',
       });
     }

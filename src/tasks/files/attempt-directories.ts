@@ -49,6 +49,8 @@ const trashMs = 1000;
 
 /** The archive that `pack` writes next to `work/`. */
 const archiveName = 'outputs.tar';
+const imageIdName = 'image-id';
+const imageIdBytesMax = 1024;
 /** Limit on the JSON files in an attempt's directory. */
 const recordBytesMax = 64 << 20;
 /** No file system reports a larger size for a directory that has never had entries. */
@@ -226,6 +228,16 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async savePauses(directory: string, pauses: Pauses): Promise<void> {
     using attempt = this.#open(directory);
     await attempt.replaceFile('pauses.json', JSON.stringify(pauses), 0o600);
+  }
+
+  async saveImageId(directory: string, id: string): Promise<void> {
+    using attempt = this.#open(directory);
+    await attempt.replaceFile(imageIdName, id, 0o600);
+  }
+
+  async imageIdOf(directory: string): Promise<string | undefined> {
+    using attempt = this.#open(directory);
+    return (await attempt.read(imageIdName, imageIdBytesMax))?.bytes.toString();
   }
 
   async progressOf(directory: string): Promise<string | null> {

@@ -7,6 +7,7 @@ import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
+import { reuseObstacle } from '../receipts/model/reuse.ts';
 import { checkPortOptions, checkProjectNetwork } from './check-network.ts';
 import { checkMountPoints, syntaxProblem } from './mount-points.ts';
 import { needsSandbox } from './placement/demand.ts';
@@ -59,6 +60,7 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkFiles,
   checkGpus,
   checkTimes,
+  checkResultOptions,
   checkSize,
 ];
 
@@ -84,6 +86,22 @@ function checkCommand(spec: TaskSpec): Violation | undefined {
       'the program name is empty; an empty list removes the entrypoint',
     );
   return spec.command[0] === '' ? violation('command/0', 'the program name is empty') : undefined;
+}
+
+function checkResultOptions(spec: TaskSpec): Violation | undefined {
+  const { receipt, reuse, verify, lifetime } = spec;
+  const field = verify ? 'verify' : reuse ? 'reuse' : receipt ? 'receipt' : undefined;
+  if (field === undefined) return undefined;
+  if (lifetime === 'service') return violation(field, 'a service has no result');
+  if (receipt === false) return violation('receipt', `${field} requires a receipt`);
+  const obstacle = reuse ? reuseObstacle(spec) : undefined;
+  if (obstacle !== undefined) return violation('reuse', obstacle);
+  if (verify && (spec.terminal || spec.volumes || spec.memory_outputs))
+    return violation(
+      'verify',
+      'a task with a terminal, volumes or outputs in remote memory cannot be repeated on other nodes',
+    );
+  return undefined;
 }
 
 function checkNodeSelector({ requirements }: TaskSpec): Violation | undefined {

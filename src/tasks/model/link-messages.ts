@@ -106,7 +106,6 @@ export const taskMessages = defineMessages({
       status: Type.Enum(['completed', 'failed', 'cancelled', 'timeout', 'lost', 'returned']),
       execution_time: Type.Number({ minimum: 0 }),
       result: AttemptOutcome,
-      receipt: Type.Optional(text(8192)),
     },
   },
 

@@ -4,7 +4,7 @@
 
 import { type Static, Type } from '../../lib/schema.ts';
 import { taskLimits } from '../limits.ts';
-import { OutputFile } from './spec.ts';
+import { OutputFile, Sha256 } from './spec.ts';
 
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 
@@ -28,6 +28,22 @@ export const OutputTail = Type.Object({
 });
 export type OutputTail = Static<typeof OutputTail>;
 
+/** Milliseconds since 1970 on the node's clock, up to the last time that a `Date` can represent. */
+const NodeTime = Type.Integer({ minimum: 0, maximum: 8.64e15 });
+
+/** A node's signature on a receipt, and the signed facts that are not elsewhere in the task record. */
+const StoredReceipt = Type.Object({
+  started_at: NodeTime,
+  ended_at: NodeTime,
+  stdout_sha256: Sha256,
+  image_sha256: Type.Optional(Sha256),
+  /** The key of the spec's HMAC. It is not part of the receipt. */
+  salt: Type.String({ maxLength: 64 }),
+  /** Ed25519, base64. */
+  signature: Type.String({ maxLength: 128 }),
+});
+export type ReceiptFacts = Omit<Static<typeof StoredReceipt>, 'signature'>;
+
 /** How an attempt ended, as reported by its node in `task_result`. */
 export const AttemptOutcome = Type.Object({
   /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
@@ -45,8 +61,12 @@ export const AttemptOutcome = Type.Object({
   /** The command succeeded but its output files were not stored. Such a task is not retried. */
   lacks_outputs: Type.Optional(Type.Boolean()),
   usage: Type.Optional(Usage),
+  receipt: Type.Optional(StoredReceipt),
 });
-export type AttemptOutcome = Static<typeof AttemptOutcome>;
+export type AttemptOutcome = Static<typeof AttemptOutcome> & {
+  /** The attempt whose result a task with `reuse` has taken over. Only the controller sets this. */
+  reused_from?: { readonly task_id: string; readonly attempt: number };
+};
 
 /** The files that a node retains from an ended attempt. The response to `retained_list_request`. */
 export const RetainedFileList = Type.Object({

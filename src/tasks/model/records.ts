@@ -126,6 +126,14 @@ export function completingAttempt(task: TaskRecord): AttemptRecord | null {
   };
 }
 
+/** Returns the spec as a node receives it: without its start conditions, and with all its variables. */
+export function assignedSpec({ spec, group }: Pick<TaskRecord, 'spec' | 'group'>): TaskSpec {
+  const { env = {}, after: _after, start_at: _startAt, ...others } = spec;
+  // A reusable result must depend only on the spec.
+  if (group?.index === undefined || spec.reuse) return { ...others, env };
+  return { ...others, env: { ...env, MUSTER_GROUP: group.id, MUSTER_INDEX: String(group.index) } };
+}
+
 /** One entry of the append-only audit log. */
 export interface AuditRecord {
   readonly at: number;

@@ -528,6 +528,19 @@ export const TaskSpec = Type.Object(
         description:
           'allow untrusted nodes, which can read the task and forge its results; has no effect with secrets, volumes or links',
       }),
+      receipt: Type.Boolean({
+        description:
+          'have the node sign a receipt for the result; default: true with `outputs`, `reuse` or `verify`',
+      }),
+      reuse: Type.Boolean({
+        description:
+          'take the result of an identical task of the same account instead of running, if there is one',
+      }),
+      verify: Type.Integer({
+        minimum: 2,
+        maximum: taskLimits.verifyNodesMax,
+        description: 'run the task on different nodes until this many report the same result',
+      }),
       queue_if_unsatisfiable: Type.Boolean({
         description: 'queue the task even if no known node could ever run it',
       }),

@@ -42,6 +42,7 @@ export const taskTransitions: Readonly<
   queued: {
     assigned: 'a node was chosen',
     running: 'the node of a lost attempt returned, and is still running it',
+    completed: 'the task reuses the result of an earlier task',
     cancelled: 'the task was cancelled',
   },
   assigned: {
@@ -58,7 +59,7 @@ export const taskTransitions: Readonly<
     failed: 'the attempt failed and no retry is left',
     timeout: 'the attempt timed out and no retry is left',
     cancelled: 'the task was cancelled',
-    queued: 'the node was lost or stopped lending',
+    queued: 'the node was lost or stopped lending, or another node must verify the result',
     pending: 'the attempt failed, and a retry is scheduled',
   },
   completed: {},

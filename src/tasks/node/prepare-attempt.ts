@@ -14,6 +14,7 @@ import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
 import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
+import { wantsReceipt } from '../receipts/model/statement.ts';
 import { feedStdin } from './feed-stdin.ts';
 import { mountsOf, uploadsOf } from './launch-mounts.ts';
 import type { WorkerDeps } from './worker-deps.ts';
@@ -94,6 +95,8 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     imageName === undefined
       ? undefined
       : (fetched.image ?? (await unlessAborted(abort, driver.pullImage(source, reportProgress))));
+  if (image !== undefined && wantsReceipt(assignment.spec))
+    await directories.saveImageId(directory, image);
   const secrets = fetched.secrets ?? (await secretsOf(deps, assignment));
   throwIfAborted(abort);
   const mounts = await mountsOf(deps, assignment, isolationLevel);

@@ -1,4 +1,5 @@
 /** The dependencies of the worker and of its steps for preparing and finishing attempts. */
+import type { NodeIdentity } from '../../cluster/identity/ports.ts';
 import type { GpuProbe, SharedPath, SharedPathRequest } from '../../cluster/inventory/ports.ts';
 import type { AttemptKey, DriverCapabilities, WorkerDriver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -20,6 +21,8 @@ export interface WorkerDeps {
   readonly files: ControllerFiles;
   readonly clock: Clock;
   readonly log: Log;
+  /** Signs receipts. */
+  readonly identity: Pick<NodeIdentity, 'nodeId' | 'sign'>;
   /** The name of this node, for `MUSTER_NODE`. */
   nodeName(): string;
   /** Default environment variables of every attempt, such as PATH and LANG. */

@@ -34,6 +34,8 @@ import type {
   Pauses,
   UnfinishedAttempt,
 } from '../ports/attempt-directories.ts';
+import { wantsReceipt } from '../receipts/model/statement.ts';
+import { type EndedAttempt, withReceipt } from '../receipts/node.ts';
 import { collectOutcome } from './collect-outcome.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
 import { prepareAttempt } from './prepare-attempt.ts';
@@ -586,7 +588,21 @@ export class Worker {
     );
     activeAttempts.isOutputComplete = isOutputComplete;
     activeAttempts.hasMissingOutputs = hasMissingOutputs;
-    this.#ended(key, activeAttempts, outcome, exit.interrupted);
+    const { assignment, directory } = activeAttempts;
+    const isSigned = wantsReceipt(assignment.spec) && !exit.interrupted;
+    const result = isSigned
+      ? await this.#signed({ assignment, directory, exit, outcome })
+      : outcome;
+    this.#ended(key, activeAttempts, result, exit.interrupted);
+  }
+
+  /** A failure to make the receipt must not lose the result. */
+  async #signed(ended: EndedAttempt): Promise<AttemptOutcome> {
+    return await withReceipt(this.#deps, ended).catch((error: unknown) => {
+      const problem = toMusterError(error).message;
+      this.#deps.log.warn('failed to make a receipt', { taskId: ended.assignment.taskId, problem });
+      return ended.outcome;
+    });
   }
 
   #ended(

@@ -104,6 +104,10 @@ export interface AttemptDirectories {
   unfinished(): Promise<readonly UnfinishedAttempt[]>;
   /** Persists the pause state for a daemon that later adopts the attempt. */
   savePauses(directory: string, pauses: Pauses): Promise<void>;
+  /** Persists the id of the attempt's image for its receipt, which a later daemon may have to sign. */
+  saveImageId(directory: string, id: string): Promise<void>;
+  /** Resolves with undefined if no id was saved. */
+  imageIdOf(directory: string): Promise<string | undefined>;
   /** The last complete line that a running attempt wrote to `progressFile`, or null. */
   progressOf(directory: string): Promise<string | null>;
   /** The directory of a running or finished attempt, or undefined if it is no longer retained. */

@@ -18,7 +18,8 @@ import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
 
-/** Overrides for a test node's registration. */
+/** Overrides for a test node's registration. */ import { openVotes } from '../receipts/model/result.ts';
+
 export interface Registration {
   readonly session?: number;
   /** The daemon's boot id. By default it is omitted, so registrations do not look like restarts. */
@@ -261,7 +262,12 @@ export class TestCluster {
     this.dispatcher = new Dispatcher();
     this.#sessions = new Map();
     const active = [...this.stored.values()].filter(({ state }) => !isTerminal(state));
-    this.dispatcher.restore(this.at, [...this.members.values()], structuredClone(active));
+    const votes = active.map(({ id, spec }) => {
+      const attempts = this.attempts.filter(({ taskId }) => taskId === id);
+      return [id, spec.verify === undefined ? [] : openVotes(attempts, spec.verify)] as const;
+    });
+    const members = [...this.members.values()];
+    this.dispatcher.restore(this.at, members, structuredClone(active), new Map(votes));
     this.commit();
   }
 

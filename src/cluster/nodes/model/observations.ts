@@ -16,6 +16,9 @@ const reliabilityHalfLifeMs = 3_600_000;
 /** Added to the number of attempts, so that one lost attempt does not disqualify a new node. */
 const smoothingAttempts = 9;
 
+/** A wrong result can go unnoticed, so it counts as this many lost attempts. */
+const wrongResultWeight = 5;
+
 const rounded = (value: number) => Math.round(value * 1000) / 1000;
 
 /** The observations of one node. They are kept in memory, so a new controller starts without any. */
@@ -58,6 +61,13 @@ export class NodeObservations {
     this.#endedAttempts += 1;
     if (!isLost) return;
     this.#lostAttempts += 1;
+    this.#updateReliability();
+  }
+
+  /** Counts a result that other nodes have outvoted. Its attempt has been counted already. */
+  recordWrongResult(): void {
+    this.#endedAttempts += wrongResultWeight - 1;
+    this.#lostAttempts += wrongResultWeight;
     this.#updateReliability();
   }
 

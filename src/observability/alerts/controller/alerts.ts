@@ -46,6 +46,7 @@ import {
   effectiveRules,
   failuresWindowMs,
   leaderChangedAlertMs,
+  wrongResultAlertMs,
 } from '../model/rules.ts';
 import type { AlertChannel } from '../ports.ts';
 import { ChannelSender } from './delivery.ts';
@@ -93,6 +94,7 @@ export class Alerts {
   readonly silences: Silences;
   readonly #senders: readonly ChannelSender<AlertRecord>[];
   #duplicate: { readonly at: string; readonly lastSeenMs: number } | null = null;
+  readonly #wrongResults = new Map<string, { readonly text: string; readonly atMs: number }>();
   #failover: { readonly id: string; readonly description: string; readonly atMs: number } | null =
     null;
   #changes: AlertRuleChanges = {};
@@ -151,9 +153,13 @@ export class Alerts {
     await this.#evaluation;
   }
 
-  /** Counts failed and timed-out tasks. */
+  /** Counts failed and timed-out tasks, and records outvoted results. */
   onClusterEvents(events: readonly ClusterEvent[]): void {
-    for (const { kind, what } of events) {
+    for (const { kind, what, nodeId, cause } of events) {
+      if (what === 'outvoted' && nodeId !== null) {
+        this.#wrongResults.set(nodeId, { text: cause ?? '', atMs: this.#deps.clock.now() });
+        this.#scheduleEvaluation(0);
+      }
       if (kind !== 'task' || (what !== 'failed' && what !== 'timeout')) continue;
       this.#failures.add(this.#deps.clock.now());
     }
@@ -290,6 +296,11 @@ export class Alerts {
           ...this.#failover,
           isRecent: moment.nowMs - this.#failover.atMs < leaderChangedAlertMs,
         },
+        wrongResults: new Map(
+          [...this.#wrongResults]
+            .filter(([, { atMs }]) => moment.nowMs - atMs < wrongResultAlertMs)
+            .map(([nodeId, { text }]) => [nodeId, text]),
+        ),
         controllers: this.#deps.controllers(),
         isStarting: moment.nowMs - this.#startedMs < defaultTiming.reconnectMs,
       }),

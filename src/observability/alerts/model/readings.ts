@@ -51,6 +51,8 @@ export interface ReadingInputs {
     readonly state: string;
     readonly summary: string;
   }[];
+  /** The description of each node's last result that was outvoted recently, by node id. */
+  readonly wrongResults?: ReadonlyMap<string, string>;
   /** Whether the controller has just started, so that nodes may still be reconnecting. */
   readonly isStarting: boolean;
 }
@@ -61,8 +63,10 @@ export function readingsOf(
   inputs: ReadingInputs,
 ): readonly Reading[] {
   const members = nodes.filter(({ state }) => state !== 'removed');
+  const { wrongResults } = inputs;
   return [
     ...members.flatMap((node) => nodeReadings(node, inputs.isStarting)),
+    ...(wrongResults ? members.map((node) => wrongResultReading(node, wrongResults)) : []),
     failureReading(inputs.failures),
     copyReading(inputs.copy),
     backupReading(inputs.backup),
@@ -195,6 +199,20 @@ function backupReading({ state, summary }: ReadingInputs['backup']): Reading {
     nodeId: null,
     value: state === 'pending' ? null : Number(needsAttention(state)),
     text: summary,
+  };
+}
+
+function wrongResultReading(
+  { id, name }: NodeStatus,
+  recent: ReadonlyMap<string, string>,
+): Reading {
+  return {
+    rule: 'wrong_result',
+    subject: id,
+    node: name,
+    nodeId: id,
+    value: Number(recent.has(id)),
+    text: printable(recent.get(id) ?? `no result of ${name} has been outvoted recently`),
   };
 }
 

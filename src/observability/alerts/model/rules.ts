@@ -18,6 +18,7 @@ export const alertRuleNames = [
   'leader_changed',
   'failover_at_risk',
   'volume_backup',
+  'wrong_result',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -50,6 +51,9 @@ export const duplicateControllerAlertMs = 60 * minuteMs;
 
 /** How long the alert stays active after an unplanned change of leader. */
 export const leaderChangedAlertMs = 15 * minuteMs;
+
+/** How long the alert stays active after a node was outvoted. */
+export const wrongResultAlertMs = 24 * 60 * minuteMs;
 
 /**
  * The built-in rules. A test checks that their thresholds and hold times match `deploy/alerts.yml`.
@@ -175,6 +179,15 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
   },
   volume_backup: {
     about: 'the backup of a volume has failed or is stale',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 0,
+    recoveryMs: 0,
+  },
+  wrong_result: {
+    about: 'other nodes outvoted the result of a node within the last day',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

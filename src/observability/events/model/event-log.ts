@@ -14,12 +14,14 @@ export interface ClusterEvent {
   /**
    * The new state, or what happened. `joined`: a node was admitted. `ca_settled`: a CA rotation
    * finished and only one CA is trusted. `copy_found`: a duplicate controller was started.
+   * `outvoted`: other nodes contradicted this node's result.
    * `notice`: a notification that a user requested.
    */
   readonly what:
     | Exclude<NodeChange['to'], 'joining'>
     | 'joined'
     | 'renamed'
+    | 'outvoted'
     | TaskState
     | 'deleted'
     | 'firing'

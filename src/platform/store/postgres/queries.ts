@@ -6,6 +6,7 @@ import {
   auditColumns,
   type Cell,
   isStorable,
+  outputMarker,
   type Row,
   taskColumns,
 } from '../rows.ts';
@@ -109,7 +110,7 @@ const elementsClauses = {
 } as const;
 
 function listQuery(filter: TaskFilter, page: TaskPage): [string, readonly Cell[]] {
-  const { name, group, owner, nodeId, createdSince, states = [] } = filter;
+  const { name, group, owner, nodeId, createdSince, outputSha256, states = [] } = filter;
   const values: Cell[] = [];
   const bind = (value: Cell) => `$${values.push(value)}`;
   const matching = [
@@ -121,6 +122,7 @@ function listQuery(filter: TaskFilter, page: TaskPage): [string, readonly Cell[]
     owner !== undefined && `owner = ${bind(owner)}`,
     nodeId !== undefined && `node_id = ${bind(nodeId)}`,
     createdSince !== undefined && `created_at >= ${bind(Math.ceil(createdSince))}`,
+    outputSha256 !== undefined && `strpos(outcome, ${bind(outputMarker(outputSha256))}) > 0`,
   ]
     .filter((condition) => condition !== false)
     .join(' and ');

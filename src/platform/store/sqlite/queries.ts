@@ -2,7 +2,7 @@
 import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite';
 import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
 import type { ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
-import { attemptColumns, auditColumns, type Row, taskColumns } from '../rows.ts';
+import { attemptColumns, auditColumns, outputMarker, type Row, taskColumns } from '../rows.ts';
 
 export interface PagedRows {
   readonly rows: readonly Row[];
@@ -190,7 +190,7 @@ export function listQueries(filter: TaskFilter, page: TaskPage): { seqs: Sql; to
  * name filter always comes first.
  */
 function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[] } {
-  const { name, group, owner, nodeId, createdSince } = filter;
+  const { name, group, owner, nodeId, createdSince, outputSha256 } = filter;
   const states = [...new Set(filter.states)];
   const placeholders = states.map(() => '?').join(', ');
   const isCommon = Object.values(commonStates).some((state) => states.includes(state));
@@ -211,6 +211,8 @@ function matching(filter: TaskFilter): { from: string; conditions: readonly Sql[
     owner !== undefined && condition(`${listed}.owner = ?`, owner),
     nodeId !== undefined && condition(`${listed}.node_id = ?`, nodeId),
     createdSince !== undefined && condition(`${listed}.created_at >= ?`, createdSince),
+    outputSha256 !== undefined &&
+      condition('instr(found.outcome, ?) > 0', outputMarker(outputSha256)),
   ].filter((one) => one !== false);
   const index = `tasks ${listed} indexed by tasks_listed`;
   if (!first) return { from: index, conditions: rest };

@@ -23,6 +23,7 @@ import {
   type EncodedWrite,
   encodeWrite,
   evictableRows,
+  outputMarker,
   type Row,
   type StoredDocument,
   type TaskColumn,
@@ -281,6 +282,8 @@ function matchingTasks(tables: Tables, filter: TaskFilter): readonly Row[] {
       (filter.owner === undefined || taskCell(row, 'owner') === filter.owner) &&
       (filter.name === undefined || taskCell(row, 'name') === filter.name) &&
       (filter.group === undefined || arrayOf(row) === filter.group) &&
+      (filter.outputSha256 === undefined ||
+        String(taskCell(row, 'outcome')).includes(outputMarker(filter.outputSha256))) &&
       (filter.createdSince === undefined ||
         Number(taskCell(row, 'created_at')) >= filter.createdSince),
   );

@@ -54,11 +54,19 @@ function partOf(text: string, kind: string, index: number): string {
 }
 
 /** Builds the task spec of one element from the template. */
-export function specOf(spec: TaskSpec, item: GroupItem | undefined, index: number): TaskSpec {
+export function specOf(template: TaskSpec, item: GroupItem | undefined, index: number): TaskSpec {
+  // With `reuse`, the index is compared like any other variable. An element with an item gets it only
+  // on request, so that inserting an item does not invalidate the results of the later ones.
+  const needsIndex =
+    template.reuse &&
+    (item?.text === undefined || template.command.some((word) => word.includes('MUSTER_INDEX')));
+  const spec = needsIndex
+    ? { ...template, env: { ...template.env, MUSTER_INDEX: String(index) } }
+    : template;
   if (item === undefined) return spec;
   const { text, inputs = [], node } = item;
-  const fill = (template: string) =>
-    text === undefined ? template : substitutePlaceholders(template, text, index);
+  const fill = (word: string) =>
+    text === undefined ? word : substitutePlaceholders(word, text, index);
   return {
     ...spec,
     command: spec.command.map(fill),

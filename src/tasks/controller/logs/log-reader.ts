@@ -90,6 +90,14 @@ export async function readFollowing(deps: AttemptOutputDeps, query: LogReadOptio
     const now = `${task.state} ${task.attempt}`;
     if (now !== shown) await emit({ kind: 'task', task });
     shown = now;
+    // With `verify`, only the output of the last attempt is the result. The others may be wrong.
+    if (task.spec.verify !== undefined && query.attempt === null && attempt <= task.attempt) {
+      if (!isTerminal(task.state)) {
+        await watch.changedSince(version);
+        continue;
+      }
+      attempt = task.attempt;
+    }
     if (watch.hasStarted(attempt)) {
       if (task.state === 'running') await watch.changedSince(version, settleMs);
       await followAttempt(deps, { ...query, tailBytes }, attempt);
@@ -286,8 +294,7 @@ class AttemptOutput {
     if (nodeId === null)
       throw new MusterError('UNAVAILABLE', 'the node that ran this attempt is unknown');
     const query = {
-      task_id: watch.task.id,
-      attempt: this.#attempt,
+      ...(watch.task.outcome?.reused_from ?? { task_id: watch.task.id, attempt: this.#attempt }),
       stream: this.#stream,
       offset_bytes: this.#offset,
       ...(tailBytes === undefined ? {} : { tail_bytes: tailBytes }),

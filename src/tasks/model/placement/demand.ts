@@ -60,6 +60,8 @@ export interface Demand extends PolicyDemand {
   readonly container: ContainerDemand | null;
   /** Null if the task may run on an untrusted node. */
   readonly trustNeed: TrustNeed | null;
+  /** Ids of the nodes that have already reported a result for a task with `verify`. */
+  readonly voters: readonly string[];
   /** Null if the cluster has no policy. */
   readonly policy: TaskPolicy | null;
 }
@@ -88,6 +90,9 @@ export const features = [
   'memory_outputs',
   'host_network',
   'project_network',
+  'receipt',
+  'reuse',
+  'verify',
   // Not a field: the `protocol` and `publish_address` of a port.
   'port_options',
 ] as const;
@@ -160,6 +165,7 @@ export function demandOf(
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
     container: containerDemandOf(spec),
     trustNeed: trustNeedOf(spec),
+    voters: none,
     policy,
   };
 }
@@ -234,6 +240,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.network && Object.values(demand.network).join(),
     demand.container && Object.values(demand.container).join(),
     demand.trustNeed,
+    demand.voters.join(),
     demand.policy?.key,
     demand.platform,
     demand.architecture,

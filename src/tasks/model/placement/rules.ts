@@ -208,6 +208,15 @@ export const rules: readonly Rule[] = [
     },
   },
   {
+    name: 'verify',
+    isPermanent: true,
+    passes: ({ id }, { voters }) => !voters.includes(id),
+    describe: ({ id }, { voters }) =>
+      voters.includes(id)
+        ? 'the node has already run the task, and another node must verify its result'
+        : 'the task has no result from this node to verify',
+  },
+  {
     name: 'policy',
     isPermanent: true,
     passes: (node, { policy }) => !policy?.permanentRefusal(node),

@@ -120,6 +120,19 @@ export function pinned(
   return { ...requirements, node: [nodeId, requirements?.node ?? ''].join(' ').trim() };
 }
 
+/** Returns the task's requirements with a term that excludes one node. */
+export function elsewhere(
+  { requirements }: TaskSpec,
+  node: Pick<Candidate, 'id' | 'name'>,
+): NonNullable<TaskSpec['requirements']> {
+  // Drop the terms that select this node by its name or id, because no other node matches them.
+  const terms = parseTerms(requirements?.node ?? '').filter(
+    ({ field, isNegated, value }) =>
+      field !== null || isNegated || ![node.id, node.name].includes(value),
+  );
+  return { ...requirements, node: [...terms.map(textOf), `-${node.id}`].join(' ') };
+}
+
 /**
  * Returns the id of the node to which `pinned` has pinned the spec, or null if the spec has no
  * selector.

@@ -1,5 +1,6 @@
 /** The scheduler's in-memory state for one unfinished task. */
 
+import type { Vote } from '../../receipts/model/result.ts';
 import type { Readiness } from '../outcome.ts';
 import { type Demand, demandKey, demandOf, type TaskOwner } from '../placement/demand.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
@@ -36,6 +37,8 @@ export type OwnerOf = (owner: string) => TaskOwner;
 /** The default `OwnerOf`: each owner gets a separate account and the `submitter` role. */
 export const separateOwner: OwnerOf = (account) => ({ account, role: 'submitter' });
 
+const noVotes: readonly Vote[] = [];
+
 /** An unfinished task: its record, and transient state that only the dispatcher needs. */
 export class ActiveTask implements ReadyTask {
   readonly record: TaskRecord;
@@ -64,6 +67,10 @@ export class ActiveTask implements ReadyTask {
    * attempts.
    */
   suspectedCrashes: readonly SuspectedCrash[] = [];
+  /** The results that a task with `verify` has collected so far. */
+  votes: readonly Vote[] = noVotes;
+  /** Whether the task waits for the lookup of an earlier result instead of for a node. */
+  awaitsLookup = false;
 
   /** @param order The submission sequence number. A lower number means an older task. */
   constructor(
@@ -103,6 +110,13 @@ export class ActiveTask implements ReadyTask {
     this.demandKey = demandKey(this.demand, priority);
   }
 
+  /** Replaces the votes, and excludes their nodes from placement. The task must not be queued. */
+  setVotes(votes: readonly Vote[]): void {
+    this.votes = votes;
+    this.demand = { ...this.demand, voters: votes.map(({ nodeId }) => nodeId) };
+    this.demandKey = demandKey(this.demand, this.record.priority);
+  }
+
   get id(): string {
     return this.record.id;
   }
@@ -117,7 +131,7 @@ export class ActiveTask implements ReadyTask {
   }
 
   get isReady(): boolean {
-    return this.record.state === 'queued';
+    return this.record.state === 'queued' && !this.awaitsLookup;
   }
 
   /** Whether the task is running and ready. See `reportsReadiness`. */

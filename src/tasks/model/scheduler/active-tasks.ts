@@ -11,6 +11,7 @@
 import { MusterError } from '../../../lib/errors.ts';
 import { Heap } from '../../../lib/heap.ts';
 import { taskLimits } from '../../limits.ts';
+import type { Vote } from '../../receipts/model/result.ts';
 import { type AttemptOutcome, describeExit, type Readiness, withoutTails } from '../outcome.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import type { TaskRecord } from '../records.ts';
@@ -23,6 +24,7 @@ import { Dependents } from './dependencies.ts';
 import type { FleetNode, SuspectedCrash } from './fleet-node.ts';
 import type { Batch, Outbox } from './outbox.ts';
 import { type Decisions, ReadyQueue } from './ready-queue.ts';
+import type { Verdict } from './verification.ts';
 
 /** The capacity of the queue, in slots. A task takes one slot for every 4 KiB of its spec. */
 export interface QueueCapacity {
@@ -66,6 +68,7 @@ export class ActiveTasks {
   readonly #groups = new Map<string, Set<ActiveTask>>();
   readonly #ownerOf: OwnerOf;
   #changedGroups = new Set<string>();
+  #lookups: TaskRecord[] = [];
   #count = 0;
   #slots = 0;
 
@@ -128,8 +131,9 @@ export class ActiveTasks {
   }
 
   /** Adds a task that was loaded from the store. */
-  restore(at: Moment, record: TaskRecord): ActiveTask {
+  restore(at: Moment, record: TaskRecord, votes?: readonly Vote[]): ActiveTask {
     const task = this.#make({ ...record }, true);
+    if (votes) task.setVotes(votes);
     if (record.attempt > 0 && record.notBefore !== null) {
       const latest = at.wallMs + backOffMsMax(record, this.#timing);
       task.record.notBefore = Math.min(record.notBefore, latest);
@@ -159,9 +163,38 @@ export class ActiveTasks {
   /** Makes a task wait for a node, for its dependencies, or for its start time or backoff. */
   #wait(at: Moment, task: ActiveTask): void {
     const { attempt, spec } = task.record;
-    if (task.isReady) this.#ready.push(task);
+    if (task.isReady) this.#enqueue(task);
     else if (attempt === 0 && spec.after !== undefined) this.#dependents.add(task);
     else this.#delay(at, task);
+  }
+
+  #enqueue(task: ActiveTask): void {
+    const { spec, attempt } = task.record;
+    task.awaitsLookup = spec.reuse === true && attempt === 0;
+    if (task.awaitsLookup) this.#lookups.push(task.record);
+    else this.#ready.push(task);
+  }
+
+  /** Returns the tasks that have started to wait for `finishLookup` since the last call. */
+  takeLookups(): readonly Readonly<TaskRecord>[] {
+    return this.#lookups.splice(0);
+  }
+
+  /** Completes a task with the result of an earlier one or, if there is none, lets it run. */
+  finishLookup({ wallMs }: Moment, task: ActiveTask, earlier: TaskRecord | null): void {
+    if (!task.awaitsLookup) return;
+    task.awaitsLookup = false;
+    if (!earlier?.outcome) return this.#ready.push(task);
+    const { receipt: _receipt, usage: _usage, ...result } = earlier.outcome;
+    const origin = { task_id: earlier.id, attempt: earlier.attempt };
+    const { record } = task;
+    // Logs and outputs belong to an attempt, so the task gets one that took no time.
+    record.attempt = 1;
+    record.nodeId = earlier.nodeId;
+    record.assignedAt = wallMs;
+    record.startedAt = wallMs;
+    record.outcome = { ...result, execution_ms: 0, reused_from: origin };
+    this.#transition(wallMs, task, 'completed', `reused the result of ${earlier.id}`);
   }
 
   /** Records the end of a task or job array that other tasks may depend on. */
@@ -324,13 +357,18 @@ export class ActiveTasks {
     this.#ready.markRemoved(task);
   }
 
-  /** Ends the current attempt, records it in the history, and moves the task to its next state. */
+  /**
+   * Ends the current attempt, records it in the history, and moves the task to its next state.
+   * @param verdict The next state according to the votes of a task with `verify`. Without a `state`,
+   *   the retry policy decides.
+   */
   endAttempt(
     at: Moment,
     task: ActiveTask,
     state: AttemptEnd,
     reason: string | null,
     outcome: AttemptOutcome | null,
+    verdict?: Verdict,
   ): void {
     const { record } = task;
     const assignedAt = record.assignedAt ?? record.createdAt;
@@ -347,13 +385,16 @@ export class ActiveTasks {
       record.losses = 0;
       if (record.spec.lifetime === 'service') record.retries = 0;
     }
-    const next = afterAttempt(
-      record,
-      state,
-      reason,
-      this.#timing,
-      crashedNodeNames(task.suspectedCrashes, at),
-    );
+    const crashedNodes = crashedNodeNames(task.suspectedCrashes, at);
+    const next = verdict?.state
+      ? {
+          ...verdict,
+          state: verdict.state,
+          retries: record.retries,
+          losses: record.losses,
+          delayMs: 0,
+        }
+      : afterAttempt(record, state, verdict?.reason ?? reason, this.#timing, crashedNodes);
     record.retries = next.retries;
     record.losses = next.losses;
     this.#transition(endedAt, task, next.state, next.reason);
@@ -400,7 +441,7 @@ export class ActiveTasks {
       }
       task.record.notBefore = null;
       this.#transition(at.wallMs, task, 'queued', attempt === 0 ? null : task.record.reason);
-      this.#ready.push(task);
+      this.#enqueue(task);
       isAny = true;
     }
     return isAny;

@@ -17,6 +17,7 @@ import type {
   LinkMessage,
   OutgoingMessage,
 } from '../../../platform/link/model/messages.ts';
+import { isVote, type Vote } from '../../receipts/model/result.ts';
 import type { AttemptSummary } from '../link-messages.ts';
 import type { AttemptOutcome } from '../outcome.ts';
 import { type Demand, demandOf } from '../placement/demand.ts';
@@ -48,6 +49,7 @@ import {
 } from './outbox.ts';
 import { PeerContact } from './peer-contact.ts';
 import { Reservation } from './reservation.ts';
+import { countVote, type WrongResult } from './verification.ts';
 import { whyWaiting } from './wait-reason.ts';
 
 /** Events that the dispatcher handles. */
@@ -97,6 +99,8 @@ export type DispatcherInput =
   | { readonly type: 'gossip'; readonly verdicts: ReadonlyMap<string, GossipVerdict> }
   /** The nodes whose discovery announcements on the LAN (beacons) are currently being received. */
   | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
+  /** The end of a lookup from `takeLookups`. `earlier` is the task whose result can be reused. */
+  | { readonly type: 'lookup'; readonly taskId: string; readonly earlier: TaskRecord | null }
   /** A volume has been unlocked or moved. */
   | { readonly type: 'volumes' }
   /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
@@ -138,6 +142,7 @@ export class Dispatcher {
   readonly #reservation: Reservation;
   readonly #ownerOf: OwnerOf;
   readonly #peers: PeerContact;
+  #wrongResults: WrongResult[] = [];
 
   /** @param ownNodeId The id of the node on which the controller runs. */
   constructor(
@@ -159,12 +164,18 @@ export class Dispatcher {
   /**
    * Loads the stored state. Call it once, before any input. No attempt is marked lost until the
    * nodes have had time to reconnect.
+   * @param votes The results so far of the tasks with `verify`, by task id.
    */
-  restore(at: Moment, members: readonly Member[], tasks: readonly TaskRecord[]): void {
+  restore(
+    at: Moment,
+    members: readonly Member[],
+    tasks: readonly TaskRecord[],
+    votes?: ReadonlyMap<string, readonly Vote[]>,
+  ): void {
     for (const member of members) this.#fleet.add(at, member, false);
     this.#peers.start(at.nowMs);
     for (const record of tasks) {
-      const task = this.#tasks.restore(at, record);
+      const task = this.#tasks.restore(at, record, votes?.get(record.id));
       if (task.isPlaced) this.#restorePlaced(at, task);
     }
     this.#isPlacementDue = true;
@@ -267,6 +278,13 @@ export class Dispatcher {
     return mayYetFit ? null : explain(nodes, demand);
   }
 
+  /** Counts the nodes that could run the spec, including those whose capabilities are still unknown. */
+  countCandidates(spec: TaskSpec, owner: string): number {
+    const members = [...this.#fleet.values()].filter((node) => !node.removed);
+    const known = members.filter((node) => node.hasRegistered);
+    return nodesFor(known, this.demandFor(spec, owner)).length + members.length - known.length;
+  }
+
   /** Returns the online nodes that could run the spec if they were empty. */
   nodesFor(spec: TaskSpec, owner: string): readonly Readonly<FleetNode>[] {
     const online = [...this.#fleet.values()].filter((node) => node.online && !node.removed);
@@ -289,8 +307,8 @@ export class Dispatcher {
     };
     const demand = this.demandFor(spec, task.owner ?? '');
     // An unfinished task is placed with the role that its owner had when it was created.
-    const { policy } = this.#tasks.get(task.id ?? '')?.demand ?? demand;
-    return whyWaiting(context, { ...demand, policy }, task.id);
+    const { policy, voters } = this.#tasks.get(task.id ?? '')?.demand ?? demand;
+    return whyWaiting(context, { ...demand, policy, voters }, task.id);
   }
 
   /**
@@ -338,6 +356,12 @@ export class Dispatcher {
         return this.#applyEvidence(at, (node) => {
           node.isBeaconReceived = input.nodeIds.has(node.id);
         });
+      case 'lookup': {
+        const task = this.#tasks.get(input.taskId);
+        if (task) this.#tasks.finishLookup(at, task, input.earlier);
+        this.#isPlacementDue = true;
+        return;
+      }
       case 'volumes':
         this.#isPlacementDue = true;
         return;
@@ -369,6 +393,16 @@ export class Dispatcher {
     if (!node) return;
     node.observations.recordPing(roundTripMs);
     this.#fleet.measured(node);
+  }
+
+  /** Returns the tasks with `reuse` that have started to wait for a `lookup` input since the last call. */
+  takeLookups(): readonly Readonly<TaskRecord>[] {
+    return this.#tasks.takeLookups();
+  }
+
+  /** Returns the results that have been outvoted since the last call. */
+  takeWrongResults(): readonly WrongResult[] {
+    return this.#wrongResults.splice(0);
   }
 
   /** Returns the node state changes since the last call. */
@@ -747,7 +781,16 @@ export class Dispatcher {
     const { data } = message;
     node.wasLastAttemptLost = data.status === 'lost';
     const task = this.#current(node.id, data);
-    if (task) this.#endAttempt(at, task, data.status, data.result.reason ?? null, data.result);
+    // The schema allows unknown fields, so remove the one that only the controller may set.
+    const { reused_from: _reusedFrom, ...outcome }: AttemptOutcome = data.result;
+    if (task)
+      this.#endAttempt(
+        at,
+        task,
+        statusOf(task, data.status, outcome),
+        outcome.reason ?? null,
+        outcome,
+      );
     else this.#forgetOrphan(node, data);
     // Acknowledge stale and duplicate results too, so that the node can discard them.
     this.#send(node, ackDraft(message.message_id, { accepted: task !== undefined }));
@@ -775,7 +818,12 @@ export class Dispatcher {
     if (ran && state === 'lost') this.#fleet.measured(ran);
     const fall = state === 'lost' ? ran?.suspectedCrashBy(task.id) : null;
     task.suspectedCrashes = fall ? [...task.suspectedCrashes, fall] : [];
-    this.#tasks.endAttempt(at, task, state, reason, outcome);
+    const isCounted = ran && task.record.spec.verify !== undefined && isVote(state, outcome);
+    const counted = isCounted
+      ? countVote(this.#fleet, task, { nodeId: ran.id, outcome })
+      : undefined;
+    this.#wrongResults.push(...(counted?.wrongResults ?? []));
+    this.#tasks.endAttempt(at, task, state, reason, outcome, counted?.verdict);
     this.#isPlacementDue = true;
   }
 
@@ -866,4 +914,10 @@ export class Dispatcher {
     this.#fleet.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
   }
+}
+
+/** A node must not complete a task with `verify` by reporting a success that does not count as a vote. */
+function statusOf(task: ActiveTask, status: AttemptEnd, outcome: AttemptOutcome): AttemptEnd {
+  const isUncounted = task.record.spec.verify !== undefined && !isVote(status, outcome);
+  return status === 'completed' && isUncounted ? 'failed' : status;
 }

@@ -5,7 +5,7 @@
 
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
-import type { AttemptRecord, TaskRecord } from '../records.ts';
+import { type AttemptRecord, assignedSpec, type TaskRecord } from '../records.ts';
 import type { ActiveTask, AttemptRef } from './active-task.ts';
 
 /** A message to a node. It is dropped if the control link with this session number has closed. */
@@ -145,10 +145,7 @@ export function assignDraft(
     readonly existingVolumes?: readonly string[];
   },
 ): OutgoingMessage {
-  // The task is assigned only after its dependencies (`after`) and start time (`start_at`) are
-  // satisfied, so omit those fields from the message.
-  const { env, after: _after, start_at: _startAt, ...payload } = record.spec;
-  const { id, index } = record.group ?? {};
+  const { env: environment = {}, ...payload } = assignedSpec(record);
   return {
     message_type: 'task_assign',
     // If the node cannot parse the message, its error quotes this id, which identifies the attempt.
@@ -162,10 +159,7 @@ export function assignDraft(
         timeout: record.spec.timeout_ms ?? null,
         payload,
         requirements: record.spec.requirements ?? {},
-        environment:
-          index === undefined
-            ? (env ?? {})
-            : { ...env, MUSTER_GROUP: id ?? '', MUSTER_INDEX: String(index) },
+        environment,
         lease_ms: leaseMs,
         ...(gpus.length === 0 ? {} : { gpus: [...gpus] }),
         ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),

@@ -1,0 +1,61 @@
+/** Decides what happens to a task with `verify` after one of its nodes has reported a result. */
+import { describeDifferences, tally, type Vote } from '../../receipts/model/result.ts';
+import { nodesFor } from '../placement/place.ts';
+import type { ActiveTask } from './active-task.ts';
+import type { Fleet } from './fleet.ts';
+
+export interface Verdict {
+  /** Absent if enough nodes agree. The result then counts like that of any other task. */
+  readonly state?: 'queued' | 'failed' | 'cancelled';
+  readonly reason: string | null;
+}
+
+/** A result that a majority of other nodes contradicted. */
+export interface WrongResult {
+  readonly nodeId: string;
+  readonly taskId: string;
+  readonly description: string;
+}
+
+/** Adds a vote to the task, and lowers the reliability of the nodes that it outvotes. */
+export function countVote(
+  fleet: Fleet,
+  task: ActiveTask,
+  vote: Vote,
+): { readonly verdict: Verdict; readonly wrongResults: readonly WrongResult[] } {
+  const { spec, owner, cancelReason } = task.record;
+  const needed = spec.verify ?? 1;
+  const votes = [...task.votes, vote];
+  const counted = tally(votes, needed);
+  const names = (some: readonly Vote[]) =>
+    some.map(({ nodeId }) => fleet.get(nodeId)?.name ?? nodeId).join(', ');
+  const different = describeDifferences(votes);
+  if (counted.verdict === 'agreed') {
+    const { majority, outvoted } = counted;
+    task.setVotes([]);
+    const wrongResults = outvoted.map((wrong) => {
+      const node = fleet.get(wrong.nodeId);
+      node?.observations.recordWrongResult();
+      if (node) fleet.measured(node);
+      const description = `${names([wrong])} returned a different result than ${names(majority)} for task ${task.id} of ${owner}: ${different}`;
+      return { nodeId: wrong.nodeId, taskId: task.id, description };
+    });
+    const dissent = outvoted.length > 0 ? `; outvoted: ${names(outvoted)} (${different})` : '';
+    const reason = vote.outcome.reason ?? `verified by ${names(majority)}${dissent}`;
+    return { verdict: { reason }, wrongResults };
+  }
+  task.setVotes(votes);
+  const decide = (): Verdict => {
+    if (cancelReason !== null) return { state: 'cancelled', reason: cancelReason };
+    const disagreement = `not verified: the results of ${names(votes)} differ (${different})`;
+    if (counted.verdict === 'disagreed') return { state: 'failed', reason: disagreement };
+    const members = [...fleet.values()].filter(({ removed }) => !removed);
+    // The capabilities of a node are unknown until it registers, as after a controller restart.
+    const mayContinue =
+      nodesFor(members, task.demand).length > 0 || members.some((node) => !node.hasRegistered);
+    if (mayContinue || different === '' || spec.queue_if_unsatisfiable)
+      return { state: 'queued', reason: `another node must verify the result of ${names(votes)}` };
+    return { state: 'failed', reason: `${disagreement}, and no other node can break the tie` };
+  };
+  return { verdict: decide(), wrongResults: [] };
+}

@@ -1,0 +1,19 @@
+/** Controller module for receipts and for reusing results. */
+import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import { receipts as receiptEndpoints } from './api.ts';
+import { type ReceiptDeps, ReceiptOperations } from './controller/operations.ts';
+import { Reuse, type ReuseDeps } from './controller/reuse.ts';
+
+type Deps = Pick<ReceiptDeps, 'tasks' | 'enrolment'> &
+  Pick<ReuseDeps, 'accountOf' | 'fileSize' | 'onLookup'>;
+
+export function receiptsModule({ store, clock, log }: ControllerContext, deps: Deps) {
+  const reuse = new Reuse({ ...deps, store, clock, log, nodeOf: (id) => deps.enrolment.node(id) });
+  const operations = new ReceiptOperations({ ...deps, store, clock });
+  const module: ControllerModule = {
+    start: () => reuse.start(),
+    stop: () => reuse.stop(),
+    addEndpoints: (endpoints) => endpoints.add(receiptEndpoints, operations.endpoints),
+  };
+  return { ...module, reuse };
+}

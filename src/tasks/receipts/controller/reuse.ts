@@ -1,0 +1,134 @@
+/**
+ * Finds earlier results for tasks with `reuse`.
+ *
+ * An index in the store maps the hash of `reuseIdentity` to the last task that completed with it. An
+ * entry is only a hint: the task, its receipt and its files are checked before a result is reused.
+ */
+import { createHash } from 'node:crypto';
+import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
+import { toMusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Log } from '../../../lib/ports/log.ts';
+import type { Store, Write } from '../../../platform/store/ports.ts';
+import { isTrustedFor } from '../../model/placement/trust.ts';
+import type { TaskRecord } from '../../model/records.ts';
+import { reuseIdentity, reuseObstacle } from '../model/reuse.ts';
+import { verifiedEnvelope } from './signature.ts';
+
+const collection = 'reusable_results';
+const pruneIntervalMs = 6 * 3600_000;
+/** Tasks per query when pruning. The number is small because a single record can be 1 MB. */
+const pageSize = 100;
+const concurrentLookups = 8;
+
+export interface ReuseDeps {
+  readonly store: Store;
+  readonly clock: Clock;
+  readonly log: Log;
+  accountOf(owner: string): string;
+  nodeOf(nodeId: string): NodeRecord | undefined;
+  /** Resolves with undefined if the file is not stored. Marks it as recently used. */
+  fileSize(sha256: string): Promise<number | undefined>;
+  /** Receives the result of a lookup; see `Queue.reuse`. */
+  onLookup(taskId: string, earlier: TaskRecord | null): void;
+}
+
+export class Reuse {
+  readonly #deps: ReuseDeps;
+  readonly #waiting = new Set<Readonly<TaskRecord>>();
+  #lookupCount = 0;
+  #cancelPrune: () => void = () => {};
+  #isStopped = true;
+
+  constructor(deps: ReuseDeps) {
+    this.#deps = deps;
+  }
+
+  start(): void {
+    this.#isStopped = false;
+    this.#schedulePrune();
+  }
+
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancelPrune();
+  }
+
+  /** Starts the lookups for these tasks. `onLookup` is called once for each. */
+  lookUp(tasks: readonly Readonly<TaskRecord>[]): void {
+    for (const task of tasks) this.#waiting.add(task);
+    while (this.#waiting.size > 0 && this.#lookupCount < concurrentLookups) void this.#work();
+  }
+
+  /** Returns the index entries for those of the tasks whose results can be reused. */
+  entriesFor(tasks: readonly TaskRecord[]): readonly Write[] {
+    return (
+      tasks
+        .filter(({ state, outcome }) => state === 'completed' && outcome?.receipt !== undefined)
+        // Without `reuse`, an element of a job array gets variables that are not in its spec.
+        .filter(
+          ({ spec, group }) => spec.reuse || (group?.index === undefined && !reuseObstacle(spec)),
+        )
+        .map((task) => ({ kind: 'document.put', collection, id: this.#keyOf(task), body: task.id }))
+    );
+  }
+
+  /** Never rejects. If a lookup fails, the task runs. */
+  async #work(): Promise<void> {
+    this.#lookupCount += 1;
+    for (const task of this.#waiting) {
+      this.#waiting.delete(task);
+      if (this.#isStopped) continue;
+      const earlier = await this.#find(task).catch((error: unknown) => {
+        this.#warn('failed to look up a reusable result', error);
+        return null;
+      });
+      if (!this.#isStopped) this.#deps.onLookup(task.id, earlier);
+    }
+    this.#lookupCount -= 1;
+  }
+
+  async #find(task: Readonly<TaskRecord>): Promise<TaskRecord | null> {
+    const { store, nodeOf, fileSize } = this.#deps;
+    const key = this.#keyOf(task);
+    const id = await store.document(collection, key);
+    const earlier = typeof id === 'string' ? await store.task(id) : undefined;
+    if (earlier?.state !== 'completed' || this.#keyOf(earlier) !== key) return null;
+    // A node may have been removed or marked as untrusted because its results were wrong.
+    const node = nodeOf(earlier.nodeId ?? '');
+    if (node?.state !== 'active' || !isTrustedFor(node, task.spec)) return null;
+    if (verifiedEnvelope(earlier, node) === null) return null;
+    for (const { sha256 } of earlier.outcome?.outputs ?? [])
+      if ((await fileSize(sha256)) === undefined) return null;
+    return earlier;
+  }
+
+  #keyOf({ owner, spec }: Readonly<TaskRecord>): string {
+    const identity = reuseIdentity(this.#deps.accountOf(owner), spec);
+    return createHash('sha256').update(identity).digest('hex');
+  }
+
+  #schedulePrune(): void {
+    this.#cancelPrune = this.#deps.clock.after(pruneIntervalMs, () => {
+      this.#schedulePrune();
+      this.prune().catch((error: unknown) => this.#warn('failed to prune reusable results', error));
+    });
+  }
+
+  /** Deletes the index entries of tasks that have left the history. */
+  async prune(): Promise<void> {
+    const { store } = this.#deps;
+    const entries = await store.documents(collection);
+    for (let start = 0; start < entries.length; start += pageSize) {
+      const page = entries.slice(start, start + pageSize);
+      const tasks = await store.tasksOf(page.map(({ body }) => String(body)));
+      const obsolete = page.filter(({ body }) => !tasks.some(({ id }) => id === body));
+      if (obsolete.length > 0)
+        await store.commit(obsolete.map(({ id }) => ({ kind: 'document.delete', collection, id })));
+    }
+  }
+
+  #warn(message: string, error: unknown): void {
+    this.#deps.log.warn(message, { problem: toMusterError(error).message });
+  }
+}

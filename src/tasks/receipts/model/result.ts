@@ -1,0 +1,103 @@
+/** Compares the results of attempts, and counts their votes for a task with `verify`. */
+import type { AttemptOutcome } from '../../model/outcome.ts';
+import type { AttemptState } from '../../model/states.ts';
+import { stdoutName } from './statement.ts';
+
+/** The parts of a result that must be equal on all nodes. Standard error is not compared. */
+function partsOf({ exit_code, outputs = [], stdout, receipt }: AttemptOutcome) {
+  return new Map<string, string>([
+    ...outputs.map(({ path, sha256 }) => [path, sha256] as const),
+    // The tail is what users see, so a node must not pair a correct digest with a wrong tail.
+    [stdoutName, `${receipt?.stdout_sha256} ${stdout?.size_bytes} ${stdout?.tail_base64}`],
+    [exitCodeName, String(exit_code)],
+  ]);
+}
+
+/** Starts with a slash, like `stdoutName`, so that no output file can have this name. */
+const exitCodeName = '/exit-code';
+
+export const differenceKinds = ['changed', 'missing', 'added'] as const;
+
+export interface Difference {
+  /** The path of an output file, `standard output` or `exit code`. */
+  readonly name: string;
+  readonly kind: (typeof differenceKinds)[number];
+}
+
+/** Lists how the second result differs from the first. */
+export function differences(first: AttemptOutcome, second: AttemptOutcome): readonly Difference[] {
+  const [before, after] = [partsOf(first), partsOf(second)];
+  return [...new Set([...before.keys(), ...after.keys()])]
+    .filter((part) => before.get(part) !== after.get(part))
+    .toSorted()
+    .map((part) => ({
+      name: part === stdoutName ? 'standard output' : part === exitCodeName ? 'exit code' : part,
+      kind: before.has(part) ? (after.has(part) ? 'changed' : 'missing') : 'added',
+    }));
+}
+
+/** The result that one node has reported. */
+export interface Vote {
+  readonly nodeId: string;
+  readonly outcome: AttemptOutcome;
+}
+
+/**
+ * Whether an attempt's result counts as a vote: its command exited by itself and the node stored its
+ * outputs. Any other end, such as a timeout, is handled as for a task without `verify`.
+ */
+export function isVote(
+  state: AttemptState,
+  outcome: AttemptOutcome | null,
+): outcome is AttemptOutcome {
+  if (outcome === null || outcome.exit_code === null || outcome.lacks_outputs) return false;
+  // The state decides whether the task succeeds, so it must match the exit code that is compared.
+  return outcome.exit_code === 0 ? state === 'completed' : state === 'failed';
+}
+
+export type Tally =
+  | { readonly verdict: 'open' | 'disagreed' }
+  /** The last vote is always in the majority. */
+  | {
+      readonly verdict: 'agreed';
+      readonly majority: readonly Vote[];
+      readonly outvoted: readonly Vote[];
+    };
+
+/** Counts the votes so far. At most `2 * needed - 1` nodes vote, so there is only one majority. */
+export function tally(votes: readonly Vote[], needed: number): Tally {
+  const agreeingWith = ({ outcome }: Vote) =>
+    votes.filter((other) => differences(outcome, other.outcome).length === 0);
+  const [majority = []] = votes.map(agreeingWith).toSorted((a, b) => b.length - a.length);
+  if (majority.length >= needed)
+    return {
+      verdict: 'agreed',
+      majority,
+      outvoted: votes.filter((one) => !majority.includes(one)),
+    };
+  const votesLeft = 2 * needed - 1 - votes.length;
+  return { verdict: majority.length + votesLeft >= needed ? 'open' : 'disagreed' };
+}
+
+/** Returns the votes of the round that is still open, from the history of a task's attempts. */
+export function openVotes(
+  attempts: readonly { nodeId: string; state: AttemptState; outcome: AttemptOutcome | null }[],
+  needed: number,
+): readonly Vote[] {
+  return attempts.reduce<readonly Vote[]>((votes, { nodeId, state, outcome }) => {
+    if (!isVote(state, outcome)) return votes;
+    const all = [...votes, { nodeId, outcome }];
+    // After an agreed failure, a retry starts a new round.
+    return tally(all, needed).verdict === 'open' ? all : [];
+  }, []);
+}
+
+const namesShownMax = 5;
+
+/** Names the parts in which any of the votes differ from the first one. */
+export function describeDifferences([first, ...others]: readonly Vote[]): string {
+  const all = others.flatMap(({ outcome }) => (first ? differences(first.outcome, outcome) : []));
+  const names = [...new Set(all.map(({ name }) => name.slice(0, 200)))];
+  const hidden = names.length - namesShownMax;
+  return names.slice(0, namesShownMax).join(', ') + (hidden > 0 ? ` and ${hidden} more` : '');
+}

@@ -1,0 +1,34 @@
+/** Builds signed tasks for tests and benchmarks. */
+import { generateKeyPairSync, sign } from 'node:crypto';
+import { assignedSpec, type TaskRecord } from '../../model/records.ts';
+import type { TaskSpec } from '../../model/spec.ts';
+import type { AttemptDirectories } from '../../ports/attempt-directories.ts';
+import { newRecord, success } from '../../testing/cluster.ts';
+import { withReceipt } from '../node.ts';
+
+const { privateKey, publicKey } = generateKeyPairSync('ed25519');
+const rawKey = Buffer.from(publicKey.export({ format: 'jwk' }).x ?? '', 'base64url');
+
+export const signingNode = { id: 'a'.repeat(32), identityPublicKey: rawKey.toString('base64') };
+
+/** Returns a completed task with one output and a receipt from `signingNode`. */
+export async function signedTask(spec: Partial<TaskSpec> = {}): Promise<TaskRecord> {
+  const task = newRecord('task', { outputs: ['out'], ...spec });
+  const deps = {
+    identity: {
+      nodeId: signingNode.id,
+      sign: (bytes: Uint8Array) => sign(null, bytes, privateKey),
+    },
+    // The task has no standard output, so no other method is called.
+    directories: {
+      imageIdOf: async () => `sha256:${'c'.repeat(64)}`,
+    } as unknown as AttemptDirectories,
+  };
+  const outcome = await withReceipt(deps, {
+    assignment: { taskId: task.id, attempt: 1, spec: assignedSpec(task), leaseMs: 0 },
+    directory: '',
+    exit: { startedAt: 1000, endedAt: 2000 },
+    outcome: { ...success, outputs: [{ path: 'out', sha256: 'b'.repeat(64), size_bytes: 1 }] },
+  });
+  return { ...task, state: 'completed', attempt: 1, nodeId: signingNode.id, outcome };
+}
