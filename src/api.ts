@@ -25,6 +25,7 @@ import type { Input, Output } from './platform/http/api/endpoint.ts';
 import { policies } from './policy/api.ts';
 import { services } from './services/api.ts';
 import { projects } from './services/compose/api.ts';
+import { failurePlans } from './services/failure-plan/api.ts';
 import { secrets } from './services/secrets/api.ts';
 import { volumes } from './services/volumes/api.ts';
 import { files } from './tasks/api/files.ts';
@@ -34,6 +35,7 @@ import { tasks } from './tasks/api/tasks.ts';
 import { groups } from './tasks/arrays/api.ts';
 import { receipts } from './tasks/receipts/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
+import { usage } from './tasks/usage/api.ts';
 
 /** The endpoints of every API resource. */
 export const apiResources = {
@@ -61,6 +63,8 @@ export const apiResources = {
   projects,
   promotion,
   receipts,
+  usage,
+  failurePlans,
   recoveryKey,
   schedules,
   secrets,

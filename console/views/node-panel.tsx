@@ -30,6 +30,7 @@ import {
 } from '../model/format.ts';
 import { userText } from './fleet-row.ts';
 import { groupHref } from './groups.tsx';
+import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';
 import { ChangeTrust } from './node-trust.tsx';
 import { titleOf } from './task-columns.tsx';
@@ -53,6 +54,7 @@ export function NodePanel({ nodeId }: { readonly nodeId: string }) {
       <NodeActions node={node} onChanged={refresh} />
       <NodeGpus gpus={node.gpus} />
       <NodeTasks nodeId={node.id} loads={node.loads} />
+      <NodeFailure nodeId={node.id} />
       <NodeCharts nodeId={nodeId} />
       {node.lending === null ? null : (
         <NodeLending node={node} lending={node.lending} onChanged={refresh} />
@@ -64,7 +66,7 @@ export function NodePanel({ nodeId }: { readonly nodeId: string }) {
 }
 
 function machineFacts(node: NodeDetailView): readonly (readonly [string, string])[] {
-  const { machine, metrics } = node;
+  const { machine, metrics, observed } = node;
   const nic = machine?.interfaces.find(({ is_default: isDefault }) => isDefault);
   const facts: readonly (readonly [string, string | null | undefined])[] = [
     ['OS', machine === null ? node.platform : `${machine.os.name} · ${machine.kernel}`],
@@ -87,6 +89,19 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
         : `${size(metrics.disk_free_bytes)} free, ${percent(metrics.disk_usage)} used`,
     ],
     ['Network', nic === undefined ? null : `${nic.name}, ${linkSpeed(nic.speed_mbps)}`],
+    [
+      'Latency',
+      observed.latency_ms === null
+        ? null
+        : `${observed.latency_ms.toFixed(1)} ms, jitter ${observed.jitter_ms?.toFixed(1)} ms, loss ${percent(observed.loss_percent)}`,
+    ],
+    ['Reliability', percent(100 * observed.reliability)],
+    [
+      'Signed state',
+      observed.state_verified_at === null
+        ? 'not verified'
+        : `verified ${ago(observed.state_verified_at, Date.now())}`,
+    ],
     ['Load', metrics.load_average?.map((load) => load.toFixed(2)).join('  ')],
     ['Uptime', metrics.uptime === undefined ? null : duration(metrics.uptime * 1000)],
     ['Temperature', metrics.temperature === undefined ? null : celsius(metrics.temperature)],

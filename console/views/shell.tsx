@@ -33,6 +33,7 @@ const navItems = [
   ['terminal', '❯', 'Terminal'],
   ['events', '◷', 'Events'],
   ['alerts', '△', 'Alerts'],
+  ['usage', '◔', 'Usage'],
   ['policies', '§', 'Policies'],
   ['settings', '⚙', 'Settings'],
 ] as const;
@@ -41,6 +42,7 @@ const Members = lazy(async () => (await import('./members.tsx')).Members);
 const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
 const Policies = lazy(async () => (await import('./policies.tsx')).Policies);
 const Projects = lazy(async () => (await import('./projects/projects.tsx')).Projects);
+const Usage = lazy(async () => (await import('./usage.tsx')).Usage);
 const Services = lazy(async () => (await import('./services.tsx')).Services);
 const Settings = lazy(async () => (await import('./settings.tsx')).Settings);
 const Terminal = lazy(async () => (await import('./terminal.tsx')).Terminal);
@@ -85,7 +87,7 @@ export function Shell() {
           <a
             key={key}
             href={`/${key}`}
-            class={key === 'memory' || key === 'projects' || key === 'policies' ? 'wide' : ''}
+            class={['memory', 'projects', 'usage', 'policies'].includes(key) ? 'wide' : ''}
             aria-current={(secondaryPages[view]?.[1] ?? view) === key ? 'page' : undefined}
           >
             <span aria-hidden="true">{icon}</span>
@@ -138,6 +140,8 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
       return <Memory />;
     case 'terminal':
       return <Terminal />;
+    case 'usage':
+      return <Usage />;
     case 'policies':
       return <Policies />;
     case 'members':

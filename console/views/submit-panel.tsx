@@ -197,7 +197,7 @@ export function SubmitPanel() {
             onChange={(shouldReuse) => set({ shouldReuse })}
           />
           <Checkbox
-            label="Sign a receipt, even without output files"
+            label="Sign a receipt, even without outputs"
             isOn={form.wantsReceipt}
             onChange={(wantsReceipt) => set({ wantsReceipt })}
           />

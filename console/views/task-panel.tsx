@@ -2,6 +2,7 @@
 import { useMemo } from 'preact/hooks';
 import type { TaskView } from '../../src/client/client.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
+import { estimateText } from '../../src/tasks/model/estimate-text.ts';
 import { call, request } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
 import { navigate, query, search } from '../api/location.ts';
@@ -49,6 +50,7 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
         {task.exit_code === null ? '' : `exit code ${task.exit_code} · `}
         {task.id.slice(0, 8)}
       </p>
+      {task.estimate ? <p class="muted">Estimate: {estimateText(task.estimate)}</p> : null}
       <TaskActions task={task} onChanged={refresh} />
       <nav class="tabs" aria-label="Task details">
         {tabsOf(task).map(([key, label]) => (

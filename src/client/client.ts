@@ -80,6 +80,7 @@ export type { GroupResultView, GroupView } from '../tasks/arrays/api.ts';
 export type { FileRef, TaskSpec } from '../tasks/model/spec.ts';
 export type { ComparisonView, ReceiptView } from '../tasks/receipts/api.ts';
 export type { ScheduleView } from '../tasks/schedules/api.ts';
+export type { UsageReportView } from '../tasks/usage/api.ts';
 export { type ConnectOptions, connect } from './connect.ts';
 export { describeFile, type OnBytes, saveOutput, uploadFile } from './files.ts';
 export type { FollowedEvent, FollowOptions, NodeLogQuery } from './follow.ts';

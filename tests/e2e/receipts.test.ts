@@ -1,4 +1,4 @@
-/** End-to-end tests of receipts, `--reuse`, `rerun` and `--verify`, with a node that computes wrong results. */
+/** End-to-end tests of receipts, `--reuse`, `rerun` and `--verify`, with one faulty node. */
 import assert from 'node:assert/strict';
 import { existsSync } from 'node:fs';
 import { mkdir, readFile, rm, writeFile } from 'node:fs/promises';

@@ -113,6 +113,7 @@ export const lines: readonly string[] = [
   line('attempt_deleted', ref),
   line('attempt_list_request', {}),
   line('ping_request', {}),
+  line('state_request', { nonce: 'n' }),
   line('node_log_request', { stream_id: 's', level: 'info', lines: 10, follow: true, since_ms: 5 }),
   line('renew', { csr_pem: 'x', signature: `${'A'.repeat(86)}==` }),
   line('lending_request', {

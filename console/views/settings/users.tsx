@@ -1,6 +1,8 @@
 /** The Users tab of the Settings page, and the password dialog. */
+
 import { type Signal, useSignal } from '@preact/signals';
 import type { ApiRole, UserView } from '../../../src/client/client.ts';
+import { parseSize } from '../../../src/lib/size.ts';
 import { request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
 import { useAction } from '../../api/use-action.ts';
@@ -9,6 +11,7 @@ import { Empty, ErrorMessage, LoadingOrError } from '../../components/feedback.t
 import { SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
+import { sizeUnits, withUnit } from '../../model/amounts.ts';
 import { ago, count, sanitise } from '../../model/format.ts';
 import { roleOptions } from './role-options.ts';
 
@@ -83,9 +86,10 @@ function columnsFor(
       cell: (user) => (
         <DialogButton
           label={
-            <span title="Edit fair-share weight and task limit">
+            <span title="Edit fair-share weight and quotas">
               × {user.weight}
               {user.max_running === null ? '' : `, max ${count(user.max_running)} running`}
+              {(user.max_cpus ?? user.max_memory_bytes ?? user.max_gpus) === null ? '' : ', quotas'}
             </span>
           }
           class="small"
@@ -197,9 +201,9 @@ function NewUser({ onClose }: { readonly onClose: () => void }) {
   );
 }
 
-/** The dialog that edits a user's fair-share weight and concurrent task limit. */
+/** The dialog that edits a user's fair-share weight and quotas. */
 function SetLimits({
-  user: { name, weight, max_running: maxRunning },
+  user: { name, weight, max_running: maxRunning, ...quotas },
   onClose,
 }: {
   readonly user: UserView;
@@ -207,6 +211,9 @@ function SetLimits({
 }) {
   const share = useSignal(String(weight));
   const running = useSignal(maxRunning === null ? '' : String(maxRunning));
+  const cpus = useSignal(quotas.max_cpus?.toString() ?? '');
+  const memory = useSignal(withUnit(quotas.max_memory_bytes, sizeUnits));
+  const gpus = useSignal(quotas.max_gpus?.toString() ?? '');
   return (
     <Confirm
       title={`Limits for ${sanitise(name)}`}
@@ -214,10 +221,14 @@ function SetLimits({
       cancel="Cancel"
       onClose={onClose}
       onConfirm={async () => {
-        const text = running.value.trim();
+        const limitOf = ({ value }: typeof cpus, parse: (text: string) => number = Number) =>
+          value.trim() === '' ? null : parse(value.trim());
         const input = {
           weight: Number(share.value),
-          max_running: text === '' ? null : Number(text),
+          max_running: limitOf(running),
+          max_cpus: limitOf(cpus),
+          max_memory_bytes: limitOf(memory, parseSize),
+          max_gpus: limitOf(gpus),
         };
         await request('POST /users/:name/limits', { name, ...input });
       }}
@@ -236,8 +247,23 @@ function SetLimits({
         value={running}
         required={false}
         pattern="[0-9]*"
-        hint="Leave empty for no limit."
+        hint="Leave a limit empty to remove it."
       />
+      <TextField
+        label="Max. CPUs"
+        name="max_cpus"
+        value={cpus}
+        required={false}
+        pattern="[0-9]+([.][0-9]+)?"
+      />
+      <TextField
+        label="Max. memory"
+        name="max_memory_bytes"
+        value={memory}
+        required={false}
+        placeholder="32g"
+      />
+      <TextField label="Max. GPUs" name="max_gpus" value={gpus} required={false} pattern="[0-9]*" />
     </Confirm>
   );
 }

@@ -8,6 +8,15 @@ import { accountLimits } from '../limits.ts';
 import { accountWeights, userNamePattern } from '../model/roles.ts';
 import { Role } from './keys.ts';
 
+const quota = 'quota for all running work of the account together; null means no limit';
+const quotas = {
+  max_cpus: nullable(Type.Number({ minimum: 0, maximum: 1e6, description: quota })),
+  max_memory_bytes: nullable(
+    Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1, description: quota }),
+  ),
+  max_gpus: nullable(Type.Integer({ minimum: 0, maximum: 1e6, description: quota })),
+};
+
 export const User = namedObject('User', {
   name: Type.String(),
   role: Role,
@@ -24,6 +33,7 @@ export const User = namedObject('User', {
     ...Count,
     description: 'maximum number of concurrent tasks; null means no limit',
   }),
+  ...quotas,
   sessions: { ...Count, description: 'number of active sessions' },
 });
 export type UserView = Wire<typeof User>;
@@ -106,7 +116,7 @@ export const users = defineEndpoints('users', {
   }),
   setLimits: endpoint({
     route: 'POST /users/:name/limits',
-    summary: 'Set the fair-share weight and task limit of an account',
+    summary: 'Set the fair-share weight and quotas of an account',
     description: 'Running tasks are not affected. Omitted fields keep their values.',
     role: 'admin',
     input: {
@@ -118,6 +128,7 @@ export const users = defineEndpoints('users', {
           description:
             'fair-share weight; under contention, weight 2 gets twice the share of weight 1',
         }),
+        ...quotas,
         max_running: nullable(
           Type.Integer({
             minimum: 1,
@@ -128,12 +139,13 @@ export const users = defineEndpoints('users', {
       }),
     },
     output: refTo(User),
-    audit: ({ name: subject, weight, max_running: maxRunning }) => ({
+    audit: ({ name: subject, weight, max_running: maxRunning, ...others }) => ({
       action: 'user.limits',
       subject,
       details: [
         ...(weight === undefined ? [] : [`weight ${weight}`]),
         ...(maxRunning === undefined ? [] : [`max running ${maxRunning ?? 'all'}`]),
+        ...Object.entries(others).map(([field, value]) => `${field} ${value ?? 'all'}`),
       ].join(', '),
     }),
   }),

@@ -1,8 +1,10 @@
 /** Handlers for the `keys`, `signin-link`, `audit`, `users` and `sessions` commands. */
+
 import { type Cli, listing, showing } from '../../cli/cli.ts';
 import { readNewPassword, readOwnPassword } from '../../cli/prompt.ts';
 import { type Fields, fromNow, viewOf, yesNo } from '../../cli/render/column.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { formatSize } from '../../lib/size.ts';
 import type { AuditView } from '../api/audit.ts';
 import type { CreatedKeyView, KeyView } from '../api/keys.ts';
 import type { SessionView, SigninLinkView } from '../api/sessions.ts';
@@ -120,22 +122,29 @@ export const setDisabled =
     );
   };
 
+type LimitFlags = Partial<
+  Record<'maxRunning' | 'maxCpus' | 'maxMemory' | 'maxGpus', number | 'all'>
+>;
+
 export async function limitUser(
   cli: Cli,
   [name = '']: Arguments,
-  { weight, maxRunning }: { weight?: number; maxRunning?: number | 'all' },
+  { weight, maxRunning, maxCpus, maxMemory, maxGpus }: LimitFlags & { readonly weight?: number },
 ): Promise<void> {
-  if (weight === undefined && maxRunning === undefined) {
+  const limit = (value: number | 'all') => (value === 'all' ? null : value);
+  const limits = {
+    ...(weight !== undefined && { weight }),
+    ...(maxRunning !== undefined && { max_running: limit(maxRunning) }),
+    ...(maxCpus !== undefined && { max_cpus: limit(maxCpus) }),
+    ...(maxMemory !== undefined && { max_memory_bytes: limit(maxMemory) }),
+    ...(maxGpus !== undefined && { max_gpus: limit(maxGpus) }),
+  };
+  if (Object.keys(limits).length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'no limit specified', {
       suggestion: `specify at least one: muster users limit ${name} --weight 2 --max-running 20`,
     });
   }
-  const input = {
-    name,
-    ...(weight !== undefined && { weight }),
-    ...(maxRunning !== undefined && { max_running: maxRunning === 'all' ? null : maxRunning }),
-  };
-  await cli.showOne(userView, await cli.request('POST /users/:name/limits', input));
+  await cli.showOne(userView, await cli.request('POST /users/:name/limits', { name, ...limits }));
 }
 
 const userView = viewOf<UserView>('name', {
@@ -144,6 +153,15 @@ const userView = viewOf<UserView>('name', {
   disabled: { as: yesNo },
   weight: { align: 'right' },
   max_running: { title: 'max running', as: String, none: 'all', align: 'right' },
+  max_cpus: { title: 'max CPUs', as: String, none: 'all', align: 'right', isDroppable: true },
+  max_memory_bytes: {
+    title: 'max memory',
+    as: formatSize,
+    none: 'all',
+    align: 'right',
+    isDroppable: true,
+  },
+  max_gpus: { title: 'max GPUs', as: String, none: 'all', align: 'right', isDroppable: true },
   sessions: { align: 'right' },
   created_at: {},
   issuer: { title: 'single sign-on' },

@@ -1,4 +1,5 @@
 /** Command definitions for access control and auditing. */
+
 import {
   choiceOption,
   group,
@@ -7,6 +8,7 @@ import {
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
+import { parseSize } from '../../lib/size.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { accountWeights, apiRoles, scopes } from '../model/roles.ts';
 
@@ -87,9 +89,13 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     ['muster users enable bob', 'the existing password and API keys work again'],
   ]).remoteAction(run(async () => (await actions()).setDisabled(false)));
 
-  leaf(users, 'limit <name>', "set a user's fair-share weight and task limit", [
+  leaf(users, 'limit <name>', "set a user's fair-share weight and quotas", [
     ['muster users limit ann --weight 2', 'twice the default share when the cluster is busy'],
     ['muster users limit bob --max-running 20', 'run at most 20 tasks concurrently'],
+    [
+      'muster users limit bob --max-gpus 1 --max-memory 32g',
+      'quotas for all of bob’s running work',
+    ],
   ])
     .number('--weight <n>', 'fair-share weight relative to other users (initially 1)', {
       ...accountWeights,
@@ -98,6 +104,18 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     .valueOrWord('--max-running <n>', 'maximum number of running tasks, or "all" for no limit', {
       word: 'all',
       parse: (text) => parseNumber(text, { min: 1, max: taskLimits.activeTasksMax }),
+    })
+    .valueOrWord('--max-cpus <n>', 'quota of reserved CPUs, or "all"', {
+      word: 'all',
+      parse: (text) => parseNumber(text, { min: 0, max: 1e6, fractions: true }),
+    })
+    .valueOrWord('--max-memory <size>', 'quota of reserved memory, or "all"', {
+      word: 'all',
+      parse: parseSize,
+    })
+    .valueOrWord('--max-gpus <n>', 'quota of reserved GPUs, or "all"', {
+      word: 'all',
+      parse: (text) => parseNumber(text, { min: 0, max: 1e6 }),
     })
     .action(run(async () => (await actions()).limitUser));
 

@@ -73,10 +73,14 @@ export function userOperations({
         disabled ? sessions.revokeCreatedBy({ kind: 'user', id: name }) : [];
       return viewOf(await users.change(name, { disabled }, commit.with(revocations)));
     },
-    async setLimits({ name, weight, max_running: maxRunning }, { commit }) {
+    async setLimits({ name, weight, max_running: maxRunning, ...quotas }, { commit }) {
+      const { max_cpus: maxCpus, max_memory_bytes: maxMemoryBytes, max_gpus: maxGpus } = quotas;
       const fields = {
         ...(weight !== undefined && { weight }),
         ...(maxRunning !== undefined && { maxRunning }),
+        ...(maxCpus !== undefined && { maxCpus }),
+        ...(maxMemoryBytes !== undefined && { maxMemoryBytes }),
+        ...(maxGpus !== undefined && { maxGpus }),
       };
       const user = await users.change(name, fields, commit);
       queue.setAccountLimits(users.limits());
@@ -121,6 +125,9 @@ function userView(user: UserRecord, sessions: Sessions): UserView {
     disabled,
     weight,
     max_running: maxRunning,
+    max_cpus: user.maxCpus ?? null,
+    max_memory_bytes: user.maxMemoryBytes ?? null,
+    max_gpus: user.maxGpus ?? null,
     sessions: sessions.list().filter(({ record }) => record.user === name).length,
   };
 }

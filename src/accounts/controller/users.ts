@@ -122,7 +122,12 @@ export class Users {
   /** Updates the given fields and leaves the others unchanged. */
   async change(
     name: string,
-    fields: Partial<Pick<UserRecord, 'role' | 'disabled' | 'weight' | 'maxRunning'>>,
+    fields: Partial<
+      Pick<
+        UserRecord,
+        'role' | 'disabled' | 'weight' | 'maxRunning' | 'maxCpus' | 'maxMemoryBytes' | 'maxGpus'
+      >
+    >,
     audit: AuditedCommit,
   ): Promise<UserRecord> {
     const record = { ...this.#existing(name), ...fields };
@@ -138,10 +143,23 @@ export class Users {
     return new Map(
       this.#records
         .all()
-        .map(([, { name, createdAt, weight = 1, maxRunning = null }]) => [
-          `user:${name}/${createdAt}`,
-          { name, weight, maxRunning },
-        ]),
+        .map(
+          ([
+            ,
+            {
+              name,
+              createdAt,
+              weight = 1,
+              maxRunning = null,
+              maxCpus = null,
+              maxMemoryBytes = null,
+              maxGpus = null,
+            },
+          ]) => [
+            `user:${name}/${createdAt}`,
+            { name, weight, maxRunning, maxCpus, maxMemoryBytes, maxGpus },
+          ],
+        ),
     );
   }
 

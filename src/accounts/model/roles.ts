@@ -151,6 +151,10 @@ export interface UserRecord {
   readonly weight?: number;
   /** Maximum number of concurrently running tasks. Absent or null: no limit. */
   readonly maxRunning?: number | null;
+  /** Quotas on the resources that running work reserves. Absent or null: no limit. */
+  readonly maxCpus?: number | null;
+  readonly maxMemoryBytes?: number | null;
+  readonly maxGpus?: number | null;
 }
 
 /** The allowed range of fair-share weights. */

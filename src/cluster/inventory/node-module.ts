@@ -1,5 +1,6 @@
 /** Node modules that probe the hardware and report measurements to the controller. */
 
+import { preAuthEncoding } from '../../lib/dsse.ts';
 import { listOf } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
@@ -7,6 +8,7 @@ import type { NodeModule } from '../../platform/node/module.ts';
 import { defaultTiming } from '../../tasks/model/timing.ts';
 import type { Worker } from '../../tasks/node/worker.ts';
 import type { MeasuredMachine } from '../discovery/model/descriptor.ts';
+import { type StateStatement, statePayloadType } from '../nodes/model/signed-state.ts';
 import { ClockDrift } from './node/clock-drift.ts';
 import { MetricsSampler } from './node/metrics-sampler.ts';
 
@@ -35,7 +37,7 @@ interface InventoryDeps {
  * tasks.
  */
 export function inventoryModule(
-  { config, clock, log }: NodeContext,
+  { config, clock, log, identity }: NodeContext,
   adapters: NodeWorkerDeps,
   { link, later }: InventoryDeps,
 ) {
@@ -77,7 +79,23 @@ export function inventoryModule(
       measuring.stop();
       drift.stop();
     },
-    linkHandlers: { metrics_request: (request) => measuring.onMetricsRequest(request) },
+    linkHandlers: {
+      metrics_request: (request) => measuring.onMetricsRequest(request),
+      async state_request({ nonce }) {
+        await measuring.measure();
+        const { system_metrics, attempts = [] } = measuring.latest;
+        const state: StateStatement = {
+          node_id: identity.nodeId,
+          nonce,
+          at: clock.wallNow(),
+          system_metrics,
+          attempts,
+        };
+        const statement = JSON.stringify(state);
+        const signature = identity.sign(preAuthEncoding(statePayloadType, Buffer.from(statement)));
+        return { statement, signature: Buffer.from(signature).toString('base64') };
+      },
+    },
     // Send metrics at once, so that users see them without waiting for the first heartbeat.
     onConnected: () => void link.send({ message_type: 'metrics', data: measuring.latest }),
   };

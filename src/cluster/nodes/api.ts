@@ -122,6 +122,20 @@ export const NodeDetail = namedObject('NodeDetail', {
   gpus,
   /** Current resource use of each attempt on the node. */
   loads: Type.Array(AttemptLoad),
+  /** What the controller has measured itself, since it started. */
+  observed: Type.Object({
+    latency_ms: nullable(
+      Type.Number({ description: 'median round-trip time of the last ten pings' }),
+    ),
+    jitter_ms: nullable(Type.Number()),
+    loss_percent: nullable(Type.Number()),
+    reliability: Type.Number({
+      description: 'from 0 to 1; lost attempts and wrong results lower it',
+    }),
+    state_verified_at: nullable(Time),
+  }),
+  /** The node's last statement of its state, as JSON text, and its Ed25519 signature in base64. */
+  signed_state: nullable(Type.Object({ statement: Type.String(), signature: Type.String() })),
 });
 export type NodeDetailView = Wire<typeof NodeDetail>;
 

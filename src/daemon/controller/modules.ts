@@ -13,6 +13,7 @@ import {
 } from '../../cluster/enrolment/controller-module.ts';
 import { type GossipAdapters, gossipModule } from '../../cluster/gossip/controller-module.ts';
 import { inventoryModule } from '../../cluster/inventory/controller-module.ts';
+import { observerModule } from '../../cluster/nodes/controller/observer-module.ts';
 import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { type NodesAdapters, nodesModule } from '../../cluster/nodes/controller-module.ts';
 import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-module.ts';
@@ -37,6 +38,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { policyModule } from '../../policy/controller-module.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
+import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
 import { arraysModule } from '../../tasks/arrays/controller-module.ts';
@@ -49,6 +51,7 @@ import {
 import { receiptsModule } from '../../tasks/receipts/controller-module.ts';
 import { schedulesModule } from '../../tasks/schedules/controller-module.ts';
 import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
+import { usageModule } from '../../tasks/usage/controller-module.ts';
 import { type WebAdapters, webModule } from '../../web/controller-module.ts';
 
 /** The adapters that the modules need from the machine. */
@@ -213,6 +216,7 @@ export function createControllerModules(
     controllerSet: () => controllerSet.controllers.set,
   });
   const { broadcastClusterInfo } = nodes;
+  const observer = observerModule(context, { queue, enrolment });
   const inventory = inventoryModule(context, { queue, metrics: nodes.metrics });
   const gossip = gossipModule(context, { enrolment, queue, broadcastClusterInfo });
   const link = linkModule(context, {
@@ -293,12 +297,19 @@ export function createControllerModules(
     secrets,
     memory,
     // `policy` comes before `scheduler`, so that no task is placed without the policies.
-    policy: policyModule(context, { queue, userNameOf: accounts.userNameOf }),
+    policy: policyModule(context, {
+      queue,
+      pings: observer.pings,
+      userNameOf: accounts.userNameOf,
+    }),
     receipts,
     // `scheduler` starts the commit loop, so it comes after the modules whose state that loop
     // reads.
     scheduler,
     tasks,
+    observer,
+    usage: usageModule(context, { queue, enrolment }),
+    failurePlan: failurePlanModule({ queue, services: services.services, controllerStates }),
     volumeTransfers,
     terminals,
     // `backups` starts before `alerts`, which reads its state.

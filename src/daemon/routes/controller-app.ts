@@ -108,7 +108,12 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addTerminalRoutes(context, modules.terminals);
   metricsRoutes(app, metrics);
   addMcpRoutes(context, modules.tasks.operations);
-  addHypercoreRoutes(context, modules.tasks.operations.logs, modules.policy.policies);
+  addHypercoreRoutes(
+    context,
+    modules.tasks.operations.logs,
+    modules.policy.policies,
+    modules.observer.states,
+  );
   addTextRoutes(context, metrics);
   return app;
 }

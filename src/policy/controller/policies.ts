@@ -212,7 +212,7 @@ export class Policies {
     const policy = rules.length === 0 ? null : new PolicySet(rules, userNameOf);
     this.#active = policy;
     queue.setPolicy(policy);
-    pings.setEnabled(policy?.readsPings ?? false);
+    pings.setFrequent(policy?.readsPings ?? false);
   }
 
   #heldNote(): readonly string[] {

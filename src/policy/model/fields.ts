@@ -329,8 +329,13 @@ export const nodeFields: Readonly<Record<string, NodeField>> = {
   ...from('outcomes', {
     reliability: field(
       'double',
-      'From 0 to 1: `1 - lost / (ended + 9)` over the attempts on the node, which have a half-life of one hour.',
+      'From 0 to 1: `1 - lost / (ended + 9)` over the attempts on the node, which have a half-life of one hour. An outvoted result counts as five lost attempts.',
       ({ observations }) => observations?.reliability,
+    ),
+    state_verified: field(
+      'bool',
+      'Whether the node responded to the last request for its state with a valid signature.',
+      ({ observations }) => observations?.signedState != null,
     ),
   }),
   ...from('scheduler', {

@@ -54,6 +54,20 @@ export const Attempt = namedObject('Attempt', {
 });
 export type AttemptView = Wire<typeof Attempt>;
 
+const Estimate = Type.Object(
+  {
+    runs: Count,
+    run_ms: Count,
+    remaining_ms: nullable(
+      Type.Integer({ description: 'null unless the task runs and is not overdue' }),
+    ),
+    memory_peak_bytes: nullable(Count),
+    suggested_memory_bytes: nullable(Count),
+  },
+  { description: 'based on similar tasks of the same account; absent if none has completed' },
+);
+export type EstimateView = Wire<typeof Estimate>;
+
 export const Task = namedObject('Task', {
   id: Type.String(),
   name: nullable(Type.String()),
@@ -96,6 +110,7 @@ export const Task = namedObject('Task', {
    */
   is_owner: Type.Optional(Type.Boolean({ description: 'whether the caller owns the task' })),
   has_receipt: Type.Optional(Type.Boolean()),
+  estimate: Type.Optional(Estimate),
   spec: Type.Optional(refTo(Spec)),
   attempts: Type.Optional(Type.Array(refTo(Attempt))),
 });
@@ -147,6 +162,7 @@ export const Plan = namedObject('Plan', {
   ),
   summary: Explanation.properties.summary,
   nodes: Explanation.properties.nodes,
+  estimate: Type.Optional(Estimate),
 });
 
 export type PlanView = Wire<typeof Plan>;
@@ -256,6 +272,7 @@ export interface LiveTaskView
     | 'stderr_bytes'
     | 'is_owner'
     | 'has_receipt'
+    | 'estimate'
     | 'spec'
     | 'attempts'
   > {

@@ -1,7 +1,7 @@
 /** Handlers for listing, inspecting, cancelling, retrying, pruning and waiting for tasks. */
 
 import { basename } from 'node:path';
-import type { InputOf } from '../../api.ts';
+import type { InputOf, OutputOf } from '../../api.ts';
 import type { Cli } from '../../cli/cli.ts';
 import { resolveArrayId } from '../../cli/find-array.ts';
 import { showProgress } from '../../cli/progress.ts';
@@ -15,6 +15,7 @@ import { formatSize } from '../../lib/size.ts';
 import type { PrunableView } from '../api/files.ts';
 import type { ExplanationView, TaskView } from '../api/tasks.ts';
 import { endOfGroup, showGroup, showNewestGroups, waitForGroup } from '../arrays/cli/actions.ts';
+import { estimateText } from '../model/estimate-text.ts';
 import type { NodeVerdict } from '../model/placement/explanation.ts';
 import type { PolicyVerdict } from '../model/placement/task-policy.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
@@ -152,7 +153,12 @@ export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
 }
 
 /** Handles `muster plan`. It reads no files: placeholders stand in for inputs and variable values. */
-export async function plan(cli: Cli, command: Arguments, options: RunOptions): Promise<void> {
+export async function plan(
+  cli: Cli,
+  command: Arguments,
+  options: RunOptions & { readonly without?: string },
+): Promise<void> {
+  if (options.without !== undefined) return await planWithout(cli, command, options.without);
   const file = imageFile(options.image);
   const paths = file ? [basename(file.name)] : localFlags(options.input).slice(0, 1).fill('input');
   const inputs = paths.map((path) => ({ path, sha256: '0'.repeat(64), size_bytes: 0 }));
@@ -169,6 +175,37 @@ export async function plan(cli: Cli, command: Arguments, options: RunOptions): P
   const where = found.node === null ? 'would be queued' : `would run on ${found.node}`;
   await showVerdicts(cli, found, `${where}: ${found.summary}`);
   await showPolicyVerdicts(cli, found.nodes);
+  if (found.estimate && cli.format === 'table')
+    await cli.out.write(`\nestimate: ${estimateText(found.estimate)}\n`);
+}
+
+const predictionView = viewOf<OutputOf<'GET /nodes/:id/failure-plan'>['workloads'][number]>(
+  'task_id',
+  {
+    task_id: { title: 'task', text: ({ task_id: id }) => id.slice(0, 8) },
+    name: { mayShrink: true },
+    effect: {
+      tone: ({ effect }) => (({ moves: 'ok', waits: 'warning', stops: 'danger' }) as const)[effect],
+    },
+    to: {},
+    reason: { mayShrink: true },
+  },
+);
+
+async function planWithout(cli: Cli, command: Arguments, node: string): Promise<void> {
+  if (command.length > 0) {
+    throw new MusterError('INVALID_ARGUMENT', '--without takes no command', {
+      details: 'it shows what would happen to the work that is running now',
+      suggestion: `to plan a task without that node, use --on=-${node}`,
+    });
+  }
+  const found = await cli.request('GET /nodes/:id/failure-plan', { id: node });
+  if (cli.format === 'json' && !cli.quiet) return await cli.writeJson(found);
+  if (!found.keeps_controller)
+    await cli.note(
+      `without ${found.node}, the cluster has no controller; see: muster controllers add --help`,
+    );
+  await cli.showList(predictionView, found.workloads, `no work is running on ${found.node}`);
 }
 
 async function showVerdicts(

@@ -63,12 +63,22 @@ export function define(program: MusterCommand, run: Run): void {
       ["muster plan --on 'vram>8g os:debian -rack:2' -- python3 train.py", 'a dry run'],
       ['muster plan --cpus 8 --memory 64g', 'the command is optional'],
       ['muster plan --gpus 2 --quiet', 'print only the node, or nothing if it would queue'],
+      ['muster plan --without nas', 'what would move, and what would stop, if nas failed'],
     ],
   ).passThroughOptions();
   defineRun(plan);
   for (const option of plan.options) {
     if (!placementFlagGroups.has(option.helpGroupHeading ?? '')) option.hideHelp();
   }
+  const taskFlags = plan.options.map((option) => option.attributeName());
+  plan
+    .optionsGroup('Node failure:')
+    .addOption(
+      new Option(
+        '--without <node>',
+        'predict the effects of this node’s failure instead',
+      ).conflicts(taskFlags),
+    );
   plan.remoteAction(run(async () => (await import('./actions.ts')).plan));
 }
 

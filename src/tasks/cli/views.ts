@@ -14,6 +14,7 @@ import { formatDuration } from '../../lib/duration.ts';
 import { elementId } from '../../lib/ids.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { AttemptView, TaskView } from '../api/tasks.ts';
+import { estimateText } from '../model/estimate-text.ts';
 import { progressOf, type TaskState } from '../model/states.ts';
 
 /** The fields shown for a task that has ended. */
@@ -116,6 +117,7 @@ export const taskView = viewOf<TaskView>('id', {
   started_at: { as: timeAndAge },
   ended_at: { as: timeAndAge },
   execution_ms: { title: 'time', text: (task) => runTime(task, Date.now()) },
+  estimate: { value: ({ estimate }) => (estimate ? estimateText(estimate) : null) },
   stdout_bytes: { title: 'stdout', as: formatSize },
   stderr_bytes: { title: 'stderr', as: formatSize },
   outputs: {

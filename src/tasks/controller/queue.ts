@@ -9,6 +9,7 @@
 import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import { gossipVerdicts } from '../../cluster/nodes/model/node-tags.ts';
+import type { SignedState } from '../../cluster/nodes/model/signed-state.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { isGroupId, makeTaskId } from '../../lib/ids.ts';
@@ -55,6 +56,7 @@ import { isTerminal, type TaskState } from '../model/states.ts';
 import { blobsOf } from '../model/storage-spec.ts';
 import type { Moment, Timing } from '../model/timing.ts';
 import { openVotes, type Vote } from '../receipts/model/result.ts';
+import type { UsageRow } from '../usage/model/meter.ts';
 import { nodeStatus } from './node-status.ts';
 import type { DispatcherView, NewMember, Reconciler } from './reconciler.ts';
 
@@ -71,6 +73,9 @@ const commitMessagesMax = 256;
  * place.
  */
 const presumedDeadHeartbeats = 2;
+
+/** The number of stored tasks from which a new controller learns run times. */
+const historyTasksMax = 1000;
 
 export type CancelSignal = DataOf<'task_cancel'>['signal'];
 
@@ -519,6 +524,27 @@ export class Queue {
     this.#input({ type: 'gossip', verdicts: gossipVerdicts(members, ownName, nameOf) });
   }
 
+  /** Returns the resources that accounts have used since the last call. */
+  takeUsage(): readonly UsageRow[] {
+    return this.#dispatcher.takeUsage(this.#moment());
+  }
+
+  /** Rebuilds the estimates of run time and memory from the newest completed tasks. */
+  async restoreRunHistory(): Promise<void> {
+    const pageSize = 100;
+    for (let offset = historyTasksMax - pageSize; offset >= 0; offset -= pageSize) {
+      const { items } = await this.#store.tasks(
+        { states: ['completed'] },
+        { offset, limit: pageSize },
+      );
+      for (const task of items.toReversed()) this.#dispatcher.learnFrom(task);
+    }
+  }
+
+  recordSignedState(nodeId: string, state: SignedState | null): void {
+    this.#input({ type: 'signed_state', nodeId, state });
+  }
+
   /** Completes a task that has `reuse` with the result of `earlier`, or lets it run if that is null. */
   finishLookup(taskId: string, earlier: TaskRecord | null): void {
     this.#input({ type: 'lookup', taskId, earlier });
@@ -587,6 +613,13 @@ export class Queue {
   checkSatisfiable(spec: TaskSpec, owner: string): void {
     this.#checkAdmitted(spec, owner);
     if (spec.queue_if_unsatisfiable) return;
+    const quota = this.#dispatcher.exceededQuota(spec, owner);
+    if (quota !== null) {
+      throw new MusterError('UNSATISFIABLE', 'the task requests more than the account’s quota', {
+        details: quota,
+        suggestion: 'request less, or ask an admin to run: muster users limit',
+      });
+    }
     const refusal = this.#dispatcher.explainUnsatisfiable(spec, owner);
     if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
     if (spec.verify === undefined) return;
@@ -624,7 +657,9 @@ export class Queue {
     this.#dispatcher.handle(moment, input);
     const news = this.#dispatcher.takeNodeChanges();
     const isMeasured =
-      input.type === 'ping' || (input.type === 'message' && isMeasurement(input.message));
+      input.type === 'ping' ||
+      input.type === 'signed_state' ||
+      (input.type === 'message' && isMeasurement(input.message));
     if (news.length > 0 || !isMeasured) this.#fleetVersion += 1;
     // A registration counts as a change, because it can change the node's gateway port. The service
     // routes contain that port, so they must be rebuilt.

@@ -1,6 +1,7 @@
 /** Converts task and attempt records to their API views. */
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import type { AttemptView, TaskView } from '../api/tasks.ts';
+import type { AttemptView, EstimateView, TaskView } from '../api/tasks.ts';
+import type { Estimate } from '../model/placement/run-history.ts';
 import type { AttemptRecord, TaskRecord } from '../model/records.ts';
 
 const priorityNames = ['normal', 'low', 'normal', 'high', 'urgent'] as const;
@@ -53,6 +54,18 @@ export function taskDetailView(
     has_receipt: (task.outcome?.receipt ?? task.outcome?.reused_from) !== undefined,
     spec: task.spec,
     attempts: attempts.map((attempt) => attemptView(attempt, nodeNames)),
+  };
+}
+
+/** @param ranMs How long the task has been running, or null if it is not running. */
+export function estimateView(estimate: Estimate, ranMs: number | null): EstimateView {
+  const { runs, runMs, memoryPeakBytes, suggestedMemoryBytes } = estimate;
+  return {
+    runs,
+    run_ms: runMs,
+    remaining_ms: ranMs !== null && ranMs < runMs ? runMs - ranMs : null,
+    memory_peak_bytes: memoryPeakBytes,
+    suggested_memory_bytes: suggestedMemoryBytes,
   };
 }
 

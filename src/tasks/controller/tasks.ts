@@ -50,7 +50,13 @@ import { checkProjectAccess } from './project-access.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
 import { type servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
-import { type NodeNames, taskDetailView, taskView, withoutSecrets } from './task-views.ts';
+import {
+  estimateView,
+  type NodeNames,
+  taskDetailView,
+  taskView,
+  withoutSecrets,
+} from './task-views.ts';
 import type { Uploads } from './uploads.ts';
 
 type FileSizes = Map<string, number | undefined>;
@@ -213,7 +219,13 @@ export class TaskOperations {
       if (specError !== undefined) throw specError;
       this.#deps.queue.checkSatisfiable(spec, caller.principal.actor);
       const { queue, clock } = this.#deps;
-      return queue.dispatcher.plan(clock.wallNow(), spec, caller.principal.actor);
+      const plan = queue.dispatcher.plan(clock.wallNow(), spec, caller.principal.actor);
+      const estimate = queue.dispatcher.estimate(
+        spec,
+        caller.principal.actor,
+        plan.node && this.#nodeId(plan.node),
+      );
+      return { ...plan, ...(estimate && { estimate: estimateView(estimate, null) }) };
     },
     explain: async ({ id }, { caller }) => {
       const task = await this.find(id, caller);
@@ -569,7 +581,15 @@ export class TaskOperations {
   async #detail(caller: AuthenticatedCaller, task: TaskRecord): Promise<TaskView> {
     const attempts = await this.#deps.queue.attempts(task);
     const found = taskDetailView(task, attempts, this.#nodeName);
-    const view = { ...found, reason: this.#pendingCancellation(task) ?? found.reason };
+    const { queue, clock } = this.#deps;
+    const { spec, owner, state, nodeId, startedAt } = task;
+    const estimate = isTerminal(state) ? null : queue.dispatcher.estimate(spec, owner, nodeId);
+    const ranMs = state === 'running' && startedAt !== null ? clock.wallNow() - startedAt : null;
+    const view = {
+      ...found,
+      reason: this.#pendingCancellation(task) ?? found.reason,
+      ...(estimate && { estimate: estimateView(estimate, ranMs) }),
+    };
     const isOwn = this.isOwner(caller, task);
     const seesAll = isOwn || hasRole(caller.principal.role, 'admin');
     return { ...(seesAll ? view : withoutSecrets(view)), is_owner: isOwn };

@@ -20,6 +20,7 @@ const consolePaths = [
   '/events',
   '/alerts',
   '/policies',
+  '/usage',
   '/members',
   '/settings',
   '/trust',

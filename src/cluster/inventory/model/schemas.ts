@@ -135,6 +135,8 @@ export const SystemMetrics = Type.Object({
   uptime: Type.Optional(Type.Number()),
   /** Highest CPU temperature, in °C. */
   temperature: Type.Optional(Type.Number()),
+  /** Power of the CPU packages. Absent unless the daemon can read their energy counters. */
+  cpu_power_watts: Type.Optional(Amount),
   /** Battery charge in percent. */
   battery: Type.Optional(Type.Number()),
   /** True if the machine runs on mains power. Absent if unknown. */

@@ -289,3 +289,21 @@ test('hostile names are truncated to one short line', async () => {
     assert.ok(name.length <= 128 && !name.includes('\n'), name);
   }
 });
+
+test('CPU power is the increase of the package counters, and is absent after a counter wraps', async () => {
+  const zone = 'sys/class/powercap/intel-rapl';
+  const { probe, directory, time } = await machine({
+    [`${zone}:0/name`]: 'package-0\n',
+    [`${zone}:0/energy_uj`]: '1000000\n',
+    [`${zone}:1/name`]: 'psys\n',
+    [`${zone}:1/energy_uj`]: 'not counted\n',
+  });
+  const wattsAfter = async (microjoules: number) => {
+    await writeFile(join(directory, `${zone}:0/energy_uj`), `${microjoules}\n`);
+    time.nowMs += 2000;
+    return (await probe.metrics()).cpu_power_watts;
+  };
+  await wattsAfter(1e6);
+  assert.equal(await wattsAfter(91e6), 45);
+  assert.equal(await wattsAfter(5), undefined);
+});

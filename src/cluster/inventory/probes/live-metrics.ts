@@ -26,6 +26,7 @@ import {
   trafficPerSecond,
 } from '../model/procfs.ts';
 import type { OwnFootprint, SystemMetrics } from '../model/schemas.ts';
+import { CpuPower } from './cpu-power.ts';
 import { physicalInterfaces } from './interfaces.ts';
 import type { SensorFiles } from './sensor-files.ts';
 
@@ -51,6 +52,7 @@ export class LiveMetrics {
   readonly #clock: Clock;
   readonly #directory: string;
   readonly #daemonUsage: DaemonUsage;
+  readonly #cpuPower: CpuPower;
   #before: Counters | null = null;
   #temperature: SystemMetrics['temperature'];
   #power: Pick<SystemMetrics, 'battery' | 'mains'> = {};
@@ -66,10 +68,12 @@ export class LiveMetrics {
     this.#clock = deps.clock;
     this.#directory = deps.directory;
     this.#daemonUsage = new DaemonUsage(deps.files);
+    this.#cpuPower = new CpuPower(deps.files);
   }
 
   async sample(): Promise<SystemMetrics> {
     const nowMs = this.#clock.now();
+    const cpuWatts = await this.#cpuPower.sample(nowMs);
     await this.#readSensors(nowMs);
     return {
       ...this.#rates(nowMs),
@@ -80,6 +84,7 @@ export class LiveMetrics {
       ...this.#pressure(),
       ...(this.#temperature === undefined ? {} : { temperature: this.#temperature }),
       ...this.#power,
+      ...(cpuWatts !== undefined && { cpu_power_watts: cpuWatts }),
       muster: this.#daemonUsage.sample(nowMs),
     };
   }

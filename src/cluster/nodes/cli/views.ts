@@ -296,6 +296,17 @@ export const machineView = viewOf<NodeDetailView>('name', {
   machine: profileColumns,
   metrics: columnsWithin(({ metrics }) => metrics, liveColumns),
   gpus: { value: ({ gpus }) => gpus.map(gpuText).join(', ') },
+  observed: columnsWithin(
+    ({ observed }) => observed,
+    columnsOf<NodeDetailView['observed']>({
+      latency_ms: { title: 'latency', as: (ms) => `${oneDecimal(ms)} ms` },
+      jitter_ms: { title: 'jitter', as: (ms) => `${oneDecimal(ms)} ms` },
+      loss_percent: { title: 'ping loss', as: percent },
+      reliability: {},
+      state_verified_at: { title: 'signed state verified', as: timeAndAge },
+    }),
+  ),
+  signed_state: [],
   // Hidden here, because `muster nodes metrics` shows the load of each attempt.
   loads: [],
 });

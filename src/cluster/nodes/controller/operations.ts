@@ -93,7 +93,24 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
     show({ id }) {
       const node = find(id);
       const { machine, loads } = node;
-      return { ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads };
+      const {
+        link,
+        reliability = 1,
+        signedState,
+      } = queue.dispatcher.node(node.id)?.observations ?? {};
+      return {
+        ...{ ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads },
+        observed: {
+          latency_ms: link?.latencyMs ?? null,
+          jitter_ms: link?.jitterMs ?? null,
+          loss_percent: link?.lossPercent ?? null,
+          reliability,
+          state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
+        },
+        signed_state: signedState
+          ? { statement: signedState.statement, signature: signedState.signature }
+          : null,
+      };
     },
     /**
      * Returns a node's metrics. Also makes the node report every second for a short time, because

@@ -4,26 +4,47 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import { pingFeature } from '../../../platform/link/model/core-messages.ts';
 import type { Queue } from '../../../tasks/controller/queue.ts';
 
-const intervalMs = 5000;
+const intervalMs = 30_000;
+/** Replaces `intervalMs` while a policy depends on the results. */
+const frequentIntervalMs = 5000;
 
-/** Pings the connected nodes while it is enabled, and passes the results to the queue. */
+/** Pings the connected nodes, and passes the results to the queue. */
 export class Pings {
   readonly #queue: Pick<Queue, 'links' | 'dispatcher' | 'recordPing'>;
   readonly #clock: Clock;
   /** A node has at most one ping in flight. */
   readonly #pending = new Map<string, Promise<void>>();
   #cancelTimer: (() => void) | null = null;
+  #intervalMs = intervalMs;
+  readonly #onPinged: (nodeId: string) => void;
 
-  constructor(queue: Pick<Queue, 'links' | 'dispatcher' | 'recordPing'>, clock: Clock) {
+  /** @param onPinged Called after each ping that a node has acknowledged. */
+  constructor(
+    queue: Pick<Queue, 'links' | 'dispatcher' | 'recordPing'>,
+    clock: Clock,
+    onPinged: (nodeId: string) => void,
+  ) {
     this.#queue = queue;
     this.#clock = clock;
+    this.#onPinged = onPinged;
   }
 
-  setEnabled(isEnabled: boolean): void {
-    if (isEnabled === (this.#cancelTimer !== null)) return;
+  start(): void {
+    this.#repeat();
+  }
+
+  stop(): void {
     this.#cancelTimer?.();
     this.#cancelTimer = null;
-    if (isEnabled) this.#repeat();
+  }
+
+  setFrequent(isFrequent: boolean): void {
+    const wantedMs = isFrequent ? frequentIntervalMs : intervalMs;
+    if (wantedMs === this.#intervalMs) return;
+    this.#intervalMs = wantedMs;
+    if (this.#cancelTimer === null) return;
+    this.stop();
+    this.start();
   }
 
   /** Pings a node that has just registered, so that it need not wait for the next round. */
@@ -37,7 +58,7 @@ export class Pings {
   }
 
   #repeat(): void {
-    this.#cancelTimer = this.#clock.after(intervalMs, () => this.#repeat());
+    this.#cancelTimer = this.#clock.after(this.#intervalMs, () => this.#repeat());
     void this.pingAll();
   }
 
@@ -59,6 +80,8 @@ export class Pings {
       () => null,
     );
     // A link that has closed, for example because the daemon restarted, has not lost the ping.
-    if (links.get(nodeId) === session) this.#queue.recordPing(nodeId, roundTripMs);
+    if (links.get(nodeId) !== session) return;
+    this.#queue.recordPing(nodeId, roundTripMs);
+    if (roundTripMs !== null) this.#onPinged(nodeId);
   }
 }

@@ -1,4 +1,5 @@
 /** What the controller observes about a node: the quality of its control link, and its lost attempts. */
+import type { SignedState } from './signed-state.ts';
 
 /** Statistics of the most recent pings on a node's control link. */
 export interface LinkQuality {
@@ -25,6 +26,8 @@ const rounded = (value: number) => Math.round(value * 1000) / 1000;
 export class NodeObservations {
   /** Null until the node has been pinged. */
   link: LinkQuality | null = null;
+  /** Null until the node has sent a valid one, and after an invalid or missing one. */
+  signedState: SignedState | null = null;
   #roundTripsMs: readonly (number | null)[] = [];
   /** From 0 to 1: one minus the share of recent attempts that were lost. */
   reliability = 1;

@@ -7,7 +7,11 @@ import { hostNetworkRuleOf } from '../../../drivers/network/model/network-mode.t
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/version.ts';
 import { type Config, listOf, textOf, timingOf } from '../../../platform/config/model/config.ts';
-import { gatewayAuthFeature, pingFeature } from '../../../platform/link/model/core-messages.ts';
+import {
+  gatewayAuthFeature,
+  pingFeature,
+  signedStateFeature,
+} from '../../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
@@ -75,6 +79,7 @@ export function registration(
       ),
       gatewayAuthFeature,
       pingFeature,
+      signedStateFeature,
     ],
     isolation_levels: [...runs.isolationLevels],
     policy: runs.policy,

@@ -6,6 +6,7 @@
 import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
+import type { SignedStates } from '../../../cluster/nodes/controller/signed-states.ts';
 import { errorMeanings, MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
@@ -25,6 +26,7 @@ import type { ServiceView } from '../../../services/api.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
+import { attestationOf, proofOf } from './attestation.ts';
 
 /**
  * How long Spawn waits for a workload to become ready. After the timeout it returns the ID anyway.
@@ -32,6 +34,8 @@ import { TaskSpec } from '../../../tasks/model/spec.ts';
 const readyTimeoutMs = 90_000;
 /** Interval between readiness polls. */
 const pollIntervalMs = 200;
+/** `List` requests a new signed state from a node with workloads if the last one is older than this. */
+const proofAgeMsMax = 500;
 
 const PortNumber = Type.Integer({ minimum: 1, maximum: 65_535 });
 
@@ -66,6 +70,7 @@ interface WorkloadDeps {
     readonly logs: LogOperations;
     readonly endpoints: ControllerEndpoints;
     readonly policies: Pick<Policies, 'statusOn'>;
+    readonly states: SignedStates;
   };
   readonly clock: Clock;
 }
@@ -122,15 +127,34 @@ class Workloads {
       items.map(({ name: id }) => this.#call('GET /services/:id', { id }).catch(() => null)),
     );
     const workloads = services.filter((service) => service !== null).flatMap(placementsOf);
-    const on = (node: string | null) =>
-      workloads.filter((one) => one.node === node).map(({ workload }) => workload);
-    const states = (await this.#nodes()).map(({ name, view: node }) => {
-      const policy = this.#deps.operations.policies.statusOn(node.id);
-      return { node, workloads: on(name), ...(policy && { policy: policyContextOf(policy) }) };
-    });
-    const waiting = on(null);
+    const states = await Promise.all(
+      (await this.#nodes()).map(({ name, view }) =>
+        this.#stateOf(
+          view,
+          workloads.filter(({ node }) => node === name),
+        ),
+      ),
+    );
+    const waiting = workloads.filter(({ node }) => node === null).map(({ workload }) => workload);
     return {
       states: waiting.length === 0 ? states : [...states, { node: noNode, workloads: waiting }],
+    };
+  }
+
+  async #stateOf(node: typeof noNode, placements: ReturnType<typeof placementsOf>) {
+    const { policies, states } = this.#deps.operations;
+    // A proof must list a workload that has just been spawned.
+    if (placements.length > 0) await states.refresh(node.id, proofAgeMsMax);
+    const signed = states.of(node.id);
+    const policy = policies.statusOn(node.id);
+    return {
+      node,
+      workloads: placements.map(({ workload, taskIds }) => {
+        const proof = signed && proofOf(taskIds, signed);
+        return { ...workload, ...(proof && { proof }) };
+      }),
+      ...(policy && { policy: policyContextOf(policy) }),
+      ...(signed && attestationOf(await this.#call('GET /nodes/:id', { id: node.id }), signed)),
     };
   }
 
@@ -247,7 +271,11 @@ function placementsOf({ name: id, spec, tasks = [], url }: ServiceView) {
     },
   };
   const nodes = tasks.length === 0 ? [null] : tasks.map(({ node }) => node);
-  return [...new Set(nodes)].map((node) => ({ node, workload }));
+  return [...new Set(nodes)].map((node) => ({
+    node,
+    workload,
+    taskIds: tasks.map((task) => task.id),
+  }));
 }
 
 function policyContextOf({ names, rules, isEnforced, isNodeExcluded }: PolicyStatus) {
@@ -314,8 +342,9 @@ export function addHypercoreRoutes(
   { app, endpoints, clock, stopping }: RouteContext,
   logs: LogOperations,
   policies: Pick<Policies, 'statusOn'>,
+  states: SignedStates,
 ): void {
-  const deps = { operations: { endpoints, logs, policies }, clock, stopping };
+  const deps = { operations: { endpoints, logs, policies, states }, clock, stopping };
   app.register(async (scope: App) => httpRoutes(scope, deps));
   for (const one of rpcs) app.register(async (scope: App) => grpcRoute(scope, one, deps));
 }

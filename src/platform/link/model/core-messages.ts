@@ -94,6 +94,12 @@ export const coreMessages = defineMessages({
   /** Measures the round-trip time. Sent only to nodes that report `pingFeature`. */
   ping_request: { data: {}, response: Type.Object({}) },
 
+  /** Requests a `StateStatement` and its signature. Sent only to nodes that report `signedStateFeature`. */
+  state_request: {
+    data: { nonce: text(64) },
+    response: Type.Object({ statement: text(500_000), signature: text(128) }),
+  },
+
   ack: {
     data: {
       original_message_id: text(128),
@@ -120,3 +126,5 @@ export const coreMessages = defineMessages({
 export const gatewayAuthFeature = 'gateway_auth';
 /** An entry of `features` in `register`: the node responds to `ping_request`. */
 export const pingFeature = 'ping';
+/** An entry of `features` in `register`: the node responds to `state_request`. */
+export const signedStateFeature = 'signed_state';

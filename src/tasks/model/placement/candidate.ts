@@ -67,7 +67,7 @@ export interface Candidate {
   readonly price?: number | undefined;
   /** The latest measurements that the node has reported. */
   readonly metrics?: SystemMetrics;
-  readonly observations?: Pick<NodeObservations, 'link' | 'reliability'>;
+  readonly observations?: Pick<NodeObservations, 'link' | 'reliability' | 'signedState'>;
   /**
    * Increases whenever a property that policies read may have changed, other than `attemptCount`.
    * Results are cached until then. If absent, they are not cached.

@@ -16,6 +16,7 @@ import {
 import { type ContainerDemand, containerDemandOf } from './container-demand.ts';
 import { networkDemandOf, type PolicyDemand } from './node-policy.ts';
 import { defaultMemoryBytes, type GpuDemand, type Resources } from './resources.ts';
+import type { SpeedProfile } from './run-history.ts';
 import { type NodeSelector, parseNodeSelector } from './selector.ts';
 import type { TaskPolicy } from './task-policy.ts';
 import { type TrustNeed, trustNeedOf } from './trust.ts';
@@ -62,6 +63,8 @@ export interface Demand extends PolicyDemand {
   readonly trustNeed: TrustNeed | null;
   /** Ids of the nodes that have already reported a result for a task with `verify`. */
   readonly voters: readonly string[];
+  /** Null unless tasks like this one are known to be long. */
+  readonly speed: SpeedProfile | null;
   /** Null if the cluster has no policy. */
   readonly policy: TaskPolicy | null;
 }
@@ -136,6 +139,7 @@ export function demandOf(
   group: string | null = null,
   { account, role } = unknownOwner,
   policy: TaskPolicy | null = null,
+  speed: SpeedProfile | null = null,
 ): Demand {
   const { node = null } = spec.requirements ?? {};
   const where = node === null ? null : parseNodeSelector(node);
@@ -166,6 +170,7 @@ export function demandOf(
     container: containerDemandOf(spec),
     trustNeed: trustNeedOf(spec),
     voters: none,
+    speed,
     policy,
   };
 }
@@ -241,6 +246,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.container && Object.values(demand.container).join(),
     demand.trustNeed,
     demand.voters.join(),
+    demand.speed?.id,
     demand.policy?.key,
     demand.platform,
     demand.architecture,

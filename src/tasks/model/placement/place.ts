@@ -25,7 +25,7 @@ const coldCacheCost = 0.5;
  *
  * Penalties are added to the base cost: 1 for each task on the node that this task should be spread
  * away from, such as a replica of the same service; 1 if the node's last attempt was lost; and
- * `coldCacheCost` if the node lacks one of the task's caches.
+ * `coldCacheCost` if the node lacks one of the task's caches. For a long task, see `learnedCost`.
  */
 export function costOf(node: Candidate, demand: Demand): number {
   const { capacity, reserved, gpus } = node;
@@ -37,7 +37,20 @@ export function costOf(node: Candidate, demand: Demand): number {
     gpus.count === 0 ? 0 : share(gpus.heldCount + (demand.gpus?.count ?? 0), gpus.count),
   );
   const isCold = demand.caches.length > 0 && demand.caches.some((name) => !node.caches?.has(name));
-  return (demand.isPacked ? 1 - load : load) + riskOf(node, demand) + (isCold ? coldCacheCost : 0);
+  const penalties = riskOf(node, demand) + (isCold ? coldCacheCost : 0) + learnedCost(node, demand);
+  return (demand.isPacked ? 1 - load : load) + penalties;
+}
+
+/** The cost of a node that loses half of its attempts equals that of one that is twice as slow. */
+const unreliabilityCost = 2;
+
+/**
+ * The cost of a node's speed and reliability for a long task. Taking twice as long costs as much as full
+ * load, so such a node is used only when the faster ones are full.
+ */
+function learnedCost({ id, observations }: Candidate, { speed }: Demand): number {
+  if (speed === null) return 0;
+  return (speed.slowness.get(id) ?? 0) + unreliabilityCost * (1 - (observations?.reliability ?? 1));
 }
 
 /** The penalties in `costOf` that protect the availability of work. */

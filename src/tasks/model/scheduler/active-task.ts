@@ -3,6 +3,7 @@
 import type { Vote } from '../../receipts/model/result.ts';
 import type { Readiness } from '../outcome.ts';
 import { type Demand, demandKey, demandOf, type TaskOwner } from '../placement/demand.ts';
+import type { RunHistory } from '../placement/run-history.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { reportsReadiness } from '../port-spec.ts';
 import type { TaskRecord } from '../records.ts';
@@ -71,6 +72,10 @@ export class ActiveTask implements ReadyTask {
   votes: readonly Vote[] = noVotes;
   /** Whether the task waits for the lookup of an earlier result instead of for a node. */
   awaitsLookup = false;
+  /** Up to when, on the monotonic clock, the current attempt's reservation has been metered. */
+  meteredMs = 0;
+  /** How much of the current attempt's CPU time has been metered, or null if that is unknown. */
+  meteredCpuMs: number | null = 0;
 
   /** @param order The submission sequence number. A lower number means an older task. */
   constructor(
@@ -78,7 +83,7 @@ export class ActiveTask implements ReadyTask {
     isStored: boolean,
     order = 0,
     owner = separateOwner(record.owner),
-    policy: ClusterPolicy | null = null,
+    { policy, history }: { policy?: ClusterPolicy | null; history?: RunHistory } = {},
   ) {
     this.record = record;
     this.order = order;
@@ -94,6 +99,7 @@ export class ActiveTask implements ReadyTask {
       apart,
       owner,
       policy?.forTask(record.spec, record.owner, owner.role),
+      history?.profileOf(owner.account, record.spec),
     );
     this.demandKey = demandKey(this.demand, record.priority);
     this.slotCount = slotsOf(record.spec);

@@ -13,6 +13,7 @@ import { Heap } from '../../../lib/heap.ts';
 import { taskLimits } from '../../limits.ts';
 import type { Vote } from '../../receipts/model/result.ts';
 import { type AttemptOutcome, describeExit, type Readiness, withoutTails } from '../outcome.ts';
+import { RunHistory } from '../placement/run-history.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import type { TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
@@ -67,6 +68,7 @@ export class ActiveTasks {
   readonly #dependents = new Dependents();
   readonly #groups = new Map<string, Set<ActiveTask>>();
   readonly #ownerOf: OwnerOf;
+  readonly history = new RunHistory();
   #changedGroups = new Set<string>();
   #lookups: TaskRecord[] = [];
   #count = 0;
@@ -229,13 +231,10 @@ export class ActiveTasks {
   }
 
   #make(record: TaskRecord, isStored: boolean): ActiveTask {
-    const task = new ActiveTask(
-      record,
-      isStored,
-      this.#count++,
-      this.#ownerOf(record.owner),
-      this.#policy,
-    );
+    const task = new ActiveTask(record, isStored, this.#count++, this.#ownerOf(record.owner), {
+      policy: this.#policy,
+      history: this.history,
+    });
     this.#add(task);
     return task;
   }
@@ -366,9 +365,8 @@ export class ActiveTasks {
     at: Moment,
     task: ActiveTask,
     state: AttemptEnd,
-    reason: string | null,
     outcome: AttemptOutcome | null,
-    verdict?: Verdict,
+    { reason, verdict }: { readonly reason: string | null; readonly verdict: Verdict | undefined },
   ): void {
     const { record } = task;
     const assignedAt = record.assignedAt ?? record.createdAt;

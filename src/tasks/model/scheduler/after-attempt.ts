@@ -135,10 +135,19 @@ type PlacedTask = Pick<ActiveTask, 'record' | 'demand'>;
  * writes to a directory of the node or names its node cannot run anywhere else, so
  * marking its attempt lost would only destroy work.
  */
-function waitsForNode(node: Readonly<FleetNode>, { record, demand }: PlacedTask): boolean {
-  if (record.spec.on_disconnect === 'wait') return true;
-  if (writesToShare(record.spec, 'local')) return true;
-  return demand.volumes.length > 0 || demand.where?.names(node) === true;
+function waitsForNode(node: Readonly<FleetNode>, task: PlacedTask): boolean {
+  return tieToNode(node, task) !== null;
+}
+
+/** Returns why the task waits for its node, or null if it does not. */
+export function tieToNode(
+  node: Readonly<FleetNode>,
+  { record, demand }: PlacedTask,
+): string | null {
+  if (record.spec.on_disconnect === 'wait') return 'it has --on-disconnect wait';
+  if (writesToShare(record.spec, 'local')) return 'it writes to a directory of the node';
+  if (demand.volumes.length > 0) return 'its volumes are on the node';
+  return demand.where?.names(node) ? 'it requires this node' : null;
 }
 
 /** Whether a copy of the task may run on another node while this attempt might still be running. */

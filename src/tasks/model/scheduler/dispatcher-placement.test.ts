@@ -357,7 +357,7 @@ test('maxRunning limits an account, and its waiting tasks do not block others', 
   const why = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] }, { owner: 'ann' });
   assert.match(
     why.summary,
-    /^ann has reached the limit of 2 running tasks: this task starts when one of them ends/,
+    /^ann has reached the limit of 2 running tasks: this task starts when other work of the account ends/,
   );
   assert.equal(why.nodes[0]?.rules[0]?.rule, 'account');
   assert.equal(cluster.dispatcher.plan(cluster.at.wallMs, { command: ['x'] }, 'ann').node, null);

@@ -12,17 +12,20 @@
  */
 
 import type { GossipVerdict, NodeChange } from '../../../cluster/nodes/model/liveness.ts';
+import type { SignedState } from '../../../cluster/nodes/model/signed-state.ts';
 import type {
   DataOf,
   LinkMessage,
   OutgoingMessage,
 } from '../../../platform/link/model/messages.ts';
 import { isVote, type Vote } from '../../receipts/model/result.ts';
+import type { UsageRow } from '../../usage/model/meter.ts';
 import type { AttemptSummary } from '../link-messages.ts';
 import type { AttemptOutcome } from '../outcome.ts';
 import { type Demand, demandOf } from '../placement/demand.ts';
 import type { Explanation } from '../placement/explanation.ts';
 import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
+import { type Estimate, kindOf } from '../placement/run-history.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { isTrustedFor } from '../placement/trust.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
@@ -37,6 +40,7 @@ import { type AttemptEnd, lossMs, mayRunElsewhere, unreachableMs } from './after
 import { type AccountLimits, Shares } from './fair-share.ts';
 import { Fleet } from './fleet.ts';
 import type { FleetNode, Member } from './fleet-node.ts';
+import { Metering } from './metering.ts';
 import type { ReportedAttempt } from './orphans.ts';
 import {
   ackDraft,
@@ -109,6 +113,8 @@ export type DispatcherInput =
   | { readonly type: 'policy'; readonly policy: ClusterPolicy | null }
   /** The result of a ping on a node's control link. Null means that it was not acknowledged. */
   | { readonly type: 'ping'; readonly nodeId: string; readonly roundTripMs: number | null }
+  /** A node's verified statement of its state. Null means that it sent none, or an invalid one. */
+  | { readonly type: 'signed_state'; readonly nodeId: string; readonly state: SignedState | null }
   /** The controller stalled for `ms` and received nothing. Pass this before any other input. */
   | { readonly type: 'stalled'; readonly ms: number }
   /** The result of looking up a possible orphan in the store. See orphans.ts. */
@@ -143,6 +149,7 @@ export class Dispatcher {
   readonly #ownerOf: OwnerOf;
   readonly #peers: PeerContact;
   #wrongResults: WrongResult[] = [];
+  readonly #metering = new Metering();
 
   /** @param ownNodeId The id of the node on which the controller runs. */
   constructor(
@@ -191,7 +198,7 @@ export class Dispatcher {
       node.removed = true;
       this.#fleet.sweepBefore(at.nowMs);
     }
-    this.#hold(node, task, null);
+    this.#hold(at, node, task, null);
     this.#fleet.sweepBefore(at.nowMs + this.#timing.firstContactMs);
   }
 
@@ -245,7 +252,30 @@ export class Dispatcher {
   /** Returns what placement would check for a task with this spec and owner, including the policies. */
   demandFor(spec: TaskSpec, owner: string): Demand {
     const known = this.#ownerOf(owner);
-    return demandOf(spec, null, known, this.#tasks.policy?.forTask(spec, owner, known.role));
+    const policy = this.#tasks.policy?.forTask(spec, owner, known.role);
+    return demandOf(spec, null, known, policy, this.#tasks.history.profileOf(known.account, spec));
+  }
+
+  /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */
+  estimate(spec: TaskSpec, owner: string, nodeId: string | null): Estimate | null {
+    return this.#tasks.history.estimate(kindOf(this.#ownerOf(owner).account, spec), nodeId);
+  }
+
+  /** Adds a task from the stored history to the estimates. */
+  learnFrom({ spec, owner, nodeId, outcome }: TaskRecord): void {
+    if (nodeId === null || outcome === null || outcome.reused_from || spec.lifetime === 'service')
+      return;
+    this.#tasks.history.record(kindOf(this.#ownerOf(owner).account, spec), nodeId, outcome);
+  }
+
+  /** Returns the resources that accounts have used since the last call. */
+  takeUsage({ nowMs }: Moment): readonly UsageRow[] {
+    return this.#metering.take(nowMs, this.#fleet.values(), (id) => this.#tasks.get(id));
+  }
+
+  /** Returns why the task alone exceeds a quota of its owner's account, or null. */
+  exceededQuota(spec: TaskSpec, owner: string): string | null {
+    return this.#shares.exceededBy(this.#ownerOf(owner).account, () => demandOf(spec));
   }
 
   countRejectedByPolicy(): number {
@@ -301,7 +331,7 @@ export class Dispatcher {
     const context = {
       nodes: [...this.#fleet.values()],
       reservation: this.#reservation,
-      reachedLimits: this.#shares.reachedLimitsOf(owner.account),
+      reachedLimit: this.#shares.reachedLimitOf(owner.account, demandOf(spec)),
       taskOf: (id: string) => this.#tasks.get(id),
       wallMs,
     };
@@ -376,6 +406,12 @@ export class Dispatcher {
         return;
       case 'ping':
         return this.#recordPing(input.nodeId, input.roundTripMs);
+      case 'signed_state': {
+        const node = this.#fleet.get(input.nodeId);
+        if (!node) return;
+        node.observations.signedState = input.state;
+        return this.#fleet.measured(node);
+      }
       case 'orphan_checked':
       case 'orphans_described':
       case 'stop_orphan':
@@ -451,7 +487,7 @@ export class Dispatcher {
    * Returns the node for a task, or else the time at which to retry even if no resources are freed.
    */
   #place(at: Moment, task: ActiveTask, demand: Demand): FleetNode | number {
-    if (this.#shares.reachedLimitsOf(task.account) !== null) return 0;
+    if (this.#shares.reachedLimitOf(task.account, demand) !== null) return 0;
     const mayUse = (node: FleetNode) => !this.#reservation.isBlocked(at, task, node);
     const node = this.#fleet.bestFor(task.demandKey, demand, mayUse);
     if (node !== null) return node;
@@ -462,7 +498,10 @@ export class Dispatcher {
     return demand.volumes.length > 0 ? 0 : retryAtMs;
   }
 
-  #hold(node: FleetNode, task: ActiveTask, sentMs: number | null): void {
+  #hold(at: Moment, node: FleetNode, task: ActiveTask, sentMs: number | null): void {
+    task.meteredMs = at.nowMs;
+    // An attempt that is restored or adopted again has been charged for some of its CPU time already.
+    task.meteredCpuMs = sentMs === null ? null : 0;
     node.hold(task.id, task.demand, sentMs);
     this.#shares.hold(task.account, task.demand);
   }
@@ -505,7 +544,7 @@ export class Dispatcher {
     this.#tasks.assigned(at, task, node.id);
     // After a restore, the node may be running this very attempt already.
     node.orphans.delete(task.ref);
-    this.#hold(node, task, at.nowMs);
+    this.#hold(at, node, task, at.nowMs);
     this.#fleet.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
   }
@@ -620,7 +659,7 @@ export class Dispatcher {
     const isFenced = spec.on_disconnect === 'exclusive' && reported.state !== 'ended';
     if (isFenced || !isTrustedFor(node, spec)) return undefined;
     this.#tasks.readopted(at, task);
-    this.#hold(node, task, null);
+    this.#hold(at, node, task, null);
     return task;
   }
 
@@ -813,7 +852,10 @@ export class Dispatcher {
     outcome: AttemptOutcome | null,
   ): void {
     const ran = this.#fleet.get(task.record.nodeId ?? '');
+    if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
     if (ran) this.#free(ran, task);
+    if (ran && outcome && state === 'completed' && task.record.spec.lifetime !== 'service')
+      this.#tasks.history.record(kindOf(task.account, task.record.spec), ran.id, outcome);
     ran?.observations.recordAttempt(state === 'lost');
     if (ran && state === 'lost') this.#fleet.measured(ran);
     const fall = state === 'lost' ? ran?.suspectedCrashBy(task.id) : null;
@@ -823,7 +865,7 @@ export class Dispatcher {
       ? countVote(this.#fleet, task, { nodeId: ran.id, outcome })
       : undefined;
     this.#wrongResults.push(...(counted?.wrongResults ?? []));
-    this.#tasks.endAttempt(at, task, state, reason, outcome, counted?.verdict);
+    this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict });
     this.#isPlacementDue = true;
   }
 

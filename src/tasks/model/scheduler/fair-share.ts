@@ -2,6 +2,7 @@
  * Tracks how much of the cluster each account uses, for fair scheduling between accounts (dominant
  * resource fairness).
  */
+import { formatSize } from '../../../lib/size.ts';
 import type { Candidate } from '../placement/candidate.ts';
 import type { Demand } from '../placement/demand.ts';
 
@@ -15,6 +16,10 @@ export interface AccountLimits {
   readonly weight: number;
   /** Maximum number of concurrent tasks, or null for no limit. */
   readonly maxRunning: number | null;
+  /** Quotas on the resources that the account's attempts reserve together. Absent or null: no limit. */
+  readonly maxCpus?: number | null;
+  readonly maxMemoryBytes?: number | null;
+  readonly maxGpus?: number | null;
 }
 
 interface Amounts {
@@ -62,11 +67,22 @@ export class Shares {
     this.#all = all;
   }
 
-  /** Returns the account's limits if it has reached `maxRunning`, otherwise null. */
-  reachedLimitsOf(account: string): AccountLimits | null {
+  /** Describes the limit that the account would exceed by starting this task, or returns null. */
+  reachedLimitOf(account: string, demand: Demand): string | null {
     const limits = this.limits.get(account);
-    if (limits?.maxRunning == null) return null;
-    return (this.#held.get(account)?.tasks ?? 0) >= limits.maxRunning ? limits : null;
+    if (limits === undefined) return null;
+    const held = this.#held.get(account) ?? zero();
+    if (held.tasks >= (limits.maxRunning ?? Number.POSITIVE_INFINITY))
+      return `${limits.name} has reached the limit of ${limits.maxRunning} running tasks`;
+    const quota = exceededQuota(limits, held, demand);
+    return quota && `the running work of ${limits.name} leaves too little of the quota of ${quota}`;
+  }
+
+  /** Describes the quota that this task exceeds by itself, or returns null. */
+  exceededBy(account: string, demandOf: () => Demand): string | null {
+    const limits = this.limits.get(account);
+    const quota = limits && exceededQuota(limits, zero(), demandOf());
+    return quota ? `${limits.name} has a quota of ${quota}` : null;
   }
 
   /**
@@ -85,4 +101,22 @@ export class Shares {
     );
     return most / (this.limits.get(account)?.weight ?? 1);
   }
+}
+
+function exceededQuota(
+  limits: AccountLimits,
+  held: Amounts,
+  { resources, gpus }: Demand,
+): string | null {
+  const { maxCpus, maxMemoryBytes, maxGpus } = limits;
+  // A task that requests none of a resource may start even if the account is above that quota.
+  const exceeds = (requested: number, used: number, max: number) =>
+    requested > 0 && used + requested > max;
+  if (maxCpus != null && exceeds(resources.milliCpus, held.milliCpus, Math.ceil(maxCpus * 1000)))
+    return `${maxCpus} CPUs`;
+  if (maxMemoryBytes != null && exceeds(resources.memoryBytes, held.memoryBytes, maxMemoryBytes))
+    return `${formatSize(maxMemoryBytes)} of memory`;
+  return maxGpus != null && exceeds(gpus?.count ?? 0, held.gpus, maxGpus)
+    ? `${maxGpus} GPUs`
+    : null;
 }

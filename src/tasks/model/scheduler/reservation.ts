@@ -61,12 +61,12 @@ export class Reservation {
 
   /**
    * Whether the task that holds the reservation no longer needs it: the task has been placed or has
-   * ended, or its account has reached its limit of running tasks.
+   * ended, or its account has reached one of its quotas.
    */
   get #isObsolete(): boolean {
     if (this.#reserved === null) return false;
-    const { isReady, account } = this.#reserved.task;
-    return !isReady || this.#shares.reachedLimitsOf(account) !== null;
+    const { isReady, account, demand } = this.#reserved.task;
+    return !isReady || this.#shares.reachedLimitOf(account, demand) !== null;
   }
 
   /** Whether no node is reserved, so that a task that has waited long enough may reserve one. */

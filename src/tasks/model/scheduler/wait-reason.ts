@@ -6,15 +6,14 @@ import type { Explanation, RuleVerdict } from '../placement/explanation.ts';
 import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from '../placement/place.ts';
 import { progressOf } from '../states.ts';
 import type { ActiveTask } from './active-task.ts';
-import type { AccountLimits } from './fair-share.ts';
 import type { FleetNode } from './fleet-node.ts';
 import type { Reservation } from './reservation.ts';
 
 interface WaitContext {
   readonly nodes: readonly FleetNode[];
   readonly reservation: Reservation;
-  /** The account's limits if it has reached its maximum of running tasks, otherwise null. */
-  readonly reachedLimits: AccountLimits | null;
+  /** Describes the account's limit that holds the task back, or is null. */
+  readonly reachedLimit: string | null;
   taskOf(id: string): ActiveTask | undefined;
   readonly wallMs: number;
 }
@@ -25,11 +24,11 @@ interface WaitContext {
  * @param taskId Absent if the task has not been submitted.
  */
 export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string): Explanation {
-  const { nodes, reservation, reachedLimits } = context;
+  const { nodes, reservation, reachedLimit } = context;
   const found = explain(nodes, demand);
   const rejection = demand.policy?.rejection;
   if (rejection) return { ...found, summary: `held by policy: ${rejection}` };
-  if (reachedLimits !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimits);
+  if (reachedLimit !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimit);
   const verdicts = found.nodes.map((verdict, index) => {
     const node = nodes[index];
     const other = node && reservation.taskFor(node);
@@ -55,14 +54,10 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
 }
 
 /** Explains a wait that is caused by the account's limit, regardless of free capacity. */
-function explainAccountLimit(
-  { nodes }: Explanation,
-  { name, maxRunning }: AccountLimits,
-): Explanation {
-  const detail = `${name} has reached the limit of ${maxRunning} running tasks`;
+function explainAccountLimit({ nodes }: Explanation, detail: string): Explanation {
   const rule: RuleVerdict = { rule: 'account', pass: false, detail };
   return {
-    summary: `${detail}: this task starts when one of them ends (muster users limit)`,
+    summary: `${detail}: this task starts when other work of the account ends (muster users limit)`,
     nodes: nodes.map((one) => ({
       node: one.node,
       ...(one.policy && { policy: one.policy }),

@@ -99,7 +99,7 @@ async function readEnvelope(path: string) {
     const payload = Buffer.from(envelope.payload, 'base64');
     // As above.
     const statement = JSON.parse(String(payload)) as Statement;
-    const types = [envelope.payloadType, statement._type, statement.predicateType];
+    const types = [envelope.payloadType, statement['_type'], statement.predicateType];
     if (types.join() !== [payloadType, statementType, predicateType].join()) throw new TypeError();
     const { builder, metadata } = statement.predicate.runDetails;
     const claims: Claims = {

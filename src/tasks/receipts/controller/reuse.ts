@@ -83,7 +83,7 @@ export class Reuse {
         this.#warn('failed to look up a reusable result', error);
         return null;
       });
-      if (!this.#isStopped) this.#deps.onLookup(task.id, earlier);
+      this.#deps.onLookup(task.id, earlier);
     }
     this.#lookupCount -= 1;
   }

@@ -50,5 +50,8 @@ test('the signed bytes stay the same, because stored signatures depend on them',
     facts: receipt,
   };
   const text = statementText(attempt, (_key, specText) => specText);
-  assert.equal(createHash('sha256').update(text).digest('hex'), 'e57e5d22f3bced1bf17575d0086a79a6c383b7e013919bfc8c0e9ef3295ace91');
+  assert.equal(
+    createHash('sha256').update(text).digest('hex'),
+    'e57e5d22f3bced1bf17575d0086a79a6c383b7e013919bfc8c0e9ef3295ace91',
+  );
 });

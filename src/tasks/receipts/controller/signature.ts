@@ -1,5 +1,6 @@
 /** Rebuilds the envelope of a stored receipt and verifies it. */
-import { createHmac, createPublicKey, verify } from 'node:crypto';
+import { createHmac, verify } from 'node:crypto';
+import { identityKeyOf } from '../../../cluster/identity/controller.ts';
 import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
 import { assignedSpec, type TaskRecord } from '../../model/records.ts';
 import { type Envelope, payloadType, signedBytes } from '../model/envelope.ts';
@@ -26,8 +27,7 @@ export function verifiedEnvelope(
     (key, text) => createHmac('sha256', key).update(text).digest('hex'),
   );
   const payload = Buffer.from(statement);
-  const x = Buffer.from(node.identityPublicKey, 'base64').toString('base64url');
-  const key = createPublicKey({ key: { kty: 'OKP', crv: 'Ed25519', x }, format: 'jwk' });
+  const key = identityKeyOf(node);
   const signature = Buffer.from(facts.signature, 'base64');
   if (!verify(null, signedBytes(payload), key, signature)) return null;
   return {

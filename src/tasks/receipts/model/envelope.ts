@@ -1,4 +1,5 @@
 /** The DSSE envelope of a receipt, and the Sigstore bundle in which cosign expects it. */
+import { preAuthEncoding } from '../../../lib/dsse.ts';
 import { Type, type Wire } from '../../../lib/schema.ts';
 
 export const payloadType = 'application/vnd.in-toto+json';
@@ -14,8 +15,7 @@ export type Envelope = Wire<typeof Envelope>;
 
 /** Returns the bytes that a DSSE signature covers: the pre-authentication encoding of the payload. */
 export function signedBytes(payload: Uint8Array): Buffer {
-  const prefix = `DSSEv1 ${payloadType.length} ${payloadType} ${payload.length} `;
-  return Buffer.concat([Buffer.from(prefix), payload]);
+  return preAuthEncoding(payloadType, payload);
 }
 
 /** @param keyHint Identifies the public key. cosign requires it, but takes the key from `--key`. */

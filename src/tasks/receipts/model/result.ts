@@ -50,7 +50,7 @@ export function isVote(
   state: AttemptState,
   outcome: AttemptOutcome | null,
 ): outcome is AttemptOutcome {
-  if (outcome === null || outcome.exit_code === null || outcome.lacks_outputs) return false;
+  if (typeof outcome?.exit_code !== 'number' || outcome.lacks_outputs) return false;
   // The state decides whether the task succeeds, so it must match the exit code that is compared.
   return outcome.exit_code === 0 ? state === 'completed' : state === 'failed';
 }

@@ -6,6 +6,7 @@
  */
 import { nodeUri } from '../../../cluster/identity/model/node-id.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
+import { isoTime } from '../../../lib/wall-time.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../../model/outcome.ts';
 import { isolationLevels, type TaskSpec } from '../../model/spec.ts';
 
@@ -64,8 +65,8 @@ export function statementText(
         builder: { id: nodeUri(nodeId) },
         metadata: {
           invocationId: `${taskId}/${attempt}`,
-          startedOn: new Date(facts.started_at).toISOString(),
-          finishedOn: new Date(facts.ended_at).toISOString(),
+          startedOn: isoTime(facts.started_at),
+          finishedOn: isoTime(facts.ended_at),
           muster_result: { exit_code, signal, execution_ms, usage },
         },
       },

@@ -1,0 +1,75 @@
+/** Controller module that predicts the effects of a node's failure on tasks and services. */
+import type { ControllersView } from '../../cluster/controllers/api.ts';
+import { findNode } from '../../cluster/nodes/controller/operations.ts';
+import type { ControllerModule } from '../../platform/controller/module.ts';
+import type { Queue } from '../../tasks/controller/queue.ts';
+import { pinOf } from '../../tasks/model/placement/selector.ts';
+import { type TaskRecord, taskTitle } from '../../tasks/model/records.ts';
+import { tieToNode } from '../../tasks/model/scheduler/after-attempt.ts';
+import type { FleetNode } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { Services } from '../controller/services.ts';
+import { type FailurePlanView, failurePlans } from './api.ts';
+import { predict, type Workload } from './model/plan.ts';
+
+interface Deps {
+  readonly queue: Queue;
+  readonly services: Pick<Services, 'all'>;
+  controllerStates(): ControllersView;
+}
+
+export function failurePlanModule({ queue, services, controllerStates }: Deps): ControllerModule {
+  const { dispatcher } = queue;
+
+  function workloadOf(node: Readonly<FleetNode>, task: Readonly<TaskRecord>): Workload {
+    const service = services.all.find(({ id }) => id === task.group?.id);
+    // A service creates a new task for the replacement, without the pin that it has added to this one.
+    const spec = service
+      ? { ...task.spec, requirements: service.spec.requirements ?? {} }
+      : task.spec;
+    const demand = dispatcher.demandFor(spec, task.owner);
+    const isColocated =
+      service?.project !== undefined && !service.isEach && pinOf(task.spec) === node.id;
+    return {
+      taskId: task.id,
+      name: service?.name ?? taskTitle(spec),
+      demand: { ...demand, group: service?.id ?? null },
+      tie: service?.isEach
+        ? 'each node has its own replica'
+        : tieToNode(node, { record: { ...task, spec }, demand }),
+      project: isColocated ? service.project.name : null,
+    };
+  }
+
+  function plan(nameOrId: string): FailurePlanView {
+    const { id, name } = findNode(queue, nameOrId);
+    const node = dispatcher.node(id);
+    const workloads = [...(node?.tasks.keys() ?? [])]
+      .flatMap((taskId) => dispatcher.task(taskId) ?? [])
+      .toSorted((a, b) => b.priority - a.priority || a.createdAt - b.createdAt)
+      .flatMap((task) => (node ? [workloadOf(node, task)] : []));
+    const others = [...dispatcher.nodes()].filter((other) => other.id !== id && !other.removed);
+    const { controllers, survives_failure: survives } = controllerStates();
+    const keepsController = survives || !controllers.some((one) => one.id === id && isNeeded(one));
+    const predictions = predict(workloads, others).map(({ workload, ...prediction }) => ({
+      task_id: workload.taskId,
+      name: workload.name,
+      ...(keepsController || prediction.effect === 'stops' ? prediction : withoutController),
+    }));
+    return { node: name, keeps_controller: keepsController, workloads: predictions };
+  }
+
+  return {
+    addEndpoints: (endpoints) => endpoints.add(failurePlans, { show: ({ id }) => plan(id) }),
+  };
+}
+
+const withoutController = {
+  effect: 'stops',
+  to: null,
+  reason: 'no controller would be left to move it',
+} as const;
+
+/** Whether a cluster without redundancy depends on this controller. */
+function isNeeded({ leader, voter, online }: ControllersView['controllers'][number]): boolean {
+  return leader || (online && voter);
+}

@@ -1,0 +1,91 @@
+/** Predicts what would happen to a node's workloads if the node failed now. */
+import {
+  addResources,
+  type Candidate,
+  noResources,
+} from '../../../tasks/model/placement/candidate.ts';
+import type { Demand } from '../../../tasks/model/placement/demand.ts';
+import {
+  compareRanks,
+  explain,
+  firstFailedRule,
+  nodesFor,
+  setRank,
+} from '../../../tasks/model/placement/place.ts';
+import type { Resources } from '../../../tasks/model/placement/resources.ts';
+
+export const effects = ['moves', 'waits', 'stops'] as const;
+
+export interface Workload {
+  readonly taskId: string;
+  readonly name: string;
+  /** What the replacement would need, without any pin to the failed node that Muster added. */
+  readonly demand: Demand;
+  /** Why the workload cannot leave its node, or null if it can. */
+  readonly tie: string | null;
+  /** The Compose project whose services must run on one node, or null. */
+  readonly project: string | null;
+}
+
+export interface Prediction {
+  readonly workload: Workload;
+  /** `waits`: until another node has capacity. `stops`: until the failed node returns. */
+  readonly effect: (typeof effects)[number];
+  readonly to: string | null;
+  readonly reason: string | null;
+}
+
+/** The resources that earlier workloads of the plan would take on a node. */
+interface Taken {
+  readonly resources: Resources;
+  readonly gpus: number;
+}
+
+const nothing: Taken = { resources: noResources, gpus: 0 };
+
+/** Places the workloads on the other nodes in the given order, each project as a whole. */
+export function predict(
+  workloads: readonly Workload[],
+  others: readonly Candidate[],
+): readonly Prediction[] {
+  const taken = new Map<Candidate, Taken>();
+  const units = Map.groupBy(workloads, ({ project, taskId }) =>
+    project === null ? taskId : ` ${project}`,
+  );
+  return [...units.values()].flatMap((unit) => {
+    const all = (effect: Prediction['effect'], to: string | null, reason: string | null) =>
+      unit.map((workload) => ({ workload, effect, to, reason }));
+    const tied = unit.find(({ tie }) => tie !== null);
+    if (tied) return all('stops', null, unit.length > 1 ? `${tied.name}: ${tied.tie}` : tied.tie);
+    const able = unit.reduce((nodes, { demand }) => nodesFor(nodes, demand), [...others]);
+    if (able.length === 0) {
+      const blocked = unit.find(({ demand }) => nodesFor(others, demand).length === 0);
+      const why =
+        blocked && others.length > 0 ? `: ${explain(others, blocked.demand).summary}` : '';
+      return all('stops', null, `no other node can run it${why}`);
+    }
+    const [best] = able
+      .flatMap((node) => fit(unit, node, taken.get(node) ?? nothing) ?? [])
+      .toSorted((a, b) => compareRanks(a.rank, b.rank));
+    if (!best) return all('waits', null, 'no node that could run it has capacity now');
+    taken.set(best.node, best.taken);
+    return all('moves', best.node.name, null);
+  });
+}
+
+/** Returns undefined unless all of the workloads fit on the node. */
+function fit(unit: readonly Workload[], node: Candidate, before: Taken) {
+  let taken = before;
+  const rank = { risk: 0, preference: 0, cost: 0 };
+  for (const { demand } of unit) {
+    // Check the demand together with what is taken, so that the live node need not be changed.
+    const resources = addResources(demand.resources, taken.resources);
+    const isExclusive = demand.gpus?.memoryBytes === null;
+    const gpus = demand.gpus && { ...demand.gpus, count: demand.gpus.count + taken.gpus };
+    const together = { ...demand, resources, gpus };
+    if (firstFailedRule(node, together) !== null) return undefined;
+    setRank(rank, node, together);
+    taken = { resources, gpus: isExclusive && gpus ? gpus.count : taken.gpus };
+  }
+  return { node, rank, taken };
+}
