@@ -508,13 +508,14 @@ test('a backup can be restored only into an empty data directory', async () => {
   const backup = join(directory, 'backup');
   assert.equal((await muster(`backup ${backup}`)).code, 0);
   const empty = { home: join(directory, 'restored') };
-  const restored = await muster(`restore ${backup}`, empty);
+  assert.equal((await muster(`restore ${backup}`, empty)).code, 1, 'the cluster is still running');
+  const restored = await muster(`restore ${backup} --force`, empty);
   assert.equal(restored.code, 0);
   assert.match(
     restored.stderr,
     /taken at 20.* removed since then have been restored too\n.*muster up\n$/s,
   );
-  assert.equal((await muster(`restore ${backup}`, empty)).code, 1);
+  assert.equal((await muster(`restore ${backup} --force`, empty)).code, 1);
 });
 
 test('a sign-in link is created with the requested role', async () => {
