@@ -27,8 +27,10 @@ export interface ElectionDeps {
   readonly leaseMs: number;
   readonly clock: Clock;
   readonly log: Log;
-  /** False while this controller cannot lead, or knows that another one does. */
+  /** False while this controller cannot lead, or knows that another one is the leader. */
   mayCampaign(): boolean;
+  /** Repairs the cause of a failed attempt to acquire the lease, if it can. */
+  repair?(error: unknown): Promise<void>;
   /** Opens the controller. If this rejects, the node resigns. */
   lead(epoch: number): Promise<void>;
   /** Closes the controller. Never overlaps with `lead`. */
@@ -130,7 +132,10 @@ export class Election {
     const sentMs = clock.now();
     if (!this.#isRunning() || sentMs < this.#waitUntilMs || !mayCampaign())
       return campaignIntervalMs;
-    const epoch = await lease.acquire(nodeId, leaseMs);
+    const epoch = await lease.acquire(nodeId, leaseMs).catch(async (error: unknown) => {
+      await this.#deps.repair?.(error);
+      throw error;
+    });
     if (epoch === null) return campaignIntervalMs;
     if (!this.#isRunning()) return await lease.release().then(() => campaignIntervalMs);
     log.info('this controller is now the leader', { epoch });

@@ -11,7 +11,7 @@ import { JournalReplica } from '../../platform/store/journal/journal-replica.ts'
 import type { Replica } from '../../platform/store/sqlite/store.ts';
 import { EtcdMember, type EtcdMemberDeps, memberNameOf, peerUrlOf } from './etcd-member.ts';
 import type { ControllerSet } from './model/controller-set.ts';
-import { nextVoterChange, type Participant, trimPoint } from './model/voters.ts';
+import { appliedByMajority, nextVoterChange, type Participant, trimPoint } from './model/voters.ts';
 import type { JournalUpdate, Report } from './peer-operations.ts';
 
 const memberCallMs = 3000;
@@ -132,6 +132,23 @@ export class EtcdReplication {
       );
     if (etcdMembers !== null && member.record === null)
       await member.create({ journalId: head.journalId, generation, members: etcdMembers });
+  }
+
+  /**
+   * Recovers from etcd's NOSPACE alarm, during which there is no leader. Keeps only the entries that
+   * a majority of the voters has not applied, so a controller that is further behind needs a snapshot.
+   */
+  async reclaimSpace(followers: readonly Follower[]): Promise<void> {
+    this.#deps.log.warn('etcd has exceeded its quota; trimming the journal and defragmenting', {});
+    await this.loadMembers();
+    const { position: own } = this.replica;
+    const seqOf = (name: string) => {
+      const follower = followers.find(({ id }) => memberNameOf(id) === name);
+      const position = name === memberNameOf(this.#deps.nodeId) ? own : follower?.report?.position;
+      return position?.journalId === own?.journalId ? (position?.seq ?? 0) : 0;
+    };
+    const voters = this.#members.filter(({ isLearner }) => !isLearner);
+    await this.#journal.reclaimSpace(appliedByMajority(voters.map(nameOf).map(seqOf)));
   }
 
   // The remaining methods are for the leader.

@@ -12,7 +12,7 @@ import { until } from '../../../tests/support/until.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { createSystemClock, pause } from '../../lib/system/clock.ts';
 import { EtcdClient } from '../../platform/store/journal/etcd-client.ts';
-import { EtcdJournal } from '../../platform/store/journal/etcd-journal.ts';
+import { EtcdJournal, isOutOfSpace } from '../../platform/store/journal/etcd-journal.ts';
 import { JournalReplica } from '../../platform/store/journal/journal-replica.ts';
 import { createSqliteStore, type Replica } from '../../platform/store/sqlite/store.ts';
 import {
@@ -205,6 +205,21 @@ describe('replicas of one journal', { skip }, () => {
     await follower.replica.installSnapshot(createReadStream(await copyOf(leader)));
     await changeLeader();
     assert.deepEqual(await contentOf(leader), await contentOf(follower));
+  });
+
+  test('reclaiming space clears the NOSPACE alarm, and keeps the entries that are still needed', async () => {
+    await leader.store.commit([insert(newTask(90))]);
+    const applied = await leader.journal.head();
+    await leader.store.commit([insert(newTask(91))]);
+    await leader.replica.release();
+    const alarm = { action: 'ACTIVATE', alarm: 'NOSPACE', memberID: '1' };
+    await leader.client.call('maintenance/alarm', alarm, 60_000);
+    await assert.rejects(leader.replica.acquire('node', leaseMs), isOutOfSpace);
+    await leader.journal.reclaimSpace(applied);
+    assert.deepEqual(await leader.journal.read(applied - 1), []);
+    assert.equal((await leader.journal.read(applied)).length, 1);
+    await acquire(leader);
+    await leader.store.commit([insert(newTask(92))]);
   });
 
   test('a controller acquires and keeps the lease when etcd is slow and a renewal is lost', async () => {

@@ -21,7 +21,7 @@ import { dispatchTo } from '../../lib/rpc/operations.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { version } from '../../lib/version.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
-import { notLeaderError } from '../../platform/store/journal/etcd-journal.ts';
+import { isOutOfSpace, notLeaderError } from '../../platform/store/journal/etcd-journal.ts';
 import type { LeaderLease, SharedStore } from '../../platform/store/ports.ts';
 import type { Replica } from '../../platform/store/sqlite/store.ts';
 import type { LocalBlobs } from '../../tasks/ports/blobs.ts';
@@ -383,6 +383,11 @@ export class ControllerRole implements Leadership {
       mayCampaign: () =>
         this.#etcd?.member.record !== null &&
         clock.now() - (this.#leaderContact?.atMs ?? -Infinity) > leaderContactMs,
+      repair: async (error) => {
+        if (!isOutOfSpace(error)) return;
+        const followers = this.#others().map(({ node_id: id }) => this.#followers.follower(id));
+        await this.#etcd?.reclaimSpace(followers);
+      },
       lead: (epoch) => this.#lead(epoch),
       stepDown: async () => {
         this.#isOpen = false;

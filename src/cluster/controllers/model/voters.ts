@@ -77,9 +77,13 @@ export interface ReplicaProgress {
  */
 export function trimPoint(head: number, replicas: readonly ReplicaProgress[]): number {
   const voters = replicas.filter(({ isVoter }) => isVoter).map(({ seq }) => seq);
-  const appliedByMajority = voters.toSorted((a, b) => b - a)[majorityOf(voters.length) - 1] ?? 0;
   const needed = replicas.map(({ seq, isPresent }) =>
     Math.max(seq, head - (isPresent ? retainedForPresent : retainedForAbsent)),
   );
-  return Math.min(appliedByMajority, ...needed);
+  return Math.min(appliedByMajority(voters), ...needed);
+}
+
+/** Returns the last entry that a majority has applied, given the last entry of every voter. */
+export function appliedByMajority(seqs: readonly number[]): number {
+  return seqs.toSorted((a, b) => b - a)[majorityOf(seqs.length) - 1] ?? 0;
 }

@@ -45,6 +45,10 @@ interface Responses {
   'cluster/member/add': unknown;
   'cluster/member/promote': unknown;
   'cluster/member/remove': unknown;
+  'maintenance/alarm': {
+    readonly alarms?: readonly { readonly memberID?: string; readonly alarm: string }[];
+  };
+  'maintenance/defragment': unknown;
   'maintenance/transfer-leadership': unknown;
 }
 

@@ -8,7 +8,7 @@
  * - `entry/SEQ` holds the number of chunks of the entry, followed by the entry's last part.
  * - `chunk/SEQ/INDEX` holds the earlier parts of a large entry.
  *
- * Every write is conditional on the epoch, so a former leader changes nothing.
+ * Every append is conditional on the epoch, so a former leader commits nothing.
  */
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -23,6 +23,8 @@ const entriesPerRead = 64;
 /** Deadline of a release. A lease that is not released expires. */
 const releaseCallMs = 1000;
 const journalCallMs = 3000;
+/** Deadline of each step that frees space. A step may rewrite a database of 2 GiB. */
+const reclaimCallMs = 120_000;
 const retryMs = 100;
 /** After this long without a known outcome, a write gives up the lease. */
 const writeMsMax = 20_000;
@@ -215,15 +217,42 @@ export class EtcdJournal implements LeaderLease {
   async trim(seq: number): Promise<void> {
     const transaction = {
       compare: [{ key: leaderKey, target: 'CREATE', create_revision: this.#held?.epoch ?? -1 }],
-      success: [
-        { request_delete_range: { key: entryKey(0), range_end: entryKey(seq + 1) } },
-        { request_delete_range: { key: chunkKey(0, 0), range_end: chunkKey(seq + 1, 0) } },
-      ],
+      success: deletionsUpTo(seq),
     };
     const { succeeded, header } = await this.#etcd.call('kv/txn', transaction, journalCallMs);
     if (!succeeded) throw notLeaderError();
     await this.#etcd.call('kv/compaction', { revision: header.revision }, journalCallMs);
   }
+
+  /**
+   * Deletes the entries up to and including `seq`, shrinks this member's database, and clears the
+   * NOSPACE alarms. A majority of the voters must have applied those entries. This needs no lease,
+   * because etcd grants none during the alarm.
+   */
+  async reclaimSpace(seq: number): Promise<void> {
+    const etcd = this.#etcd;
+    const { header } = await etcd.call('kv/txn', { success: deletionsUpTo(seq) }, reclaimCallMs);
+    const compaction = { revision: header.revision, physical: true };
+    // This fails if another controller has already compacted the same revision.
+    await etcd.call('kv/compaction', compaction, reclaimCallMs).catch(() => {});
+    await etcd.call('maintenance/defragment', {}, reclaimCallMs);
+    // A member that is still too large raises its alarm again, and its controller then shrinks it.
+    const { alarms = [] } = await etcd.call('maintenance/alarm', { action: 'GET' }, journalCallMs);
+    for (const alarm of alarms.filter((each) => each.alarm === 'NOSPACE'))
+      await etcd.call('maintenance/alarm', { ...alarm, action: 'DEACTIVATE' }, journalCallMs);
+  }
+}
+
+/** Whether etcd rejected a request because a member has exceeded its quota (the NOSPACE alarm). */
+export function isOutOfSpace(error: unknown): boolean {
+  return error instanceof MusterError && /database space exceeded/.test(error.details ?? '');
+}
+
+function deletionsUpTo(seq: number): readonly object[] {
+  return [
+    { request_delete_range: { key: entryKey(0), range_end: entryKey(seq + 1) } },
+    { request_delete_range: { key: chunkKey(0, 0), range_end: chunkKey(seq + 1, 0) } },
+  ];
 }
 
 /** Whether a transaction failed only because an earlier attempt, whose response was lost, succeeded. */
