@@ -97,4 +97,6 @@ export interface RunningNodeView {
   readonly outage: readonly string[] | null;
   /** The warnings of `muster controllers list`. Empty if the leader is unreachable. */
   readonly controllerWarnings: readonly string[];
+  /** The ids of the controllers that do not report to the leader. */
+  readonly offlineControllerIds: readonly string[];
 }

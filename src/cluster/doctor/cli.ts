@@ -53,9 +53,16 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
     const [members, network] = responses;
     const status = await Promise.race([statusRequest, timeout]);
     if (status === 'ok') {
-      const controllerWarnings =
-        (await Promise.race([controllersRequest, timeout]))?.warnings ?? [];
-      return { members, network, refusal: null, outage: null, controllerWarnings };
+      const { warnings = [], controllers = [] } =
+        (await Promise.race([controllersRequest, timeout])) ?? {};
+      return {
+        members,
+        network,
+        refusal: null,
+        outage: null,
+        controllerWarnings: warnings,
+        offlineControllerIds: controllers.filter(({ online }) => !online).map(({ id }) => id),
+      };
     }
     const refusal = status?.code === 'UNAUTHENTICATED' ? status : null;
     return {
@@ -63,6 +70,7 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
       network,
       refusal,
       controllerWarnings: [],
+      offlineControllerIds: [],
       outage: outageOf(status, await Promise.race([replicasRequest, timeout])),
     };
   } catch {

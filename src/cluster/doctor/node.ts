@@ -117,7 +117,11 @@ export async function runDoctorChecks(
 ): Promise<DoctorReport> {
   const live = await tools.queryNode();
   const { localMember, problem: readError } = await tools.readLocalMember();
-  const found = readError ?? (live ? live.refusal : await tools.stateProblem(localMember));
+  // A follower that cannot open its store keeps running as a worker, and the leader lists it as offline.
+  const isRunningNormally =
+    live && !live.offlineControllerIds.includes(localMember?.identity.nodeId ?? '');
+  const found =
+    readError ?? (isRunningNormally ? live.refusal : await tools.stateProblem(localMember));
   const problem = found && identityProblem(found);
   const [machineFacts, clock, network, controllers] = await Promise.all([
     gatherMachine(machine, tools, localMember, {
