@@ -113,7 +113,7 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
     { command, caches: ['../x'] },
     /must begin with a letter or digit/,
   ],
-  ['a name that is too long', { command, name: 'x'.repeat(129) }, /at most 128 characters/],
+  ['a name that is too long', { command, name: 'x'.repeat(129) }, /128 characters; received 129 c/],
   [
     'replace_after with wait',
     { command, on_disconnect: 'wait', replace_after_ms: 5000 },

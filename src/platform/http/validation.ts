@@ -97,7 +97,11 @@ function validationError(fault: Violation, partName: string): MusterError {
     );
   }
   const subject = path === '' ? partName : `the field ${path}`;
-  const received = `${preview(value)}${inUnits(path, value)}`;
+  // A value that is too long may be a secret, so report only its length.
+  const received =
+    keyword === 'maxLength' && typeof value === 'string'
+      ? `${value.length} characters`
+      : `${preview(value)}${inUnits(path, value)}`;
   const problem = `the value ${describeViolation(fault)}; received ${received}`;
   return invalid(`${subject} is not valid`, problem, fieldHint(schema));
 }
