@@ -189,13 +189,16 @@ async function poll<Value>(
 /** Resolves with the controller's name once it is the leader. Rejects with TIMEOUT. */
 export async function transferLeadership(api: Api, node: string): Promise<string> {
   const { id, name } = await api.request('POST /controllers/:id/transfer', { id: node });
+  let leader: string | undefined;
   for (const endMs = performance.now() + transferMsMax; performance.now() < endMs; ) {
     const view = await api.request('GET /controllers').catch(() => null);
     if (view?.controllers.some((each) => each.id === id && each.leader)) return name;
+    leader = view?.controllers.find((each) => each.leader)?.name;
     await delay(pollMs);
   }
   throw new MusterError('TIMEOUT', `${name} did not take over`, {
-    suggestion: `see: muster controllers list, and muster logs on ${name}`,
+    details: leader === undefined ? 'no leader is reachable' : `the leader is ${leader}`,
+    suggestion: `if ${name} has just reconnected, try again; otherwise see: muster controllers list, and muster logs on ${name}`,
   });
 }
 

@@ -118,9 +118,12 @@ export function isDaemonState(path: string): boolean {
 /** Throws CONFLICT unless `names` is empty, so that existing files are never overwritten. */
 export function assertEmpty(directory: string, names: readonly string[]): void {
   if (names.length === 0) return;
+  const keepsBackups = names.includes('identity') && names.includes('backups');
   throw new MusterError('CONFLICT', 'the directory is not empty', {
     details: `${directory} contains ${names.slice(0, 5).join(', ')}`,
-    suggestion: 'use a new directory, or move the existing files first',
+    suggestion: keepsBackups
+      ? 'to turn this worker into the controller, start it and run: muster promote; otherwise use a new directory'
+      : 'use a new directory, or move the existing files first',
   });
 }
 

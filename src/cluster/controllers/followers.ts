@@ -1,7 +1,7 @@
 /** The latest reports of the other controllers. */
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { EtcdReplication, Follower } from './etcd-replication.ts';
-import type { ControllerStatus } from './model/overview.ts';
+import { type ControllerStatus, etcdStartingProblem } from './model/overview.ts';
 import { pollWaitMs, type Report } from './peer-operations.ts';
 
 const onlineMs = 3 * pollWaitMs;
@@ -45,7 +45,7 @@ export class Followers {
       hasKeys: report?.keysDigest === own.keysDigest,
       address: report?.address ?? null,
       differingSettings: Object.keys(own.settings).filter(isDifferent),
-      problem: report?.problem ?? (isStarting ? 'its etcd member is starting' : null),
+      problem: report?.problem ?? (isStarting ? etcdStartingProblem : null),
     };
   }
 

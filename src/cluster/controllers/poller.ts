@@ -21,7 +21,7 @@ import type { Peers } from './peers.ts';
 /** Lets entries accumulate, so that a busy leader sends them in batches. */
 const pollIntervalMs = 25;
 const retryMs = 500;
-/** A controller responds within `pollWaitMs`, so a longer silence means that it is gone. */
+/** A controller responds within `pollWaitMs`, so a connection that is idle for longer has failed. */
 const pollIdleMs = pollWaitMs + 3000;
 /** The leader copies its whole store before it sends the first byte. */
 const snapshotIdleMs = 300_000;

@@ -66,7 +66,8 @@ export function backupSummary({ state, problem, newest }: Described): string {
     stale: `the newest backup is stale (${latest}): ${problem}`,
     missing: `there is no backup: ${problem}`,
     no_destination: 'no automatic backups; add a trusted worker, or set backups.directory',
-    not_needed: 'not needed, because the cluster state is on several controllers or in PostgreSQL',
+    not_needed:
+      'no automatic backups with several controllers or PostgreSQL; to save the CA and secrets keys, run: muster backup DIRECTORY',
     off: 'automatic backups are turned off',
   };
   return summaries[state];

@@ -29,8 +29,12 @@ async function show(cli: Cli, view: ControllersView): Promise<void> {
   if (view.stable_name !== null)
     await cli.note(`The leader is reachable as ${printable(view.stable_name)}`);
   for (const warning of view.warnings) await cli.note(printable(warning));
-  if (view.controllers.length === 1)
-    await cli.note('For automatic failover, add two nodes: muster controllers add NODE NODE');
+  if (view.controllers.length > 1) return;
+  await cli.note(
+    view.engine === 'postgres'
+      ? 'For automatic failover, add a node: muster controllers add NODE'
+      : 'For automatic failover, add two nodes: muster controllers add NODE NODE',
+  );
 }
 
 export async function listControllers(cli: Cli): Promise<void> {

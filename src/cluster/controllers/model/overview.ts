@@ -99,6 +99,7 @@ export function describeControllers(
 }
 
 const copyingProblem = 'it is still copying the cluster state';
+export const etcdStartingProblem = 'its etcd member is starting';
 
 function problemOf(engine: StoreEngine, status: ControllerStatus): string | null {
   if (!status.isOnline) return 'it is not responding';
@@ -117,7 +118,7 @@ function standbyWarning(name: string, controllerCount: number): string {
     : `${name} is a standby, because the number of voters must be odd and at most five. It becomes a voter when another controller is removed.`;
 }
 
-/** Whether the controllers have their copies, and the number of voters is final. */
+/** Whether the controllers have their copies, etcd has started, and the number of voters is final. */
 export function isSettled({
   engine,
   controllers,
@@ -127,7 +128,9 @@ export function isSettled({
   // A voter that is down does not hold up a change that concerns the others.
   const isCopying = controllers.some(
     ({ problem, online, voter }) =>
-      problem === copyingProblem || (!online && (!voter || engine === 'postgres')),
+      problem === copyingProblem ||
+      problem === etcdStartingProblem ||
+      (!online && (!voter || engine === 'postgres')),
   );
   const voterCount = controllers.filter(({ voter }) => voter).length;
   return !isCopying && (engine === 'postgres' || voterCount === voterCountFor(controllers.length));

@@ -190,7 +190,7 @@ export function noSuch(
   names: readonly string[],
 ): MusterError {
   return new MusterError('NOT_FOUND', `there is no such ${what}`, {
-    details: `nothing has the name or id ${JSON.stringify(nameOrId.slice(0, 64))}`,
+    details: `no ${what} has the name or id ${JSON.stringify(nameOrId.slice(0, 64))}`,
     suggestion: suggestionFor(nameOrId, names, `see: muster ${what}s list`),
   });
 }
