@@ -93,6 +93,13 @@ describe('receipts', () => {
     );
   });
 
+  test('an empty file does not pass for an empty standard output', async () => {
+    await expect('run', '--name', 'quiet', '--receipt', '--no-stdin', '--', 'true');
+    await expect('receipt', 'export', 'quiet', '--into', 'quiet-receipt');
+    await writeFile(join(cwd, 'truncated'), '');
+    assert.equal((await muster('receipt', 'verify', 'quiet-receipt', 'truncated')).exitCode, 1);
+  });
+
   test('cosign verifies the receipt', { skip: lacksCosign }, () =>
     assertDetectsChange(commandInGuide('cosign')),
   );
@@ -151,6 +158,8 @@ describe('receipts', () => {
       const { attempts } = await controller.json<TaskView>('tasks', 'show', 'verified');
       return attempts?.length === 2;
     });
+    assert.equal((await expect('logs', 'verified')).stdout, '');
+    assert.notEqual((await expect('logs', 'verified', '--attempt', '1')).stdout, '');
     await expect('nodes', 'undrain', 'honest');
     const { stdout, stderr } = await running;
     assert.deepEqual([stdout, await model()], ['a\nb\nc\n', 'a\nb\nc\n']);

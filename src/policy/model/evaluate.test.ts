@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
+import { features } from '../../tasks/model/placement/demand.ts';
 import type { Member } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { newRecord, success, TestCluster } from '../../tasks/testing/cluster.ts';
@@ -303,4 +304,21 @@ test('reliability falls with lost attempts, not with failed tasks, and recovers 
   assert.equal(reliability(), 0.909);
   cluster.advanceWith(['a'], 3_600_000);
   assert.equal(reliability(), 0.95);
+});
+
+test('a stored result is not reused if a rule rejects the task or excludes its node', () => {
+  const cluster = new Cluster({ a: {}, b: {} });
+  const earlier = cluster.add();
+  cluster.end(earlier);
+  cluster.register('b', { features });
+  const stateWith = (source: string) => {
+    cluster.apply(source);
+    const taskId = cluster.add({ reuse: true });
+    cluster.handle({ type: 'lookup', taskId, earlier: cluster.task(earlier) });
+    cluster.commit();
+    return cluster.state(taskId);
+  };
+  assert.equal(stateWith(rule('place', 'node.name != "b"')), 'completed');
+  assert.equal(stateWith(rule('place', 'node.name != "a"')), 'assigned');
+  assert.equal(stateWith(rule('admit', 'task.cpus > 1')), 'queued');
 });

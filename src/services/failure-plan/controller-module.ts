@@ -32,7 +32,7 @@ export function failurePlanModule({ queue, services, controllerStates }: Deps): 
     return {
       taskId: task.id,
       name: service?.name ?? taskTitle(spec),
-      demand: { ...demand, group: service?.id ?? null },
+      demand: { ...demand, group: service?.id ?? null, voters: dispatcher.votersOf(task.id) },
       tie: service?.isEach
         ? 'each node has its own replica'
         : tieToNode(node, { record: { ...task, spec }, demand }),
@@ -45,6 +45,8 @@ export function failurePlanModule({ queue, services, controllerStates }: Deps): 
     const node = dispatcher.node(id);
     const workloads = [...(node?.tasks.keys() ?? [])]
       .flatMap((taskId) => dispatcher.task(taskId) ?? [])
+      // A task that is being cancelled gets no replacement.
+      .filter(({ cancelReason }) => cancelReason === null)
       .toSorted((a, b) => b.priority - a.priority || a.createdAt - b.createdAt)
       .flatMap((task) => (node ? [workloadOf(node, task)] : []));
     const others = [...dispatcher.nodes()].filter((other) => other.id !== id && !other.removed);

@@ -20,6 +20,7 @@ export type DispatcherView = Pick<
   | 'plan'
   | 'nodesFor'
   | 'demandFor'
+  | 'votersOf'
   | 'estimate'
 >;
 

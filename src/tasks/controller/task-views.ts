@@ -3,6 +3,7 @@ import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { AttemptView, EstimateView, TaskView } from '../api/tasks.ts';
 import type { Estimate } from '../model/placement/run-history.ts';
 import type { AttemptRecord, TaskRecord } from '../model/records.ts';
+import type { VolumeMount } from '../model/spec.ts';
 
 const priorityNames = ['normal', 'low', 'normal', 'high', 'urgent'] as const;
 
@@ -73,7 +74,7 @@ export function estimateView(estimate: Estimate, ranMs: number | null): Estimate
 const redacted = '***';
 
 /**
- * Redacts environment variable values, which may hold credentials, and input hashes, because anyone
+ * Redacts environment variable values, which may hold credentials, and file hashes, because anyone
  * who knows a hash can read the file by using it as an input of their own task.
  */
 export function withoutSecrets(task: TaskView): TaskView {
@@ -85,13 +86,24 @@ export function withoutSecrets(task: TaskView): TaskView {
 type SpecView = NonNullable<TaskView['spec']>;
 
 export function specWithoutSecrets(spec: SpecView): SpecView {
-  const { env, inputs } = spec;
+  const { env, inputs, files, volumes } = spec;
   const names = Object.keys(env ?? {});
   return {
     ...spec,
     ...(env && { env: Object.fromEntries(names.map((name) => [name, redacted])) }),
-    ...(inputs && { inputs: inputs.map((input) => ({ ...input, sha256: redacted })) }),
+    ...(inputs && { inputs: inputs.map(withoutHash) }),
+    ...(files && { files: files.map(withoutHash) }),
+    ...(Array.isArray(volumes) && {
+      volumes: volumes.map((mount: VolumeMount) => ({
+        ...mount,
+        ...(mount.seed && { seed: mount.seed.map(withoutHash) }),
+      })),
+    }),
   };
+}
+
+function withoutHash<File>(file: File): File {
+  return { ...file, sha256: redacted };
 }
 
 function attemptView(attempt: AttemptRecord, nodeNames: NodeNames): AttemptView {

@@ -39,3 +39,17 @@ test('the services of a project move together or not at all', () => {
     'stops',
   ]);
 });
+
+test('workloads that share a GPU use up its memory', () => {
+  const withGpu = new TestCluster();
+  withGpu.join('a', { cpus: 8, gpus: 1 });
+  const effectsOf = (...gibibytes: readonly (number | null)[]) => {
+    const workloads = gibibytes.map((size) => {
+      const resources = { gpus: 1, ...(size && { gpu_memory_bytes: size * 2 ** 30 }) };
+      return workload(1, { demand: demandOf({ command: ['true'], resources }) });
+    });
+    return predict(workloads, [...withGpu.dispatcher.nodes()]).map(({ effect }) => effect);
+  };
+  assert.deepEqual(effectsOf(5, 5, 2, null), ['moves', 'waits', 'moves', 'waits']);
+  assert.deepEqual(effectsOf(null, null, 1), ['moves', 'waits', 'waits']);
+});

@@ -12,7 +12,7 @@ import {
   nodesFor,
   setRank,
 } from '../../../tasks/model/placement/place.ts';
-import type { Resources } from '../../../tasks/model/placement/resources.ts';
+import type { GpuDemand, Resources } from '../../../tasks/model/placement/resources.ts';
 
 export const effects = ['moves', 'waits', 'stops'] as const;
 
@@ -38,10 +38,11 @@ export interface Prediction {
 /** The resources that earlier workloads of the plan would take on a node. */
 interface Taken {
   readonly resources: Resources;
-  readonly gpus: number;
+  /** Bytes by GPU UUID. Infinity for a GPU that is taken exclusively. */
+  readonly gpus: ReadonlyMap<string, number>;
 }
 
-const nothing: Taken = { resources: noResources, gpus: 0 };
+const nothing: Taken = { resources: noResources, gpus: new Map() };
 
 /** Places the workloads on the other nodes in the given order, each project as a whole. */
 export function predict(
@@ -80,12 +81,28 @@ function fit(unit: readonly Workload[], node: Candidate, before: Taken) {
   for (const { demand } of unit) {
     // Check the demand together with what is taken, so that the live node need not be changed.
     const resources = addResources(demand.resources, taken.resources);
-    const isExclusive = demand.gpus?.memoryBytes === null;
-    const gpus = demand.gpus && { ...demand.gpus, count: demand.gpus.count + taken.gpus };
-    const together = { ...demand, resources, gpus };
+    const together = { ...demand, resources };
     if (firstFailedRule(node, together) !== null) return undefined;
+    const gpus = demand.gpus ? takeGpus(node, demand.gpus, taken.gpus) : taken.gpus;
+    if (gpus === null) return undefined;
     setRank(rank, node, together);
-    taken = { resources, gpus: isExclusive && gpus ? gpus.count : taken.gpus };
+    taken = { resources, gpus };
   }
   return { node, rank, taken };
+}
+
+/** Adds the GPUs that the demand would get to those that are taken. Returns null if too few are left. */
+function takeGpus({ gpus }: Candidate, demand: GpuDemand, taken: Taken['gpus']) {
+  const bytes = demand.memoryBytes ?? Number.POSITIVE_INFINITY;
+  const left = gpus.all.filter((gpu) => {
+    const takenBytes = taken.get(gpu.uuid);
+    return takenBytes === undefined || takenBytes + bytes <= gpus.availableBytes(gpu);
+  });
+  const uuids = gpus.pick({
+    ...demand,
+    matchesSelector: (gpu) =>
+      left.some((one) => one === gpu) && demand.matchesSelector?.(gpu) !== false,
+  });
+  const added = uuids?.map((uuid) => [uuid, (taken.get(uuid) ?? 0) + bytes] as const);
+  return added ? new Map([...taken, ...added]) : null;
 }

@@ -72,6 +72,10 @@ export async function readExistingOutput(
   const attempt = query.attempt ?? watch.task.attempt;
   if (attempt > watch.task.attempt) throw noSuchAttempt(watch.task, attempt);
   if (!watch.hasStarted(attempt)) return;
+  // With `verify`, the output of a node that others may still outvote is read only on request.
+  const { spec, state, outcome } = watch.task;
+  const isDecided = isTerminal(state) && outcome !== null;
+  if (spec.verify !== undefined && query.attempt === null && !isDecided) return;
   for (const stream of query.streams) {
     const output = outputOf(deps, query, attempt, stream);
     if (query.tailBytes !== null) await output.skipToTail(query.tailBytes);

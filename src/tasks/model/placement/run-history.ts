@@ -13,6 +13,9 @@ const memoryStepBytes = 16 * 2 ** 20;
 /** Limits on the memory that the history uses. The least recently updated entries are evicted. */
 const kindsMax = 1000;
 const nodesPerKindMax = 64;
+/** Bounds on what a node reports, so that a wrong value cannot overflow the estimates. */
+const runMsMax = 365 * 24 * 3_600_000;
+const memoryBytesMax = 2 ** 44;
 /** Slowness is rounded to this step, so that noise does not create a new ranking after every run. */
 const slownessStep = 0.25;
 
@@ -76,12 +79,12 @@ export class RunHistory {
       profile: null,
       isStale: true,
     };
-    const runMs = Math.max(1, ms);
+    const runMs = Math.min(Math.max(1, ms), runMsMax);
     const before = known.runMs.get(nodeId) ?? runMs;
     known.runs += 1;
     known.memoryPeakBytes = Math.max(
       peakDecay * known.memoryPeakBytes,
-      usage?.memory_peak_bytes ?? 0,
+      Math.min(usage?.memory_peak_bytes ?? 0, memoryBytesMax),
     );
     known.isStale = true;
     this.#hasLongRun ||= runMs >= longTaskMs;

@@ -420,9 +420,12 @@ export class ActiveTasks {
     // remove the output from the task to save memory. A service keeps the output, because its
     // status shows the last line.
     if (outcome && !isTerminal(record.state) && record.spec.lifetime !== 'service') {
-      const { outputs: _outputs, ...summary } = withoutTails(outcome);
+      // The receipt covers the outputs, so its signature would not be valid without them.
+      const { outputs: _outputs, receipt: _receipt, ...summary } = withoutTails(outcome);
       record.outcome = summary;
     }
+    if (record.outcome && record.spec.verify !== undefined && !verdict?.isVerified)
+      record.outcome = withoutResult(record.outcome, verdict);
   }
 
   /** Queues the delayed tasks that are due. Returns true if there were any. */
@@ -466,6 +469,14 @@ export class ActiveTasks {
     const waitMs = Math.max(0, (task.record.notBefore ?? at.wallMs) - at.wallMs);
     this.#delayed.add(at.nowMs + Math.min(waitMs, this.#timing.retryDelayMaxMs), task);
   }
+}
+
+/** Removes the files and the standard output that no other node has confirmed. */
+function withoutResult(outcome: AttemptOutcome, verdict: Verdict | undefined): AttemptOutcome {
+  const { outputs: _outputs, stdout: _stdout, receipt: _receipt, lacks_outputs, ...rest } = outcome;
+  // If the nodes agree that there is no result, the retained files help to find the cause.
+  const isAgreed = verdict !== undefined && verdict.state === undefined;
+  return isAgreed && lacks_outputs ? { ...rest, lacks_outputs } : rest;
 }
 
 /**

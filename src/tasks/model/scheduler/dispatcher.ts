@@ -18,7 +18,7 @@ import type {
   LinkMessage,
   OutgoingMessage,
 } from '../../../platform/link/model/messages.ts';
-import { isVote, type Vote } from '../../receipts/model/result.ts';
+import { isResult, type Vote, voteOf } from '../../receipts/model/result.ts';
 import type { UsageRow } from '../../usage/model/meter.ts';
 import type { AttemptSummary } from '../link-messages.ts';
 import type { AttemptOutcome } from '../outcome.ts';
@@ -220,6 +220,11 @@ export class Dispatcher {
     return this.#tasks.get(taskId)?.record;
   }
 
+  /** The ids of the nodes that a task with `verify` must not use again. */
+  votersOf(taskId: string): readonly string[] {
+    return this.#tasks.get(taskId)?.demand.voters ?? [];
+  }
+
   activeTasks(): Iterable<Readonly<TaskRecord>> {
     return this.#tasks.values().map((task) => task.record);
   }
@@ -262,10 +267,14 @@ export class Dispatcher {
   }
 
   /** Adds a task from the stored history to the estimates. */
-  learnFrom({ spec, owner, nodeId, outcome }: TaskRecord): void {
+  learnFrom(task: TaskRecord): void {
+    this.#learn(this.#ownerOf(task.owner).account, task);
+  }
+
+  #learn(account: string, { spec, nodeId, outcome }: TaskRecord): void {
     if (nodeId === null || outcome === null || outcome.reused_from || spec.lifetime === 'service')
       return;
-    this.#tasks.history.record(kindOf(this.#ownerOf(owner).account, spec), nodeId, outcome);
+    this.#tasks.history.record(kindOf(account, spec), nodeId, outcome);
   }
 
   /** Returns the resources that accounts have used since the last call. */
@@ -386,12 +395,8 @@ export class Dispatcher {
         return this.#applyEvidence(at, (node) => {
           node.isBeaconReceived = input.nodeIds.has(node.id);
         });
-      case 'lookup': {
-        const task = this.#tasks.get(input.taskId);
-        if (task) this.#tasks.finishLookup(at, task, input.earlier);
-        this.#isPlacementDue = true;
-        return;
-      }
+      case 'lookup':
+        return this.#finishLookup(at, input.taskId, input.earlier);
       case 'volumes':
         this.#isPlacementDue = true;
         return;
@@ -422,6 +427,18 @@ export class Dispatcher {
       case 'tick':
         return this.#tick(at);
     }
+  }
+
+  /** A result is not reused if a policy rejects the task, or excludes the node that produced the result. */
+  #finishLookup(at: Moment, taskId: string, earlier: TaskRecord | null): void {
+    const task = this.#tasks.get(taskId);
+    if (!task) return;
+    const { policy } = task.demand;
+    const node = this.#fleet.get(earlier?.nodeId ?? '');
+    const isRefused =
+      policy && (policy.rejection !== null || !node || policy.permanentRefusal(node));
+    this.#tasks.finishLookup(at, task, isRefused ? null : earlier);
+    this.#isPlacementDue = true;
   }
 
   #recordPing(nodeId: string, roundTripMs: number | null): void {
@@ -854,18 +871,15 @@ export class Dispatcher {
     const ran = this.#fleet.get(task.record.nodeId ?? '');
     if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
     if (ran) this.#free(ran, task);
-    if (ran && outcome && state === 'completed' && task.record.spec.lifetime !== 'service')
-      this.#tasks.history.record(kindOf(task.account, task.record.spec), ran.id, outcome);
     ran?.observations.recordAttempt(state === 'lost');
     if (ran && state === 'lost') this.#fleet.measured(ran);
     const fall = state === 'lost' ? ran?.suspectedCrashBy(task.id) : null;
     task.suspectedCrashes = fall ? [...task.suspectedCrashes, fall] : [];
-    const isCounted = ran && task.record.spec.verify !== undefined && isVote(state, outcome);
-    const counted = isCounted
-      ? countVote(this.#fleet, task, { nodeId: ran.id, outcome })
-      : undefined;
+    const vote = ran && task.record.spec.verify !== undefined && voteOf(ran.id, state, outcome);
+    const counted = vote ? countVote(this.#fleet, task, vote) : undefined;
     this.#wrongResults.push(...(counted?.wrongResults ?? []));
     this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict });
+    if (task.record.state === 'completed') this.#learn(task.account, task.record);
     this.#isPlacementDue = true;
   }
 
@@ -958,8 +972,8 @@ export class Dispatcher {
   }
 }
 
-/** A node must not complete a task with `verify` by reporting a success that does not count as a vote. */
+/** A node must not complete a task with `verify` by reporting a success without a result. */
 function statusOf(task: ActiveTask, status: AttemptEnd, outcome: AttemptOutcome): AttemptEnd {
-  const isUncounted = task.record.spec.verify !== undefined && !isVote(status, outcome);
-  return status === 'completed' && isUncounted ? 'failed' : status;
+  const lacksResult = task.record.spec.verify !== undefined && !isResult(status, outcome);
+  return status === 'completed' && lacksResult ? 'failed' : status;
 }

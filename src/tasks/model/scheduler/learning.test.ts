@@ -102,6 +102,29 @@ test('running and ended attempts are metered once, with the energy of their GPUs
   assert.deepEqual(take()[0], [owner, 2000, 200, 1000, 0]);
 });
 
+test('extreme measurements from a node do not overflow the estimates or the usage', () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const id = cluster.add();
+  const huge = Number.MAX_VALUE;
+  cluster.dispatcher.takeUsage(cluster.at);
+  const attempts = [{ task_id: id, attempt: 1, cpu_percent: huge }];
+  cluster.receiveFrom('a', {
+    message_type: 'metrics',
+    data: { system_metrics: { cpu_power_watts: 100 }, attempts },
+  });
+  cluster.nowMs += 1000;
+  assert.equal(cluster.dispatcher.takeUsage(cluster.at)[0]?.energyJoules, 100);
+  cluster.end(id, 'completed', {
+    ...success,
+    execution_ms: huge,
+    usage: { memory_peak_bytes: huge },
+  });
+  const { spec, owner } = cluster.task(id);
+  const estimate = cluster.dispatcher.estimate(spec, owner, null);
+  assert.ok(estimate && Object.values(estimate).every(Number.isSafeInteger));
+});
+
 for (const [quota, resources] of [
   [{ maxCpus: 3 }, { cpus: 2 }],
   [{ maxMemoryBytes: 3 * 2 ** 30 }, { memory_bytes: 2 ** 31 }],

@@ -157,11 +157,12 @@ class AccountBuckets<Task extends ReadyTask> {
       task.demand = bucket.demand;
       task.demandKey = bucket.demandKey;
     } else {
+      const { demandKey } = task;
       const tasks = new Heap<Task>(
         (a, b) => a.order < b.order,
-        (waiting) => waiting.isReady,
+        (waiting) => waitsIn(demandKey, waiting),
       );
-      bucket = { demand: task.demand, demandKey: task.demandKey, tasks, entry: null };
+      bucket = { demand: task.demand, demandKey, tasks, entry: null };
       this.#buckets.set(task.demandKey, bucket);
     }
     bucket.tasks.push(task);
@@ -211,7 +212,7 @@ class AccountBuckets<Task extends ReadyTask> {
         const entry = isSortedFirst ? sorted : other;
         if (entry === undefined) return undefined;
         if (entry.retryAtMs > 0 && !by.shouldRetry(entry)) this.skip(entry, entry.retryAtMs);
-        else if (entry.task.isReady) return entry;
+        else if (waitsIn(entry.bucket.demandKey, entry.task)) return entry;
         else this.#renew(entry);
       }
     }
@@ -231,15 +232,23 @@ class AccountBuckets<Task extends ReadyTask> {
   }
 
   /** Replaces a bucket's entry after its first task has left. Deletes the bucket if it is empty. */
-  #renew({ bucket, task }: Entry<Task>): void {
+  #renew({ bucket }: Entry<Task>): void {
     if (bucket.entry) bucket.entry.isStale = true;
     bucket.entry = null;
     for (let head = bucket.tasks.peek(); head !== undefined; head = bucket.tasks.peek()) {
-      if (head.isReady) return this.#put(bucket, head);
+      if (waitsIn(bucket.demandKey, head)) return this.#put(bucket, head);
       bucket.tasks.pop();
     }
-    this.#buckets.delete(task.demandKey);
+    this.#buckets.delete(bucket.demandKey);
   }
+}
+
+/**
+ * Whether the task still belongs in the bucket with this key. A task that has left the queue stays in its
+ * bucket, and may return with other requirements, such as a node that it must not use again.
+ */
+function waitsIn(demandKey: string, task: ReadyTask): boolean {
+  return task.isReady && task.demandKey === demandKey;
 }
 
 function isBefore<Task extends ReadyTask>(a: AccountHead<Task>, b: AccountHead<Task>): boolean {

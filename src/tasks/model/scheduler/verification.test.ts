@@ -89,6 +89,76 @@ test('a node cannot complete the task alone with a result that is not counted', 
   }
 });
 
+test('a node whose lost attempt is adopted again does not vote twice', () => {
+  const cluster = clusterOf('a', 'b');
+  cluster.drain('b', true);
+  const id = cluster.add({ verify: 2 });
+  cluster.start(id);
+  cluster.advanceWith(['b'], 300_000);
+  assert.equal(cluster.state(id), 'queued');
+  cluster.end(id, 'completed', producing('1'));
+  cluster.heartbeat('a');
+  assert.deepEqual([cluster.state(id), cluster.task(id).attempt], ['queued', 1]);
+  cluster.drain('b', false);
+  cluster.commit();
+  assert.deepEqual(report(cluster, id, producing('1')), ['b']);
+  assert.equal(cluster.state(id), 'completed');
+});
+
+test('the last node cannot change the agreed list of files', () => {
+  const file = { path: 'out', sha256: '1'.repeat(64), size_bytes: 1 };
+  for (const outputs of [
+    [{ ...file, sha256: '2'.repeat(64) }, file],
+    [{ ...file, packed_files: 1 }],
+    [{ ...file, size_bytes: 2 }],
+    [{ ...file, mode: 0o755 }],
+  ]) {
+    const cluster = clusterOf('a', 'b', 'c');
+    const id = cluster.add({ verify: 2 });
+    report(cluster, id, producing('1'), { ...success, outputs }, producing('1'));
+    assert.deepEqual(cluster.task(id).outcome?.outputs, [file]);
+  }
+});
+
+for (const status of ['failed', 'timeout', 'cancelled'] as const) {
+  test(`one node cannot end the task by reporting ${status} without an exit code`, () => {
+    const cluster = clusterOf('a', 'b', 'c');
+    const id = cluster.add({ verify: 2 });
+    cluster.end(id, status, { ...producing('2'), exit_code: null });
+    report(cluster, id, producing('1'), producing('1'));
+    assert.equal(cluster.state(id), 'completed');
+    assert.deepEqual(cluster.dispatcher.takeWrongResults(), []);
+  });
+}
+
+test('a task that ends without an agreed result has no outputs', () => {
+  const forged = { ...producing('2'), stdout: { size_bytes: 1, tail_base64: 'eA==' } };
+  const cluster = clusterOf('a', 'b');
+  const [disagreed = '', timedOut = '', cancelled = ''] = [1, 2, 3].map(() =>
+    cluster.add({ verify: 2 }),
+  );
+  report(cluster, disagreed, producing('1'), forged);
+  cluster.end(timedOut, 'timeout', forged);
+  cluster.end(timedOut, 'timeout', forged);
+  cluster.cancel(cancelled);
+  cluster.end(cancelled, 'completed', forged);
+  const tasks = [disagreed, timedOut, cancelled].map((id) => cluster.task(id));
+  assert.deepEqual(
+    tasks.map(({ state }) => state),
+    ['failed', 'timeout', 'cancelled'],
+  );
+  for (const { outcome } of tasks) assert.deepEqual(outcome, success);
+});
+
+test('a task that is cancelled before its retry keeps no receipt for the discarded outputs', () => {
+  const cluster = clusterOf('a');
+  const id = cluster.add({ max_retries: 1 });
+  const receipt = { started_at: 0, ended_at: 1, stdout_sha256: '', salt: '', signature: '' };
+  cluster.end(id, 'failed', { ...producing('1'), ...failure, receipt });
+  cluster.cancel(id);
+  assert.deepEqual(cluster.task(id).outcome, failure);
+});
+
 test('votes survive a controller restart', () => {
   const cluster = clusterOf('a', 'b');
   cluster.drain('b', true);

@@ -7,7 +7,10 @@ import type { Fleet } from './fleet.ts';
 export interface Verdict {
   /** Absent if enough nodes agree. The result then counts like that of any other task. */
   readonly state?: 'queued' | 'failed' | 'cancelled';
+  /** Null keeps the reason that the node reported. */
   readonly reason: string | null;
+  /** Whether enough nodes have reported the same outputs as the last one. */
+  readonly isVerified?: boolean;
 }
 
 /** A result that a majority of other nodes contradicted. */
@@ -33,16 +36,21 @@ export function countVote(
   if (counted.verdict === 'agreed') {
     const { majority, outvoted } = counted;
     task.setVotes([]);
-    const wrongResults = outvoted.map((wrong) => {
-      const node = fleet.get(wrong.nodeId);
-      node?.observations.recordWrongResult();
-      if (node) fleet.measured(node);
-      const description = `${names([wrong])} returned a different result than ${names(majority)} for task ${task.id} of ${owner}: ${different}`;
-      return { nodeId: wrong.nodeId, taskId: task.id, description };
-    });
+    // A node may simply be too slow for the timeout, so a missing result proves no node wrong.
+    if (vote.outcome === null) return { verdict: { reason: null }, wrongResults: [] };
+    const wrongResults = outvoted
+      .filter(({ outcome }) => outcome !== null)
+      .map((wrong) => {
+        const node = fleet.get(wrong.nodeId);
+        node?.observations.recordWrongResult();
+        if (node) fleet.measured(node);
+        const description = `${names([wrong])} returned a different result than ${names(majority)} for task ${task.id} of ${owner}: ${different}`;
+        return { nodeId: wrong.nodeId, taskId: task.id, description };
+      });
     const dissent = outvoted.length > 0 ? `; outvoted: ${names(outvoted)} (${different})` : '';
-    const reason = vote.outcome.reason ?? `verified by ${names(majority)}${dissent}`;
-    return { verdict: { reason }, wrongResults };
+    const isExplained = vote.outcome.exit_code !== 0 && vote.outcome.reason !== undefined;
+    const reason = isExplained ? null : `verified by ${names(majority)}${dissent}`;
+    return { verdict: { reason, isVerified: true }, wrongResults };
   }
   task.setVotes(votes);
   const decide = (): Verdict => {

@@ -66,6 +66,11 @@ export async function verifyReceipt(
 /** Without paths, checks every output under its own name. A given file may have been renamed. */
 async function checkFiles({ subjects }: Claims, paths: readonly string[]): Promise<FileCheck[]> {
   const names = subjects.map(({ name }) => name).filter((name) => name !== stdoutName);
+  // Many tasks print nothing, and a truncated file must not pass for their standard output.
+  const emptySha256 = createHash('sha256').digest('hex');
+  const contents = subjects.filter(
+    ({ name, sha256 }) => name !== stdoutName || sha256 !== emptySha256,
+  );
   const checks: FileCheck[] = [];
   for (const path of paths.length > 0 ? paths : names) {
     if (paths.length === 0 && !isFile(path)) {
@@ -74,7 +79,7 @@ async function checkFiles({ subjects }: Claims, paths: readonly string[]): Promi
     }
     const sha256 = await sha256OfFile(path);
     const named = subjects.find(({ name }) => name === normalize(path));
-    const isListed = (named ? [named] : subjects).some((subject) => subject.sha256 === sha256);
+    const isListed = (named ? [named] : contents).some((subject) => subject.sha256 === sha256);
     checks.push({ path, result: isListed ? 'ok' : named ? 'changed' : 'not in the receipt' });
   }
   return checks;

@@ -44,10 +44,11 @@ export class ReceiptOperations {
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
     show: async ({ id }, { caller }) => {
-      const task = await this.#original(await this.#deps.tasks.find(id, caller));
+      const task = await this.#deps.tasks.find(id, caller);
       // Anyone who knows the hash of an input can read that file, so viewers must not see it.
       if (!this.#deps.tasks.isOwner(caller, task)) requireRole(caller, 'admin');
-      return this.#view(task);
+      // The original has the same account and inputs, but another API key may have submitted it.
+      return this.#view(await this.#original(task));
     },
     find: async ({ id: sha256 }, { caller }) => {
       const found = (await this.#search(sha256)).find(

@@ -1,16 +1,24 @@
 /** Compares the results of attempts, and counts their votes for a task with `verify`. */
 import type { AttemptOutcome } from '../../model/outcome.ts';
+import type { OutputFile } from '../../model/spec.ts';
 import type { AttemptState } from '../../model/states.ts';
 import { stdoutName } from './statement.ts';
 
 /** The parts of a result that must be equal on all nodes. Standard error is not compared. */
 function partsOf({ exit_code, outputs = [], stdout, receipt }: AttemptOutcome) {
+  // A node can list a path twice, and readers may use either entry.
+  const files = Map.groupBy(outputs, ({ path }) => path);
   return new Map<string, string>([
-    ...outputs.map(({ path, sha256 }) => [path, sha256] as const),
+    ...[...files].map(([path, entries]) => [path, entries.map(fileText).join()] as const),
     // The tail is what users see, so a node must not pair a correct digest with a wrong tail.
     [stdoutName, `${receipt?.stdout_sha256} ${stdout?.size_bytes} ${stdout?.tail_base64}`],
     [exitCodeName, String(exit_code)],
   ]);
+}
+
+/** What a client acts on when it saves a file. The other permission bits depend on the node's umask. */
+function fileText({ sha256, size_bytes, packed_files, mode = 0 }: OutputFile): string {
+  return `${sha256} ${size_bytes} ${packed_files} ${mode & 0o100}`;
 }
 
 /** Starts with a slash, like `stdoutName`, so that no output file can have this name. */
@@ -36,21 +44,30 @@ export function differences(first: AttemptOutcome, second: AttemptOutcome): read
     }));
 }
 
-/** The result that one node has reported. */
+/** What one node has reported. */
 export interface Vote {
   readonly nodeId: string;
-  readonly outcome: AttemptOutcome;
+  /** Null if the attempt ended without a result, such as after a timeout. All such votes agree. */
+  readonly outcome: AttemptOutcome | null;
 }
 
 /**
- * Whether an attempt's result counts as a vote: its command exited by itself and the node stored its
- * outputs. Any other end, such as a timeout, is handled as for a task without `verify`.
+ * Returns the vote of an ended attempt. Every report that could end the task is a vote, so that one node
+ * cannot end it alone. Returns null for an attempt that is replaced anyway, such as a lost one.
  */
-export function isVote(
+export function voteOf(
+  nodeId: string,
   state: AttemptState,
   outcome: AttemptOutcome | null,
-): outcome is AttemptOutcome {
-  if (typeof outcome?.exit_code !== 'number' || outcome.lacks_outputs) return false;
+): Vote | null {
+  if (outcome === null || state === 'lost' || state === 'rejected' || state === 'returned')
+    return null;
+  return { nodeId, outcome: isResult(state, outcome) ? outcome : null };
+}
+
+/** Whether the command exited by itself and the node stored its outputs. */
+export function isResult(state: AttemptState, outcome: AttemptOutcome): boolean {
+  if (typeof outcome.exit_code !== 'number' || outcome.lacks_outputs) return false;
   // The state decides whether the task succeeds, so it must match the exit code that is compared.
   return outcome.exit_code === 0 ? state === 'completed' : state === 'failed';
 }
@@ -67,7 +84,9 @@ export type Tally =
 /** Counts the votes so far. At most `2 * needed - 1` nodes vote, so there is only one majority. */
 export function tally(votes: readonly Vote[], needed: number): Tally {
   const agreeingWith = ({ outcome }: Vote) =>
-    votes.filter((other) => differences(outcome, other.outcome).length === 0);
+    votes.filter(({ outcome: other }) =>
+      outcome && other ? differences(outcome, other).length === 0 : outcome === other,
+    );
   const [majority = []] = votes.map(agreeingWith).toSorted((a, b) => b.length - a.length);
   if (majority.length >= needed)
     return {
@@ -85,8 +104,9 @@ export function openVotes(
   needed: number,
 ): readonly Vote[] {
   return attempts.reduce<readonly Vote[]>((votes, { nodeId, state, outcome }) => {
-    if (!isVote(state, outcome)) return votes;
-    const all = [...votes, { nodeId, outcome }];
+    const vote = voteOf(nodeId, state, outcome);
+    if (vote === null) return votes;
+    const all = [...votes, vote];
     // After an agreed failure, a retry starts a new round.
     return tally(all, needed).verdict === 'open' ? all : [];
   }, []);
@@ -95,9 +115,12 @@ export function openVotes(
 const namesShownMax = 5;
 
 /** Names the parts in which any of the votes differ from the first one. */
-export function describeDifferences([first, ...others]: readonly Vote[]): string {
-  const all = others.flatMap(({ outcome }) => (first ? differences(first.outcome, outcome) : []));
+export function describeDifferences(votes: readonly Vote[]): string {
+  const [first, ...others] = votes.flatMap(({ outcome }) => outcome ?? []);
+  const all = others.flatMap((outcome) => (first ? differences(first, outcome) : []));
   const names = [...new Set(all.map(({ name }) => name.slice(0, 200)))];
+  if (first && votes.some(({ outcome }) => outcome === null))
+    names.unshift('an attempt ended without a result');
   const hidden = names.length - namesShownMax;
   return names.slice(0, namesShownMax).join(', ') + (hidden > 0 ? ` and ${hidden} more` : '');
 }

@@ -74,7 +74,7 @@ export function powerByTask(node: MeasuredNode): readonly (readonly [string | nu
   const ofTasks = node.loads.reduce((sum, load) => sum + (load.cpu_percent ?? 0), 0);
   const ofMachine = Math.max(ofTasks, usage * (node.registration?.machine?.cpu.threads ?? 0), 1);
   for (const { task_id: taskId, cpu_percent: percent = 0 } of node.loads)
-    shares.push([taskId, (cpuWatts * percent) / ofMachine]);
+    shares.push([taskId, cpuWatts * (percent / ofMachine)]);
   shares.push([null, cpuWatts * (1 - ofTasks / ofMachine)]);
   return shares.filter(([, watts]) => watts > 0);
 }
