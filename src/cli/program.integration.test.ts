@@ -130,9 +130,3 @@ test('-f means --file on deploy, --follow on commands that stream, and nothing e
     assert.equal(actual, path === 'muster deploy' ? '--file' : follows, path);
   }
 });
-
-test('help does not offer the unimplemented microvm isolation level', async () => {
-  for (const command of await allCommands()) {
-    assert.doesNotMatch(command.helpInformation(), /microvm/, pathOf(command));
-  }
-});

@@ -11,7 +11,8 @@ import { apiPath, type Transport } from './transport.ts';
 import { waitUntilOpen } from './websocket.ts';
 
 export interface TerminalTarget {
-  readonly target: { readonly task: string } | { readonly node: string };
+  /** `console` selects the serial console of the task's microVM. */
+  readonly target: { readonly task: string; readonly console?: boolean } | { readonly node: string };
   /** Program and arguments. An empty list starts a shell. */
   readonly command: readonly string[];
   readonly columns: number;

@@ -9,6 +9,20 @@ export const driverLimits = {
    * as root.
    */
   processesDefault: 2048,
+  /** Memory of a task in a microVM that sets no memory limit. */
+  microvmMemoryBytesDefault: 512 << 20,
+  /** Memory that a microVM gets for its kernel, in addition to its task's memory and 1/32 of that. */
+  microvmKernelBytes: 96 << 20,
+  /** Memory that is reserved for QEMU, in addition to the memory of its microVM. */
+  microvmProcessBytes: 128 << 20,
+  /** Virtual CPUs of one microVM. A task that requests more is rejected. */
+  microvmCpusMax: 64,
+  /** Time for a microVM to boot. Its task then fails. */
+  microvmBootMsMax: 300_000,
+  /** Time for the test boot with KVM. If it takes longer, the node uses emulation. */
+  microvmKvmBootMsMax: 15_000,
+  /** Time without a response after which a microVM counts as hung. Its task then fails. */
+  microvmSilenceMsMax: 60_000,
   /** Host names of one member of a project network. */
   networkNamesPerTaskMax: 32,
   /** Networks of a project that one task can join. */

@@ -4,6 +4,7 @@ import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
 import type { BuildOptions } from './container/model/build-options.ts';
 import type { ContainerOptions } from './container/model/container-options.ts';
+import type { MicrovmMode } from './microvm/model/microvm.ts';
 import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
 import type { ProjectNetwork } from './network/projects/model/project-network.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
@@ -34,6 +35,8 @@ export interface DriverCapabilities {
   readonly networkFeatures?: readonly NetworkFeature[];
   /** Absent: at the sandbox level, images run in bubblewrap, without container settings. */
   readonly ociFeatures?: readonly OciFeature[];
+  /** Absent: the node runs no microVMs. */
+  readonly microvm?: MicrovmMode;
   /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
   readonly notes: readonly string[];
 }
@@ -185,6 +188,8 @@ export interface Launch {
    * program listens on.
    */
   readonly ports?: readonly { readonly host: number; readonly container: number }[];
+  /** The ports on which the program in a microVM listens. QEMU forwards them to the guest. */
+  readonly listeners?: readonly { readonly port: number; readonly protocol: 'tcp' | 'udp' }[];
   /** Services reachable from the attempt's network, as service name → port. */
   readonly links?: Readonly<Record<string, number>>;
   /** The project networks that the attempt joins. Requires a sandbox. */
@@ -308,6 +313,8 @@ export interface Driver {
    * @param command If empty, a shell, or the attempt's own command (see `Launch.terminal`).
    */
   enter(key: AttemptKey, command: readonly string[]): Promise<TerminalCommand>;
+  /** Like `enter`, for the serial console of a microVM. Absent if the driver runs no microVMs. */
+  enterConsole?(key: AttemptKey): Promise<TerminalCommand>;
   /**
    * Runs a command inside the attempt, as for `enter` but without a terminal. Resolves with null if
    * it exits with status 0, otherwise with a human-readable reason. Never rejects.
@@ -331,13 +338,15 @@ export interface ProjectDriver {
  * The part of a driver that the daemon uses. `enter` returns a command that needs the driver's
  * privileges, so the daemon uses `Terminals` instead.
  */
-export type WorkerDriver = Omit<Driver, 'enter'> & Partial<ProjectDriver>;
+export type WorkerDriver = Omit<Driver, 'enter' | 'enterConsole'> & Partial<ProjectDriver>;
 
 export interface TerminalRequest {
   /** The attempt to enter. Absent: the command runs on the node itself. */
   readonly attempt?: AttemptKey;
   /** If empty, a shell, or the attempt's own command (see `Launch.terminal`). */
   readonly command: readonly string[];
+  /** Connect to the serial console of the attempt's microVM instead of running a command. */
+  readonly isConsole?: boolean;
 }
 
 /**

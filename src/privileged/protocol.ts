@@ -100,6 +100,7 @@ const launch = fields({
     workdir: AbsolutePath,
     terminal: Flag,
     ports: Type.Array(fields({ host: Port, container: Port, ...optional({ name: Name }) })),
+    listeners: Type.Array(fields({ port: Port, protocol: Type.Enum(['tcp', 'udp']) })),
     links: Type.Record(Name, Port),
     project: ProjectNetwork,
     gpus: Type.Array(Name),
@@ -123,6 +124,7 @@ const terminalRequest = {
   /** Absent: a shell on the node itself. */
   attempt: Type.Optional(key),
   command: Texts,
+  isConsole: Type.Optional(Flag),
 };
 const size = fields({ columns: Count, rows: Count });
 const account = matching('^[^\\u0000-][^\\u0000]*$');

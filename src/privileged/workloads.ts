@@ -57,6 +57,7 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
     ...common,
     attemptsDirectory,
     levelMax,
+    microvmKernel: config['worker.microvm_kernel'].text ?? undefined,
     hiddenDirectories: [home],
   });
   const containers = { ...common, directory: join(home, 'containers'), env: process.env };

@@ -1,5 +1,5 @@
 /** Detects and installs the system packages that tests and benchmarks use. */
-import { accessSync, constants, existsSync } from 'node:fs';
+import { accessSync, constants, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
 import { basename, delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { run } from './run.js';
@@ -32,6 +32,8 @@ export const systemPackages = /** @type {const} */ ({
   iproute2: 'ip',
   jupyterlab: 'jupyter-lab',
   'libnss3-tools': 'certutil',
+  // See `testKernel`.
+  'linux-image-amd64': 'vmlinuz',
   'llama.cpp=*=cpu*': 'llama-server',
   nftables: 'nft',
   'nghttp2-client': 'h2load',
@@ -44,6 +46,7 @@ export const systemPackages = /** @type {const} */ ({
   postgresql: 'pg_ctlcluster',
   python3: 'python3',
   'python3-distributed': 'dask-scheduler',
+  'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
   restic: 'restic',
   runc: 'runc',
@@ -69,6 +72,19 @@ export const condaPrefix = fileURLToPath(
   new URL('../../node_modules/.cache/conda', import.meta.url),
 );
 
+const kernelPackage = 'linux-image-amd64';
+const kernelRoot = fileURLToPath(new URL('../../node_modules/.cache/kernel', import.meta.url));
+
+/**
+ * Returns the path of the kernel for microVMs, if it is present. Its package is unpacked and not installed,
+ * because an installed kernel would change how the machine boots, and every test node would boot a guest.
+ */
+export function testKernel() {
+  const boot = join(kernelRoot, 'boot');
+  const name = (existsSync(boot) ? readdirSync(boot) : []).find((it) => it.startsWith('vmlinuz-'));
+  return name === undefined ? undefined : join(boot, name);
+}
+
 /** Directories of system programs, which are not on every user's PATH. */
 const systemDirectories = ['/usr/local/sbin', '/usr/sbin', '/sbin'];
 
@@ -87,7 +103,7 @@ export function systemPath() {
 
 /** @param {readonly PackageName[]} names */
 export function missingPackages(names) {
-  return names.filter((name) => !isOnPath(systemPackages[name]));
+  return names.filter((name) => name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]));
 }
 
 /**
@@ -98,10 +114,34 @@ export function missingPackages(names) {
  */
 export async function installPackages(names) {
   const fromConda = names.filter((name) => condaPackages.has(name));
-  const fromDebian = names.filter((name) => !condaPackages.has(name));
+  const fromDebian = names.filter((name) => !condaPackages.has(name) && name !== kernelPackage);
   const condaError = fromConda.length > 0 ? await installFromConda(fromConda) : undefined;
   const debianError = fromDebian.length > 0 ? await installFromDebian(fromDebian) : undefined;
-  return debianError ?? condaError;
+  const kernelError = names.includes(kernelPackage) ? await unpackKernel() : undefined;
+  return debianError ?? condaError ?? kernelError;
+}
+
+async function unpackKernel() {
+  const cwd = `${kernelRoot}.new`;
+  const script = `name=$(apt-cache depends ${kernelPackage} | sed -n 's/^ *Depends: //p') &&
+    apt-get -q download "$name" && dpkg-deb -x ./*.deb root`;
+  const download = () => {
+    rmSync(cwd, { recursive: true, force: true });
+    mkdirSync(cwd, { recursive: true });
+    return run('sh', ['-c', script], { env: process.env, minutesMax: 10, cwd });
+  };
+  let { exitCode } = await download();
+  if (exitCode !== 0) {
+    // The package lists may be missing or out of date.
+    await aptGet(['update']);
+    ({ exitCode } = await download());
+  }
+  if (exitCode === 0) {
+    rmSync(kernelRoot, { recursive: true, force: true });
+    renameSync(join(cwd, 'root'), kernelRoot);
+  }
+  rmSync(cwd, { recursive: true, force: true });
+  return exitCode === 0 ? undefined : `downloading ${kernelPackage} failed with status ${exitCode}`;
 }
 
 /** @param {readonly PackageName[]} names */

@@ -1,5 +1,6 @@
 /** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
 
+import { findMicrovmRequirements } from '../../drivers/microvm/requirements.ts';
 import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
 import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
@@ -50,6 +51,7 @@ const commandTimeoutMs = 2000;
 export async function readMachineFacts(
   home: string,
   env: NodeJS.ProcessEnv,
+  microvmKernel?: string,
 ): Promise<
   Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts' | 'hostSignin'>
 > {
@@ -80,6 +82,7 @@ export async function readMachineFacts(
     programs,
     ...engine,
     ociProblem: await tryOciRuntime(home),
+    microvm: await findMicrovmFacts(microvmKernel),
     sandboxProblem,
     canOpenTun: await succeeds(open('/dev/net/tun', 'r+').then((file) => file.close())),
     hasCgroups: cgroups,
@@ -103,6 +106,11 @@ async function tryEngine(
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
+}
+
+async function findMicrovmFacts(kernel: string | undefined): Promise<MachineFacts['microvm']> {
+  const found = await findMicrovmRequirements(await findDriverPrograms(), kernel);
+  return 'problem' in found ? found : { kernel: found.kernel, hasKvm: await isWritable('/dev/kvm') };
 }
 
 /** An unused uid just below those of attempts. */

@@ -10,7 +10,7 @@ import { type ContainerDriver, containerLevel } from './container-driver.ts';
  * exec driver.
  */
 export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
-  const driverForLevel = (level: number) => (level >= containerLevel ? container : exec);
+  const driverForLevel = (level: number) => (level === containerLevel ? container : exec);
   const driverOf = (key: AttemptKey) => (container.has(key) ? container : exec);
   /** The directories of the launches in progress. */
   const launching = new Set<string>();
@@ -41,7 +41,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
         if (!ofExec || !ofContainer) return undefined;
         return {
           ...ofExec,
-          isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels],
+          isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels].toSorted((a, b) => a - b),
           notes: [...ofExec.notes, ...ofContainer.notes],
         };
       };
@@ -73,6 +73,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     usage: (key) => driverOf(key).usage(key),
     load: (key) => driverOf(key).load(key),
     enter: (key, command) => driverOf(key).enter(key, command),
+    ...(exec.enterConsole && { enterConsole: exec.enterConsole.bind(exec) }),
     check: (key, command, timeoutMs) => driverOf(key).check(key, command, timeoutMs),
     removeVolume: (name) => exec.removeVolume(name),
     removeCache: (cache) => exec.removeCache(cache),

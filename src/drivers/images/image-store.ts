@@ -16,7 +16,7 @@ import {
 import { freeBytes, keepFreeBytes } from './image-bounds.ts';
 import { unusableImageError, withPeerFailure } from './model/image-errors.ts';
 import { canonicalImageName, type ImageReference, parseImageName } from './model/reference.ts';
-import { type ContainerDocuments, type ImageParts, packedFile, rootDirectory } from './protocol.ts';
+import { type ContainerDocuments, type ImageFormat, type ImageParts, packedFile, rootDirectory } from './protocol.ts';
 import { RegistryClient } from './registry-client.ts';
 import { unpackImage } from './unpack-image.ts';
 import { archiveOf } from './write-archive.ts';
@@ -42,7 +42,7 @@ export function isContainerImage(id: string | undefined): id is string {
 }
 
 export interface ContainerImage extends ContainerDocuments {
-  /** The directory with the image's files, which only root can reach. */
+  /** The directory with the image's files. For a container, only root can reach it. */
   readonly root: string;
 }
 
@@ -104,7 +104,7 @@ function ofRegistry(repository: RegistryClient, digest: string): Origin {
  *   delete an image in use.
  *
  * For OCI containers, the files keep their owners and modes, so `ID` is private. `ID/container.json`
- * then replaces `ID/passwd`.
+ * then replaces `ID/passwd`, as it does in the separate store for microVMs.
  */
 export class ImageStore {
   readonly #directory: string;
@@ -115,10 +115,10 @@ export class ImageStore {
    */
   readonly #downloads = new Map<string, Pull>();
 
-  readonly #suffix: string;
+  readonly #format: ImageFormat;
 
-  constructor(directory: string, clock: Clock, { isForContainers = false } = {}) {
-    this.#suffix = isForContainers ? containerSuffix : '';
+  constructor(directory: string, clock: Clock, format: ImageFormat = 'sandbox') {
+    this.#format = format;
     this.#directory = directory;
     this.#clock = clock;
   }
@@ -167,7 +167,7 @@ export class ImageStore {
 
   /** Returns the name of an image's directory, which is also its id outside this class. */
   #nameOf(id: string): string {
-    return id + this.#suffix;
+    return this.#format === 'container' ? id + containerSuffix : id;
   }
 
   #has(id: string): boolean {
@@ -290,7 +290,7 @@ export class ImageStore {
     }
   }
 
-  /** Like `use`, for an id that `isContainerImage` accepts. */
+  /** Like `use`, for a store of images for containers or microVMs. */
   async useInContainer(id: string, attemptDirectory: string): Promise<ContainerImage> {
     try {
       using store = Directory.open(this.#directory);
@@ -324,15 +324,15 @@ export class ImageStore {
       await store.makeDirectory(pending, 0o700);
       using directory = store.openDirectory(pending);
       const context = { directory, onProgress, stop, clock: this.#clock };
-      const isForContainer = this.#suffix !== '';
-      const { parts, documents } = await unpackImage(origin.download, context, isForContainer);
+      const format = this.#format;
+      const { parts, documents } = await unpackImage(origin.download, context, format);
       if (origin.isShared && !isFull(store))
         await directory.writeFile(partsFile, JSON.stringify(parts), 0o600);
       else await removePacked(store, pending);
       await directory.makeDirectory('users', 0o700);
-      await directory.writeFile(isForContainer ? documentsFile : 'passwd', documents, 0o600);
+      await directory.writeFile(format === 'sandbox' ? 'passwd' : documentsFile, documents, 0o600);
       await directory.writeFile(configFile, parts.config, 0o600);
-      await directory.chmod('', isForContainer ? 0o700 : 0o711);
+      await directory.chmod('', format === 'container' ? 0o700 : 0o711);
       // After a power cut, the image must be either complete or absent.
       await store.syncFileSystem();
       await store.rename(pending, this.#nameOf(origin.id));

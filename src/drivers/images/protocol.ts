@@ -20,6 +20,9 @@ export const rootDirectory = 'root';
 /** The owners and modes of the image's files, in `outputDirectory`. See model/file-attributes.ts. */
 export const attributesFile = 'attributes';
 
+/** The runtime for which an image is unpacked. */
+export type ImageFormat = 'sandbox' | 'container' | 'microvm';
+
 const Document = Type.String({ maxLength: driverLimits.imageDocumentBytesMax });
 /** The indexes and the manifest that link an image's digest to its config. */
 const Documents = Type.Array(Document, { maxItems: 8 });
@@ -87,6 +90,8 @@ export const imageOperations = {
   unpack: operation(ImageParts).returns<Wire<typeof UnpackResult>>(),
   /** Like `unpack`, but also writes `attributesFile` and leaves /etc/passwd unchanged. */
   unpackForContainer: operation(ImageParts).returns<ContainerDocuments>(),
+  /** Like `unpackForContainer`, but stores the owners and modes as QEMU expects them. */
+  unpackForMicrovm: operation(ImageParts).returns<ContainerDocuments>(),
   /** Copies from `rootDirectory` to the existing subdirectories of `staging`. */
   prepareAttempt: operation(
     Type.Object({

@@ -12,6 +12,7 @@ import { imageMountPoints, imageNetworkFiles } from './model/image-paths.ts';
 import {
   attributesFile,
   ContainerDocuments,
+  type ImageFormat,
   type ImageParts,
   type imageOperations,
   invalidResult,
@@ -33,25 +34,26 @@ export function readImage(download: Download, context: DownloadContext): Promise
 /**
  * Like `readImage`, but also creates `rootDirectory`, which no other user can reach or change.
  *
- * @param isForContainer Whether the files keep their owners and modes, including setuid bits.
+ * @param format Only for a container do the files keep their owners and modes, including setuid bits.
  * @returns `documents` is the image's /etc/passwd for a sandbox, or `ContainerDocuments` as JSON.
  */
 export async function unpackImage(
   download: Download,
   context: DownloadContext,
-  isForContainer = false,
+  format: ImageFormat = 'sandbox',
 ): Promise<{ readonly parts: ImageParts; readonly documents: string }> {
   const { directory } = context;
   const result = await withImageProcess(download, context, async (helper, parts) => {
-    const documents = isForContainer
+    const operation = format === 'container' ? 'unpackForContainer' : 'unpackForMicrovm';
+    const documents = format !== 'sandbox'
       ? JSON.stringify(
-          validResult(ContainerDocuments, await helper.call('unpackForContainer', parts)),
+          validResult(ContainerDocuments, await helper.call(operation, parts)),
         )
       : validResult(UnpackResult, await helper.call('unpack', parts)).passwd;
     return { parts, documents };
   });
   let attributes: AttributeTable | undefined;
-  if (isForContainer) {
+  if (format === 'container') {
     await directory.chmod('', 0o700);
     const file = await directory.read(`${outputDirectory}/${attributesFile}`, attributesBytesMax);
     if (!file || file.stats.size > attributesBytesMax) throw invalidResult();

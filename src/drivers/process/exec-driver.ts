@@ -1,4 +1,4 @@
-/** The exec driver, which runs attempts as host processes at isolation levels 0 to 2. */
+/** The exec driver, which runs attempts as host processes at isolation levels 0 to 2, and in microVMs. */
 
 import { resolve } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
@@ -11,6 +11,8 @@ import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { isContainerImage } from '../images/image-store.ts';
+import type { Microvms } from '../microvm/microvms.ts';
+import { microvmLevel } from '../microvm/model/microvm.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { type AttemptNetworks, containerClientAddress } from '../network/network-namespaces.ts';
@@ -58,7 +60,7 @@ import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts
 import { OutputPipes } from './output-pipes.ts';
 import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';
 import { closeDirectory } from './prepare-directory.ts';
-import { leaseEnd, type Runner, startRunner, writeLease } from './runner.ts';
+import { leaseEnd, type Runner, shellQuote, startRunner, writeLease } from './runner.ts';
 import { RunnerPool } from './runner-pool.ts';
 import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
 import { selfTest } from './self-test.ts';
@@ -106,6 +108,8 @@ export interface ExecDriverOptions {
   readonly programDirectories?: readonly string[];
   /** False to run images in the sandbox even if the machine has an OCI runtime. */
   readonly usesOciRuntime?: boolean;
+  /** The kernel that microVMs boot. By default the driver searches /boot. */
+  readonly microvmKernel?: string | undefined;
 }
 
 /** The components that exist once the driver has started. */
@@ -121,7 +125,7 @@ interface Runtime {
 
 /**
  * Runs commands as host processes: without isolation (level 0), with resource limits (1), or in a
- * bubblewrap sandbox (2). Attempts outlive the daemon; see `runner.sh`.
+ * bubblewrap sandbox (2). For a microVM (4), the sandbox runs QEMU. Attempts outlive the daemon; see `runner.sh`.
  *
  * A command's environment is exactly `Launch.env`, plus PWD, MUSTER_ATTEMPT, and defaults for HOME,
  * PATH, USER, LOGNAME and TMPDIR.
@@ -148,6 +152,11 @@ export class ExecDriver implements Driver {
   #levels: readonly number[] = [];
   /** Undefined if cgroups do not work on this machine. */
   #cgroups: Cgroups | undefined;
+  /** The result of the latest self-test, which does not cover microVMs. */
+  #tested: DriverCapabilities | undefined;
+  /** Undefined if the machine lacks what microVMs need. */
+  #microvms: Microvms | undefined;
+  #microvmNotes: readonly string[] = [];
   #cancelRetest: () => void = () => {};
   #isStopped = true;
 
@@ -180,22 +189,58 @@ export class ExecDriver implements Driver {
     this.#isStopped = false;
     await this.#recoverHostState();
     const capabilities = await this.#test(retestMsMin);
-    this.#use(capabilities);
-    return capabilities;
+    return await this.#use(capabilities);
   }
 
-  #use({ isolationLevels, limits }: DriverCapabilities): void {
-    this.#levels = isolationLevels;
+  /** Applies the result of a self-test, and returns it with the support for microVMs. */
+  async #use(tested: DriverCapabilities): Promise<DriverCapabilities> {
+    const { isolationLevels, limits } = tested;
+    this.#tested = tested;
     // If no command ran, the self-test has not tested cgroups.
     if (limits === 'rlimit' && isolationLevels.length > 0) this.#cgroups = undefined;
+    if (isolationLevels.includes(2) && !this.#microvms) await this.#startMicrovms();
+    return this.#withMicrovms(tested);
+  }
+
+  /** Loads the code for microVMs if the machine has QEMU. Their test boot runs in the background. */
+  async #startMicrovms(): Promise<void> {
+    const { host, events } = this.#runtime;
+    const { levelMax = 2, microvmKernel, clock } = this.#options;
+    if (levelMax < microvmLevel || !(host.programs['qemu-system-x86_64'] ?? microvmKernel)) return;
+    const { findMicrovmRequirements } = await import('../microvm/requirements.ts');
+    const requirements = await findMicrovmRequirements(host.programs, microvmKernel);
+    if ('problem' in requirements) {
+      // QEMU is often installed for other purposes, so only a configured kernel merits a warning.
+      if (microvmKernel) this.#microvmNotes = [`microvm: ${requirements.problem}`];
+      return;
+    }
+    const loaded = await import('../microvm/microvms.ts');
+    this.#microvms = new loaded.Microvms({ driver: this, host, clock, requirements });
+    await this.#microvms.start(() => {
+      if (this.#tested) events.changed?.(this.#withMicrovms(this.#tested));
+    });
+  }
+
+  /** Adds the microVM level unless its test has failed, and makes the levels available to `launch`. */
+  #withMicrovms(tested: DriverCapabilities): DriverCapabilities {
+    const { mode, problem } = this.#microvms ?? {};
+    const works = mode !== undefined && problem === undefined;
+    this.#levels = [...tested.isolationLevels, ...(works ? [microvmLevel] : [])];
+    const notes = problem === undefined ? this.#microvmNotes : [`microvm: ${problem}`];
+    return {
+      ...tested,
+      isolationLevels: this.#levels,
+      ...(works && { microvm: mode }),
+      notes: [...tested.notes, ...notes],
+    };
   }
 
   /** Repeats a failed self-test, and reports the result if it adds an isolation level. Never rejects. */
   async #retest(delayMs: number): Promise<void> {
     const capabilities = await this.#test(Math.min(2 * delayMs, retestMsMax));
     if (this.#isStopped || capabilities.isolationLevels.length <= this.#levels.length) return;
-    this.#use(capabilities);
-    this.#runtime.events.changed?.(capabilities);
+    const latest = await this.#use(capabilities);
+    this.#runtime.events.changed?.(latest);
   }
 
   /** Runs the self-test. If it fails, it is repeated in the background after `retestMs`. */
@@ -321,6 +366,7 @@ export class ExecDriver implements Driver {
   }
 
   async stop(): Promise<void> {
+    if (this.#microvms) await this.#microvms.stop();
     if (this.#isStopped) return;
     this.#isStopped = true;
     this.#cancelRetest();
@@ -344,15 +390,21 @@ export class ExecDriver implements Driver {
    * other attempts.
    */
   async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {
-    return await this.#runtime.host.images.pullImage(...image);
+    const microvms = image[0].isolationLevel === microvmLevel ? this.#microvms : undefined;
+    const id = await (microvms ?? this.#runtime.host).images.pullImage(...image);
+    await microvms?.ready();
+    return id;
   }
 
   async findImage(name: string): Promise<HeldImage | null> {
-    return await this.#runtime.host.images.find(name);
+    const found = await this.#runtime.host.images.find(name);
+    return found ?? (await this.#microvms?.images.find(name)) ?? null;
   }
 
   async packImage(name: string): Promise<Readable> {
-    return await this.#runtime.host.images.pack(name);
+    const { host } = this.#runtime;
+    const holder = (await host.images.find(name)) ? host : (this.#microvms ?? host);
+    return await holder.images.pack(name);
   }
 
   async launch(launch: Launch): Promise<void> {
@@ -365,6 +417,7 @@ export class ExecDriver implements Driver {
         },
       );
     }
+    if (launch.isolationLevel === microvmLevel) await this.#microvms?.ready();
     await this.launchUnchecked(launch).catch((error: unknown) => {
       throw toMusterError(error);
     });
@@ -387,12 +440,14 @@ export class ExecDriver implements Driver {
       try {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
+        // QEMU gives connections from loopback an address in the guest's network.
+        const hasImage = launch.image !== undefined && launch.isolationLevel !== microvmLevel;
         for (const { host, container } of launch.ports ?? [])
           this.#options.networks?.mapPort(
             host,
             runner.pid,
             container,
-            launch.joinedNetwork?.address ?? (launch.image && containerClientAddress),
+            launch.joinedNetwork?.address ?? (hasImage ? containerClientAddress : undefined),
           );
         if (launch.links) await this.#link(runner, launch.links);
         this.#runtime.watch.wake();
@@ -464,6 +519,7 @@ export class ExecDriver implements Driver {
         host: this.#runtime.host,
         cgroups: this.#cgroups,
         outputs: this.#runtime.outputs,
+        microvms: this.#microvms,
       };
       prepared = await prepareAttempt(deps, launch, runner, launched.promise);
     } catch (error) {
@@ -704,6 +760,8 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
+    if (attempt.facts.record.isolationLevel === microvmLevel)
+      return await signalAttempt(this.#runtime.host, this.#clock, attempt, signal);
     const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
     const { stopSignal = 'SIGTERM' } = attempt.facts.record;
     const effective = signal === 'SIGTERM' ? stopSignal : signal;
@@ -762,12 +820,39 @@ export class ExecDriver implements Driver {
     hasTerminal = true,
   ): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
+    if (attempt?.facts.record.isolationLevel === microvmLevel) {
+      const isMain = command.length === 0 && attempt.facts.record.terminal === true;
+      if (isMain) return { ...(await this.#enterMicrovm(attempt, 'main')), isWhole: true };
+      return await this.#enterMicrovm(attempt, hasTerminal ? 'terminal' : 'check', command);
+    }
     if (attempt?.facts.record.container)
       return await enterContainer(this.#runtime.host, this.#clock, attempt, command, hasTerminal);
     if (attempt) return await enterAttempt(this.#runtime.host, attempt, command, this.#clock);
     throw new MusterError('NOT_FOUND', 'this attempt is not running on this node', {
       details: attemptName(key),
     });
+  }
+
+  async enterConsole(key: AttemptKey): Promise<TerminalCommand> {
+    const attempt = this.#attempts.get(attemptName(key));
+    if (attempt?.facts.record.isolationLevel === microvmLevel)
+      return await this.#enterMicrovm(attempt, 'console');
+    throw new MusterError('NOT_FOUND', 'this attempt is not running in a microVM on this node', {
+      details: attemptName(key),
+    });
+  }
+
+  /** Enters the sandbox around a microVM, and runs a relay to the guest there. See microvm/session.sh. */
+  async #enterMicrovm(
+    attempt: Attempt,
+    mode: 'terminal' | 'main' | 'check' | 'console',
+    command: readonly string[] = [],
+  ): Promise<TerminalCommand> {
+    const { host } = this.#runtime;
+    const { busybox = 'busybox' } = host.programs;
+    const quoted = command.map(shellQuote).join(' ');
+    const relay = [busybox, 'sh', '/vm/scripts/session.sh', mode, quoted];
+    return await enterAttempt(host, attempt, relay, this.#clock);
   }
 
   async check(...args: Parameters<Driver['check']>): Promise<string | null> {

@@ -81,6 +81,8 @@ export const programNames = [
   'docker-init',
   'nft',
   'sleep',
+  'busybox',
+  'qemu-system-x86_64',
 ] as const;
 
 /** Paths of the programs that the driver uses. Undefined for those that are not installed. */

@@ -82,7 +82,7 @@ export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
     const directory = join(attemptsDirectory, imagesDirectory);
     return {
       oci,
-      images: new ImageStore(directory, settings.clock, { isForContainers: oci !== undefined }),
+      images: new ImageStore(directory, settings.clock, oci ? 'container' : 'sandbox'),
       notes: typeof found === 'string' ? [...notes, `images: ${found}`] : notes,
     };
   };

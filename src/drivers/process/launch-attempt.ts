@@ -1,5 +1,7 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
 
+import type { Microvms } from '../microvm/microvms.ts';
+import { microvmLevel, withMicrovmOverhead } from '../microvm/model/microvm.ts';
 import { basename, isAbsolute, join, relative } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
@@ -51,6 +53,7 @@ export interface PrepareDeps {
   readonly cgroups: Cgroups | undefined;
   readonly outputs: OutputPipes | undefined;
   readonly volumes: VolumeDirectories;
+  readonly microvms?: Microvms | undefined;
 }
 
 /**
@@ -61,7 +64,7 @@ export interface PrepareDeps {
  * @throws A system error, or CONFLICT if the directory has already been launched.
  */
 export async function prepareAttempt(
-  { host, cgroups, outputs, volumes }: PrepareDeps,
+  { host, cgroups, outputs, volumes, microvms }: PrepareDeps,
   launch: Launch,
   runner: Runner,
   launched: Promise<void>,
@@ -80,7 +83,9 @@ export async function prepareAttempt(
   let output: ReturnType<OutputPipes['open']> | undefined;
   let container: PreparedContainer | undefined;
   const containerImage = isContainerImage(launch.image) ? launch.image : undefined;
-  const limited = containerImage ? withRuntimeOverhead(launch) : launch;
+  const isMicrovm = launch.isolationLevel === microvmLevel;
+  let limited = containerImage ? withRuntimeOverhead(launch) : launch;
+  if (isMicrovm) limited = withQemuLimits(launch, cgroups !== undefined);
   try {
     const cgroupLimits = cgroups && groupLimits(limited);
     if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
@@ -98,8 +103,10 @@ export async function prepareAttempt(
         ...place,
         launch: { ...launch, image: containerImage },
       });
-    const { image, binds, writable } = container
-      ? { image: undefined, binds: [], writable: container.writable }
+    const microvm = isMicrovm ? await microvms?.prepare(place, launch) : undefined;
+    const runtime = container ?? microvm;
+    const { image, binds, writable } = runtime
+      ? { image: undefined, binds: microvm?.binds ?? [], writable: runtime.writable }
       : await prepareSandbox(place, launch, name);
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
@@ -119,7 +126,8 @@ export async function prepareAttempt(
     const containerCommand = container?.command;
     await writeStartFiles({
       host,
-      launch,
+      launch: microvm?.launch ?? launch,
+      user: microvm?.user,
       network,
       record,
       image,
@@ -141,6 +149,15 @@ export async function prepareAttempt(
     if (uid !== undefined) await closeDirectory(directory).catch(() => undefined);
     throw error;
   }
+}
+
+/**
+ * Returns the limits for QEMU. The guest enforces the task's own. An rlimit would count address space that
+ * QEMU never uses, so without a cgroup only the size of the guest limits its memory.
+ */
+function withQemuLimits({ memoryBytes, pids: _pids, ...launch }: Launch, hasCgroups: boolean): Launch {
+  const taskBytes = memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
+  return hasCgroups ? { ...launch, memoryBytes: withMicrovmOverhead(taskBytes) } : launch;
 }
 
 /** Prepares the image and the mounts of an attempt that is not an OCI container. */
@@ -250,7 +267,10 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
   if (launch.image !== undefined && launch.isolationLevel < 2) {
     reject('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
   }
-  if ((launch.container || isPrivileged(launch)) && !isContainerImage(launch.image))
+  const isMicrovm = launch.isolationLevel === microvmLevel;
+  if (isMicrovm && isContainerImage(launch.image))
+    reject('the image was not unpacked for a microVM', launch.image);
+  if ((launch.container || isPrivileged(launch)) && !isContainerImage(launch.image) && !isMicrovm)
     throw missingFeature('container');
   if (launch.network === 'host' && (launch.ports ?? launch.links) !== undefined) {
     reject('port mappings and links need their own network namespace', 'the network is host');

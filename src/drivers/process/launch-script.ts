@@ -1,6 +1,7 @@
 /**
  * Renders the shell script that starts an attempt, and the launch record that is embedded in it.
  */
+import { microvmLevel } from '../microvm/model/microvm.ts';
 import { readFile } from 'node:fs/promises';
 import { MusterError } from '../../lib/errors.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
@@ -164,10 +165,10 @@ export function renderUlimits({ fileSizeBytes, dataBytes, processes }: Rlimits):
 
 /**
  * Returns the quoted path of the file that sets secret variables, or an empty list if there are no
- * secrets.
+ * secrets. A microVM reads that file in the guest, so that a secret cannot set a variable for QEMU.
  */
-function secretVariables({ secretsFolder }: LaunchRecord): string[] {
-  return secretsFolder === undefined
+function secretVariables({ secretsFolder, isolationLevel }: LaunchRecord): string[] {
+  return secretsFolder === undefined || isolationLevel === microvmLevel
     ? []
     : [shellQuote(`${secretsFolder}/${secretFiles.variables}`)];
 }
@@ -175,7 +176,7 @@ function secretVariables({ secretsFolder }: LaunchRecord): string[] {
 function executed({ sandbox, command, wrapper, record, rlimits }: LaunchSettings): string[] {
   const isLong = command.length > sandboxArgsMax;
   const inside = isLong ? ['/bin/sh', '-c', `. /proc/self/fd/${commandFd}`] : command;
-  const secrets = record.secretsFolder === undefined ? [] : [sandboxFds.secrets];
+  const secrets = secretVariables(record).map(() => sandboxFds.secrets);
   const options = [sandboxFds.options, ...secrets].flatMap((fd) => ['--args', String(fd)]);
   if (!sandbox) return [...wrapper, ...command];
   const { bwrap, processCountWrapper } = sandbox;

@@ -46,6 +46,8 @@ export interface DirectorySettings {
   readonly record: LaunchRecord;
   readonly image: PreparedImage | undefined;
   readonly binds: readonly BindMount[];
+  /** The ids in a sandbox without an image. Undefined: `sandboxUid`. */
+  readonly user?: { readonly uid: number; readonly gid: number } | undefined;
   /** The command that starts the attempt's OCI container, which then replaces the sandbox. */
   readonly containerCommand?: readonly string[] | undefined;
   /** The directory's path relative to the attempts directory. */
@@ -149,6 +151,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
     const options = bubblewrapArguments({
       system: sandbox.system,
       image,
+      user: settings.user,
       workDirectory: join(visibleDirectory, 'work'),
       temporaryDirectory: join(visibleDirectory, 'tmp'),
       groupDirectory: group?.exposedDirectory,

@@ -57,7 +57,17 @@ interface Probe {
   readonly stderr: string;
 }
 
-interface DriverUnderTest extends Pick<Driver, 'signal'> {
+export interface ProbeOptions {
+  readonly timeoutMs?: number;
+  /** Kills the probe. */
+  readonly abort?: AbortSignal;
+  /** Places input files in the work directory. */
+  before?(work: Directory): Promise<void>;
+  /** Collects output files, if the command has succeeded. */
+  after?(work: Directory): Promise<void>;
+}
+
+export interface DriverUnderTest extends Pick<Driver, 'signal'> {
   launchUnchecked(launch: Launch, events: DriverEvents): Promise<void>;
 }
 
@@ -161,7 +171,7 @@ async function testOutbound(run: Run): Promise<string | null> {
 }
 
 /** Describes a failed probe. stderr is always included, because it has bwrap's own error message. */
-function explain({ exitCode, signal, reason }: DriverExit, stderr: string): string {
+export function explain({ exitCode, signal, reason }: DriverExit, stderr: string): string {
   const parts = [
     reason ?? `exit status ${exitCode ?? signal}`,
     stderr.trim().slice(0, stderrLengthMax),
@@ -169,14 +179,17 @@ function explain({ exitCode, signal, reason }: DriverExit, stderr: string): stri
   return parts.filter(Boolean).join(': ');
 }
 
-async function runProbe(
+/** Runs a command as an attempt that only the caller observes. Never rejects. */
+export async function runProbe(
   deps: { driver: DriverUnderTest; host: ExecHost; clock: Clock },
   level: number,
   command: readonly string[],
   limited: boolean,
   network: NetworkMode = 'none',
+  options: ProbeOptions = {},
 ): Promise<Probe> {
   const { driver, host, clock } = deps;
+  const { timeoutMs = probeMsMax, abort } = options;
   const key = { taskId: `self-test-${randomUUID()}`, attempt: 1 };
   const directory = join(host.attemptsDirectory, driverDirectoryName, key.taskId);
   const launch: Launch = {
@@ -192,18 +205,24 @@ async function runProbe(
     leased: false,
   };
   const exited = Promise.withResolvers<DriverExit>();
-  const cancelDeadline = clock.after(probeMsMax, () => {
-    exited.resolve(notStarted(level, `timed out after ${probeMsMax} ms`));
-    driver.signal(key, 'SIGKILL').catch(() => undefined);
+  const kill = () => void driver.signal(key, 'SIGKILL').catch(() => undefined);
+  const cancelDeadline = clock.after(timeoutMs, () => {
+    exited.resolve(notStarted(level, `timed out after ${timeoutMs} ms`));
+    kill();
   });
+  abort?.addEventListener('abort', kill);
   try {
     using files = await Directory.create(directory, 0o700);
     await files.makeDirectory('work', 0o700);
+    using work = files.openDirectory('work');
+    await options.before?.(work);
     await driver.launchUnchecked(launch, {
       started: () => undefined,
       exited: (_key, exit) => exited.resolve(exit),
     });
+    if (abort?.aborted) kill();
     const exit = await exited.promise;
+    if (exit.exitCode === 0) await options.after?.(work);
     const read = async (name: string) =>
       String((await files.read(name, launch.outputBytes))?.bytes ?? '');
     return { exit, stdout: await read('stdout'), stderr: await read('stderr') };
@@ -212,6 +231,7 @@ async function runProbe(
     return { exit: notStarted(level, details ?? message), stdout: '', stderr: '' };
   } finally {
     cancelDeadline();
+    abort?.removeEventListener('abort', kill);
     // After a timeout the probe may still be writing here. A failed removal must not prevent
     // startup.
     using parent = Directory.find(dirname(directory));

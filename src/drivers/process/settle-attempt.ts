@@ -1,5 +1,7 @@
 /** Builds an attempt's exit report from its runner's report, its files and its cgroup. */
 
+import { microvmLevel } from '../microvm/model/microvm.ts';
+import { readMicrovmResult } from '../microvm/result.ts';
 import { constants } from 'node:os';
 import type { GroupUsage, UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -48,7 +50,9 @@ export async function settleAttempt(
   // init.
   const cpuMs = record.isolationLevel >= 2 ? metered?.cpuMs : undefined;
   const isOutputLost = files.stat(unwrittenFile) !== undefined;
-  const oomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
+  const guest = record.isolationLevel === microvmLevel ? await readMicrovmResult(files) : undefined;
+  const hostOomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
+  const oomKills = hostOomKills + (guest?.oomKills ?? 0);
   const [isExceeded, problem] = await Promise.all([
     truncateOutputs(files, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
     report && startProblem(files, record, report, isOutputLost),
@@ -57,19 +61,23 @@ export async function settleAttempt(
   // instead.
   if (problem !== undefined) await files.truncate('stderr', record.stderrOffsetBytes ?? 0);
   const killReason =
-    attempt.killReason ?? (isExceeded ? outputReason(record.outputBytes) : undefined);
+    attempt.killReason ??
+ (isExceeded ? outputReason(record.outputBytes) : undefined) ??
+ (hostOomKills === 0 ? guest?.failure : undefined);
+  // A guest's error never counts as a fault of the node.
+  const startError = problem ?? guest?.startError;
   const interruptReason =
     attempt.interruptReason ??
     (problem === undefined ? undefined : startInterruption(attempt, problem));
   return exitReport({
     record,
-    report: problem === undefined ? report : report && { ...report, failed: true },
+    report: startError === undefined ? report : report && { ...report, failed: true },
     ...(killReason === undefined ? {} : { killReason }),
     ...(interruptReason === undefined ? {} : { interruptReason }),
-    ...(problem === undefined ? {} : { startError: problem }),
+    ...(startError === undefined ? {} : { startError }),
     isOutputLost,
     oomKills,
-    forksRefused: group?.forksRefused ?? 0,
+    forksRefused: guest?.forksRefused ?? group?.forksRefused ?? 0,
     startedAt: attempt.startedAt,
     endedAt: Math.max(endedAt, attempt.startedAt),
     usage: {

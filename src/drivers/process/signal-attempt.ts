@@ -1,4 +1,5 @@
 /** Sends signals to the processes of an attempt, including for a graceful shutdown. */
+import { microvmLevel } from '../microvm/model/microvm.ts';
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
@@ -75,11 +76,22 @@ async function signalSandbox(
   signal: AnySignal,
 ): Promise<void> {
   for (let tries = 0; tries < sandboxTries && !attempt.hasEnded; tries++) {
-    const inside = insideSandbox((await scanProcesses()).table, supervisor, attempt);
-    for (const pid of inside) sendSignal(pid, signalNumber(signal));
+    const { table } = await scanProcesses();
+    const inside = insideSandbox(table, supervisor, attempt);
+    // QEMU would exit at once, so only the launcher receives the signal, and forwards it to the guest.
+    const isMicrovm = attempt.facts.record.isolationLevel === microvmLevel;
+    const targets = isMicrovm ? oldestOf(table, inside) : inside;
+    for (const pid of targets) sendSignal(pid, signalNumber(signal));
     if (inside.length > 0) return;
     await pause(clock, sandboxRetryMs);
   }
+}
+
+/** Returns the first of the processes that started. A parent counts as older than its child. */
+function oldestOf(table: readonly ProcessStat[], pids: readonly number[]): number[] {
+  const tops = table.filter(({ pid, parentPid }) => pids.includes(pid) && !pids.includes(parentPid));
+  const oldestFirst = tops.toSorted((a, b) => a.startTicks - b.startTicks);
+  return oldestFirst.slice(0, 1).map(({ pid }) => pid);
 }
 
 /**

@@ -5,7 +5,7 @@ import type { Pty, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
 
 interface HostTerminalsDeps {
   readonly ptys: PtyOpener;
-  readonly driver: Pick<Driver, 'enter'>;
+  readonly driver: Pick<Driver, 'enter' | 'enterConsole'>;
   /**
    * Returns the command line that runs `command`, or a shell if it is empty, on the host. Null if
    * the machine's owner forbids that.
@@ -37,7 +37,12 @@ export class HostTerminals implements Terminals {
     }
   }
 
-  async #commandFor({ attempt, command }: TerminalRequest): Promise<TerminalCommand> {
+  async #commandFor({ attempt, command, isConsole }: TerminalRequest): Promise<TerminalCommand> {
+    if (isConsole) {
+      const found = attempt && (await this.#deps.driver.enterConsole?.(attempt));
+      if (found) return found;
+      throw new MusterError('INVALID_ARGUMENT', 'only a task in a microVM has a serial console');
+    }
     if (attempt !== undefined) return await this.#deps.driver.enter(attempt, command);
     const allowed = this.#deps.nodeCommand(command);
     if (allowed !== null) return allowed;

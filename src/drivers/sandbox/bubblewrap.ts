@@ -16,6 +16,8 @@ export interface SandboxImage {
 export interface SandboxSettings {
   readonly system: SystemView;
   readonly image: SandboxImage | undefined;
+  /** The ids without an image. Undefined: `sandboxUid`. */
+  readonly user?: SandboxImage['user'] | undefined;
   /** The host directory that is mounted at /work. */
   readonly workDirectory: string;
   /**
@@ -69,7 +71,7 @@ export function bubblewrapArguments(settings: SandboxSettings): string[] {
   const { image, newNetwork } = settings;
   const groupDirectory = settings.groupDirectory === undefined ? [] : [settings.groupDirectory];
   const forDevices = image || settings.devices.length === 0 ? [] : settings.system.forDevices;
-  const { uid, gid } = image?.user ?? { uid: sandboxUid, gid: sandboxUid };
+  const { uid, gid } = image?.user ?? settings.user ?? { uid: sandboxUid, gid: sandboxUid };
   return [
     ...['--unshare-user', '--unshare-pid', '--unshare-ipc', '--unshare-uts'],
     '--unshare-cgroup-try',

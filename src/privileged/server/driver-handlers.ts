@@ -50,7 +50,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       assertLaunchAllowed(config, launch);
       const rules = await readApprovedRules(home, config);
       assertPrivilegesAllowed(rules, launch);
-      const isContainer = launch.isolationLevel >= isolationLevels.container;
+      const isContainer = launch.isolationLevel === isolationLevels.container;
       const mounts: Record<string, string> = {};
       const mountOptions = { ...launch.mountOptions };
       for (const [target, source] of Object.entries(launch.mounts ?? {})) {

@@ -10,8 +10,6 @@ import { missedRuns, overlaps } from '../schedules/model/schedule.ts';
 
 /** Schemas that supply the choices of the flags. */
 const { priority, isolation, placement, on_oom, on_disconnect } = TaskSpec.properties;
-/** No driver implements `microvm`, so the CLI does not offer it. */
-const isolationChoices = isolation.enum.filter((level) => level !== 'microvm');
 
 /** Defines `run` and `plan`. Everything after the flags is passed to the task unchanged. */
 export function define(program: MusterCommand, run: Run): void {
@@ -289,7 +287,7 @@ export function defineResources(command: MusterCommand): void {
       fractions: true,
     })
     .number('--pids <n>', 'maximum number of processes and threads', { min: 1, max: 4_194_304 })
-    .choice('--isolation <level>', 'isolation level', isolationChoices)
+    .choice('--isolation <level>', 'isolation level', isolation.enum)
     .option('--network', 'allow outbound network access')
     .option('--host-network', "use the node's network, including its loopback (operators)")
     .repeated(

@@ -35,6 +35,7 @@ export function nodeStatus(
       tags: registration.capabilities,
       drivers: registration.drivers,
       isolationLevels: registration.isolation_levels,
+      microvm: registration.policy?.microvm,
     },
     capacity: live?.capacity ?? noResources,
     reserved: live?.reserved ?? noResources,

@@ -1,5 +1,7 @@
 /** Validates the rules of a task spec that its JSON schema cannot express. */
 
+import { driverLimits } from '../../drivers/limits.ts';
+import { microvmContainerSettings } from '../../drivers/microvm/model/microvm.ts';
 import { shareNameOf, shareNamePattern } from '../../cluster/lending/model/shares.ts';
 import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
@@ -41,6 +43,7 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkCommand,
   checkNodeSelector,
   checkImage,
+  checkMicrovm,
   checkContainer,
   checkTerminal,
   checkHealth,
@@ -253,6 +256,22 @@ function checkImage({
   return violation('image', `there is no input ${quote(path)}`);
 }
 
+function checkMicrovm(spec: TaskSpec): Violation | undefined {
+  const { isolation, image, container = {}, resources = {}, limits = {} } = spec;
+  if (isolation !== 'microvm') return undefined;
+  if (image === undefined) return violation('isolation', 'a microVM needs an image; add --image');
+  const unsupported = (field: string, what: string) =>
+    violation(field, `a microVM cannot ${what}; remove it, or use another isolation level`);
+  const setting = Object.keys(container).find((name) => !microvmContainerSettings.includes(name));
+  if (setting !== undefined) return unsupported(`container/${setting}`, 'apply this setting');
+  if (spec.host_network) return unsupported('host_network', 'use the host network');
+  if (spec.project_network) return unsupported('project_network', 'join a project network');
+  if (resources.gpus || resources.gpu_memory_bytes || resources.gpu_compute_capability)
+    return unsupported('resources/gpus', 'use a GPU');
+  if ((limits.cpus ?? resources.cpus ?? 1) <= driverLimits.microvmCpusMax) return undefined;
+  return violation('resources/cpus', `a microVM has at most ${driverLimits.microvmCpusMax} CPUs`);
+}
+
 function checkContainer(spec: TaskSpec): Violation | undefined {
   const { container, host_network: isHostNetwork = false } = spec;
   if (container === undefined) return undefined;
@@ -338,7 +357,7 @@ function checkVolumes(spec: TaskSpec): Violation | undefined {
 
 function checkIsolation(spec: TaskSpec): Violation | undefined {
   const { isolation = 'sandbox' } = spec;
-  if (isolation === 'sandbox' || isolation === 'container' || !needsSandbox(spec)) return undefined;
+  if ((isolation !== 'none' && isolation !== 'limits') || !needsSandbox(spec)) return undefined;
   return violation('isolation', `mounting files requires a sandbox, but isolation is ${isolation}`);
 }
 

@@ -47,7 +47,7 @@ export async function mountsOf(
   for (const { target, source, writable = false, create = false } of hostMountsOf(
     assignment.spec,
   )) {
-    const isContainer = isolationLevel >= isolationLevels.container;
+    const isContainer = isolationLevel === isolationLevels.container;
     const { path, ...share } = await sharedDirectory({ source, writable, create }, isContainer);
     mounts[target] = path;
     mountOptions[target] = { writable, create, ...share };

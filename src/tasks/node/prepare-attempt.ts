@@ -3,6 +3,7 @@
  * starts it.
  */
 
+import { driverLimits } from '../../drivers/limits.ts';
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -240,7 +241,8 @@ function launchOf(
   const hasOwnNetwork = network !== 'host';
   const { taskId, attempt, spec, existingVolumes, gpus: reserved = [] } = preparation.assignment;
   const access = gpus.access(reserved, isolationLevel >= isolationLevels.sandbox);
-  const isContainer = isolationLevel >= isolationLevels.container;
+  const isContainer = isolationLevel === isolationLevels.container;
+  const isMicrovm = isolationLevel === isolationLevels.microvm;
   const ports = portsOf(preparation.assignment, hasOwnNetwork);
   // Programs listen on loopback. Only the gateway exposes them to the network.
   // The members of a project also connect to each other. Those with fixed ports get no variables,
@@ -248,13 +250,17 @@ function launchOf(
   const { project_network: project } = spec;
   const isFixed = Object.values(spec.ports ?? {}).every(({ number }) => number !== undefined);
   const portNames =
-    project && isFixed ? {} : portVariables(ports, project ? '0.0.0.0' : '127.0.0.1');
+    project && isFixed ? {} : portVariables(ports, project || isMicrovm ? '0.0.0.0' : '127.0.0.1');
   const leaseMs = preparation.leaseLeftMs();
   if (leaseMs <= 0) {
     throw new MusterError('UNAVAILABLE', "the attempt's lease expired before its process started");
   }
   const { disk_bytes: diskBytes } = spec.resources ?? {};
-  const { memory_bytes: memoryBytes, cpus } = { ...spec.resources, ...spec.limits };
+  const defaults = isMicrovm ? { memory_bytes: driverLimits.microvmMemoryBytesDefault } : {};
+  const { memory_bytes: memoryBytes, cpus } = { ...defaults, ...spec.resources, ...spec.limits };
+  const listeners = ports.map(({ name, container: port }) => {
+    return { port, protocol: spec.ports?.[name]?.protocol ?? 'tcp' };
+  });
   const { pids, output_bytes: outputBytes } = spec.limits ?? {};
   // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
@@ -298,6 +304,7 @@ function launchOf(
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),
     ...(spec.workdir !== undefined && { workdir: posix.resolve('/work', spec.workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),
+    ...(isMicrovm && spec.ports && { listeners }),
     ...(spec.links && { links: spec.links }),
     ...(project && { project: { ...project, internal: network === 'none' } }),
     ...(isContainer && { gpus: reserved }),

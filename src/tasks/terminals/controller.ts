@@ -87,7 +87,7 @@ function tooManyTerminals(): MusterError {
 export interface OpenTerminalOptions {
   readonly target:
     | { readonly kind: 'node'; readonly node: string }
-    | { readonly kind: 'task'; readonly task: string };
+    | { readonly kind: 'task'; readonly task: string; readonly isConsole?: boolean };
   /** The program and its arguments. Empty means a shell. */
   readonly command: readonly string[];
   readonly columns: number;
@@ -199,7 +199,13 @@ export class TerminalOperations {
         suggestion: isTerminal(state) ? `see: muster logs ${id}` : `see: muster why ${id}`,
       });
     }
-    return { nodeId, asked: { ...common, task_id: id, attempt } };
+    if (target.isConsole && spec.isolation !== 'microvm') {
+      throw new MusterError('INVALID_ARGUMENT', 'only a task in a microVM has a serial console', {
+        suggestion: `to open a shell, run: muster attach ${id}`,
+      });
+    }
+    const device = target.isConsole && { console: true };
+    return { nodeId, asked: { ...common, task_id: id, attempt, ...device } };
   }
 }
 
@@ -207,8 +213,9 @@ function subjectOf(target: OpenTerminalOptions['target']): string {
   return target.kind === 'node' ? `node ${target.node}` : `task ${target.task}`;
 }
 
-function changeOf(action: string, { command }: OpenTerminalOptions, subject: string): AuditLine {
-  const details = command.length === 0 ? 'a shell' : command.join(' ').slice(0, 200);
+function changeOf(action: string, { command, target }: OpenTerminalOptions, subject: string): AuditLine {
+  const fallback = target.kind === 'task' && target.isConsole ? 'the serial console' : 'a shell';
+  const details = command.length === 0 ? fallback : command.join(' ').slice(0, 200);
   return { action, subject, details };
 }
 

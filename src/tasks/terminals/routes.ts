@@ -41,6 +41,9 @@ const AttachQuery = Type.Object(
         maxLength: taskLimits.terminalCommandLengthMax,
         description: 'The command and its arguments as a JSON array. Defaults to a shell',
       }),
+      console: Type.Boolean({
+ description: 'Connect to the serial console of the task’s microVM instead of running a command',
+ }),
     }),
     columns: length('Terminal width', 80),
     rows: length('Terminal height', 24),
@@ -120,12 +123,15 @@ function terminalOptionsOf({
   task,
   node,
   command,
+  console: isConsole,
   columns,
   rows,
 }: Static<typeof AttachQuery>): OpenTerminalOptions {
+  if (isConsole && (task === undefined || command !== undefined))
+    throw new MusterError('INVALID_ARGUMENT', 'console requires a task, and cannot have a command');
   const common = { command: command === undefined ? [] : parseArgv(command), columns, rows };
   if (task !== undefined && node === undefined)
-    return { ...common, target: { kind: 'task', task } };
+    return { ...common, target: { kind: 'task', task, ...(isConsole && { isConsole }) } };
   if (node !== undefined && task === undefined)
     return { ...common, target: { kind: 'node', node } };
   throw new MusterError('INVALID_ARGUMENT', 'specify exactly one of task and node');

@@ -33,6 +33,7 @@ const healthyFacts: Facts = {
     engineProblem: null,
     sandboxProblem: null,
     ociProblem: 'runc is not installed',
+    microvm: { kernel: '/boot/vmlinuz-6.1.0', hasKvm: true },
     sandboxSettings: [],
     hasCgroups: true,
     gpuDriver: null,

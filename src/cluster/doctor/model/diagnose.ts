@@ -166,6 +166,7 @@ function diagnoseMachine(machine: MachineFacts): readonly Finding[] {
     ...taskNetworkFindings(machine),
     ...gpuFindings(machine),
     containerFinding(machine),
+    microvmFinding(machine),
     ...(machine.hostSignin === null ? [] : [signinFinding(machine.hostSignin, machine.isRoot)]),
     ...(machine.takenPorts.length === 0 ? [] : [portsFinding(machine)]),
     firewallFinding(machine),
@@ -314,6 +315,20 @@ function containerFinding(machine: MachineFacts): Finding {
     return issue('note', 'containers', `${engine} cannot pass GPUs to containers`, fix);
   }
   return ok('containers', `images run in ${engine} containers`);
+}
+
+/** MicroVMs are optional, so a machine without them has no issue. */
+function microvmFinding({ microvm, installCommand }: MachineFacts): Finding {
+  if ('problem' in microvm) {
+    const { problem, packages } = microvm;
+    const install = installCommand.includes('apt-get') ? installCommand : 'install the equivalent of';
+    const fix = `to use --isolation microvm: ${install} ${packages.join(' ')}; then restart Muster`;
+    return ok('microvm', `microVMs are not available: ${problem}`, packages.length > 0 ? [fix] : []);
+  }
+  const mode = microvm.hasKvm
+    ? 'KVM is used if a test boot succeeds; muster nodes show reports the result'
+    : 'QEMU emulates the processor, which is slow, because /dev/kvm is not accessible';
+  return ok('microvm', `microVMs boot ${microvm.kernel}`, [mode]);
 }
 
 function signinFinding(

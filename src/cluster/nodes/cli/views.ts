@@ -110,6 +110,7 @@ const nodeFields: Fields<NodeView> = {
   tags: {},
   drivers: {},
   isolation_levels: {},
+  microvm: {},
   labels: {
     value: ({ labels }) =>
       Object.entries(labels)

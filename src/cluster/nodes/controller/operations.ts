@@ -369,6 +369,7 @@ export function nodeView(node: NodeStatus): NodeView {
     tags: node.profile?.tags ?? [],
     drivers: node.profile?.drivers ?? [],
     isolation_levels: node.profile?.isolationLevels ?? [],
+    ...(node.profile?.microvm && { microvm: node.profile.microvm }),
     last_seen_at: isoTimeOrNull(node.lastSeenAt),
     joined_at: isoTime(node.joinedAt),
     labels: node.labels,

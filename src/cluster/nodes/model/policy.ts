@@ -1,5 +1,6 @@
 /** A machine owner's rules for tasks, which a node reports when it registers. */
 
+import { microvmModes } from '../../../drivers/microvm/model/microvm.ts';
 import { apiRoles } from '../../../accounts/model/roles.ts';
 import { hostNetworkRules, networkFeatures } from '../../../drivers/network/model/network-mode.ts';
 import { ociFeatures } from '../../../drivers/oci/model/oci-features.ts';
@@ -17,5 +18,7 @@ export const NodePolicy = Type.Object({
   oci_features: Type.Optional(
     Type.Array(Type.Enum([...ociFeatures]), { maxItems: ociFeatures.length }),
   ),
+  /** How the node runs microVMs. Absent: it runs none. */
+  microvm: Type.Optional(Type.Enum([...microvmModes])),
 });
 export type NodePolicy = Static<typeof NodePolicy>;

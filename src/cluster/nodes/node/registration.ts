@@ -102,7 +102,8 @@ export function policyOf(
     ownUid,
     networkFeatures = [],
     ociFeatures,
-  }: Pick<DriverCapabilities, 'ownUid' | 'networkFeatures' | 'ociFeatures'>,
+    microvm,
+  }: Pick<DriverCapabilities, 'ownUid' | 'networkFeatures' | 'ociFeatures' | 'microvm'>,
   roles: readonly string[],
 ): NodePolicy {
   const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
@@ -111,6 +112,7 @@ export function policyOf(
     host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
     network_features: [...networkFeatures],
     ...(ociFeatures && { oci_features: [...ociFeatures] }),
+    ...(microvm && { microvm }),
   };
 }
 

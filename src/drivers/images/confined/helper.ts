@@ -24,6 +24,7 @@ import {
 } from '../model/image-paths.ts';
 import {
   attributesFile,
+  type ContainerDocuments,
   type ImageParts,
   imageOperations,
   outputDirectory,
@@ -32,6 +33,7 @@ import {
 import { readDecompressed } from './decompress.ts';
 import { readArchive } from './image-archive.ts';
 import { ImageRoot } from './image-root.ts';
+import { convertToMappedFiles } from './mapped-files.ts';
 import { verifyArchive, verifyManifests } from './verify-image.ts';
 import { copyDirectory, copyWritableDirectories } from './writable-directories.ts';
 
@@ -66,22 +68,18 @@ function handlersFor(directory: string): Handlers<typeof imageOperations> {
     },
     async unpackForContainer(parts) {
       const { root, config } = await extract(parts);
-      const accounts = parseAccounts(root.text('/etc/passwd'), root.text('/etc/group'));
-      root.ensure('/etc/hostname', 'file');
+      const documents = documentsOf(root, config);
       await writeFile(
         join(directory, outputDirectory, attributesFile),
         encodeAttributes(root.attributes),
       );
-      const { User = '', Volumes } = config.config ?? {};
-      const volumes = Object.keys(Volumes ?? {})
-        .slice(0, volumesMax)
-        .map((path) => [path, {}] as const);
-      const settings = {
-        ...commandSettingsOf(config).config,
-        User,
-        Volumes: Object.fromEntries(volumes),
-      };
-      return { config: { config: settings }, accounts };
+      return documents;
+    },
+    async unpackForMicrovm(parts) {
+      const { root, path, config } = await extract(parts);
+      const documents = documentsOf(root, config);
+      convertToMappedFiles(path, root.attributes, bounds);
+      return documents;
     },
     prepareAttempt({ passwd, staging, mountPaths, volumes, ...request }) {
       const config = parseDocument(ImageConfig, request.config);
@@ -95,6 +93,22 @@ function handlersFor(directory: string): Handlers<typeof imageOperations> {
       return { config: commandSettingsOf(config), user, ...copies };
     },
   };
+}
+
+/** Reads the settings of a container or a microVM, and adds the file for its host name. */
+function documentsOf(root: ImageRoot, config: ImageConfig): ContainerDocuments {
+  const accounts = parseAccounts(root.text('/etc/passwd'), root.text('/etc/group'));
+  root.ensure('/etc/hostname', 'file');
+  const { User = '', Volumes } = config.config ?? {};
+  const volumes = Object.keys(Volumes ?? {})
+    .slice(0, volumesMax)
+    .map((path) => [path, {}] as const);
+  const settings = {
+    ...commandSettingsOf(config).config,
+    User,
+    Volumes: Object.fromEntries(volumes),
+  };
+  return { config: { config: settings }, accounts };
 }
 
 /** Omits all fields that the parent process does not need, such as the image's history and labels. */

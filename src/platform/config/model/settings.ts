@@ -338,9 +338,15 @@ const table = [
   },
   {
     key: 'worker.isolation_max',
-    kind: { oneOf: ['none', 'limits', 'sandbox', 'container'] },
-    default: 'container',
+    kind: { oneOf: ['none', 'limits', 'sandbox', 'container', 'microvm'] },
+    default: 'microvm',
     description: 'highest isolation level that this node tries to use',
+  },
+  {
+    key: 'worker.microvm_kernel',
+    kind: 'text',
+    description:
+      'absolute path of the `vmlinuz-VERSION` that microVMs boot, with its modules in `../lib/modules/VERSION`; default: the newest suitable kernel in /boot',
   },
   {
     key: 'worker.isolation_min',

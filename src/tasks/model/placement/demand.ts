@@ -2,6 +2,8 @@
  * Converts a task spec to a `Demand`: the resource request and constraints that placement checks.
  */
 
+import { driverLimits } from '../../../drivers/limits.ts';
+import { withMicrovmOverhead } from '../../../drivers/microvm/model/microvm.ts';
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { MountRequest } from '../../../cluster/lending/model/shares.ts';
 import { taskLimits } from '../../limits.ts';
@@ -146,7 +148,7 @@ export function demandOf(
   return {
     resources: {
       milliCpus: Math.ceil(cpusOf(spec) * 1000),
-      memoryBytes: spec.resources?.memory_bytes ?? defaultMemoryBytes,
+      memoryBytes: memoryBytesOf(spec),
     },
     gpus: gpuDemandOf(spec.resources ?? {}, where),
     diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
@@ -199,6 +201,12 @@ export function levelsOf(spec: TaskSpec): readonly number[] | null {
   const isLinked = (spec.links ?? spec.project_network) !== undefined;
   if (image === undefined) return isLinked || needsSandbox(spec) ? [sandbox] : null;
   return [sandbox, container];
+}
+
+function memoryBytesOf({ resources, limits, isolation }: TaskSpec): number {
+  if (isolation !== 'microvm') return resources?.memory_bytes ?? defaultMemoryBytes;
+  const unreserved = Math.min(limits?.memory_bytes ?? Infinity, driverLimits.microvmMemoryBytesDefault);
+  return withMicrovmOverhead(resources?.memory_bytes ?? unreserved);
 }
 
 function cpusOf({ resources, lifetime }: TaskSpec): number {

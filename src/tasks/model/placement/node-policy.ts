@@ -90,7 +90,7 @@ export function chooseNetwork(
 ): NetworkMode {
   if (level < isolationLevels.sandbox || demand?.isHost) return 'host';
   if (demand === null) return 'none';
-  if (level >= isolationLevels.container || demand.isInProject)
+  if (level === isolationLevels.container || demand.isInProject)
     return demand.isOutboundInContainer ? 'outbound' : 'none';
   if ((demand.hasPorts || demand.hasLinks) && !features.includes('ports')) return 'host';
   if (!demand.isOutboundInSandbox) return 'none';

@@ -104,6 +104,8 @@ export const rules: readonly Rule[] = [
     describe: ({ isolationLevels: levels }, { isolationLevels: needed }) => {
       if (levels.size === 0) return 'the node cannot run commands: run muster doctor on it';
       if (needed === null) return `needs any level, the node has ${list(levels)}`;
+      if (needed.includes(isolationLevels.microvm))
+        return 'the node cannot run microVMs: run muster doctor on it';
       const isRefused = Math.max(...needed) < Math.min(...levels);
       const setting = isRefused ? ' (worker.isolation_min on that node sets the minimum)' : '';
       return `needs level ${needed.join(' or ')}, the node has ${list(levels)}${setting}`;

@@ -1,5 +1,6 @@
 /** The dispatcher's state for one node: capacity, reservations, measurements and liveness. */
 
+import type { MicrovmMode } from '../../../drivers/microvm/model/microvm.ts';
 import type {
   AttemptLoad,
   Gpu,
@@ -96,6 +97,7 @@ export interface NodeProfile {
   readonly tags: readonly string[];
   readonly drivers: readonly string[];
   readonly isolationLevels: readonly number[];
+  readonly microvm?: MicrovmMode | undefined;
 }
 
 /**

@@ -15,9 +15,15 @@ const endOfInput = Uint8Array.of(4);
 /** Opens a terminal in a task's running attempt. Returns the exit code of its command. */
 export async function attach(
   cli: Cli,
-  [task = '', ...command]: readonly string[],
+  [task = '', ...words]: readonly string[],
+  options: { readonly console?: boolean } = {},
 ): Promise<number> {
-  return await runTerminal(cli, { task }, command);
+  // commander passes everything after the task through, including options.
+  const command = words[0] === '--console' ? words.slice(1) : words;
+  if (!options.console && command === words) return await runTerminal(cli, { task }, command);
+  if (command.length > 0)
+    throw new MusterError('INVALID_ARGUMENT', '--console cannot be combined with a command');
+  return await runTerminal(cli, { task, console: true }, []);
 }
 
 /** Opens a terminal on a node. */

@@ -8,7 +8,9 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(program, 'attach <task> [command...]', 'open a shell inside a running task', [
     ['muster attach 01hf3k', 'same user, limits, files and sandbox as the task'],
     ['muster attach 01hf3k -- ps aux', 'run one command in a terminal'],
+    ['muster attach 01hf3k --console', 'the serial console of a microVM'],
   ])
+    .option('--console', 'connect to the serial console of the task’s microVM')
     .passThroughOptions()
     .action(run(async () => (await actions()).attach));
 

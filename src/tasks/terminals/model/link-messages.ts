@@ -24,6 +24,8 @@ export const terminalMessages = defineMessages({
       command: Type.Array(text(taskLimits.terminalCommandLengthMax), {
         maxItems: taskLimits.terminalArgumentsMax,
       }),
+      /** Connect to the serial console of the attempt's microVM. */
+      console: Type.Optional(Type.Boolean()),
       columns: Type.Integer({ minimum: 1, maximum: taskLimits.terminalDimensionMax }),
       rows: Type.Integer({ minimum: 1, maximum: taskLimits.terminalDimensionMax }),
       /** The caller and its source address, for the node's log. */

@@ -1,0 +1,33 @@
+/** Reads what the launcher of a microVM recorded about the end of its guest. */
+import type { Directory } from '../../lib/linux/directory.ts';
+
+/** Written by launcher.sh. The path is relative to the attempt directory. */
+export const resultFile = 'tmp/microvm-result';
+const resultBytesMax = 1000;
+
+export interface MicrovmResult {
+  /** Why the guest ended without an exit status, such as a kernel panic. */
+  readonly failure: string | undefined;
+  /** Why the guest could not start the command. */
+  readonly startError: string | undefined;
+  readonly oomKills: number;
+  readonly forksRefused: number;
+}
+
+/** The guest chooses the values, so they are reduced to short printable text and small numbers. */
+export async function readMicrovmResult(attempt: Directory): Promise<MicrovmResult> {
+  const lines = String((await attempt.read(resultFile, resultBytesMax))?.bytes ?? '').split('\n');
+  const text = (name: string) =>
+    lines
+      .find((line) => line.startsWith(`${name} `))
+      ?.slice(name.length)
+      .replace(/\p{C}/gu, ' ')
+      .trim();
+  const count = (name: string) => Number(/^\d{1,9}$/.exec(text(name) ?? '')?.[0] ?? 0);
+  return {
+    failure: text('failure'),
+    startError: text('unstarted'),
+    oomKills: count('oom-kills'),
+    forksRefused: count('forks-refused'),
+  };
+}
