@@ -124,6 +124,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
     ['Roles', node.roles.join(', ')],
     ['Drivers', node.drivers.join(', ')],
+    ['MicroVMs', node.microvm ?? 'not available'],
     ['Tags', node.tags.join(' ')],
     ['Tools', machine?.tools.join(' ')],
     ['Address', node.address],

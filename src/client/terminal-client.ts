@@ -12,7 +12,9 @@ import { waitUntilOpen } from './websocket.ts';
 
 export interface TerminalTarget {
   /** `console` selects the serial console of the task's microVM. */
-  readonly target: { readonly task: string; readonly console?: boolean } | { readonly node: string };
+  readonly target:
+    | { readonly task: string; readonly console?: boolean }
+    | { readonly node: string };
   /** Program and arguments. An empty list starts a shell. */
   readonly command: readonly string[];
   readonly columns: number;

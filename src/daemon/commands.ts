@@ -152,7 +152,11 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
         ? null
         : await etcdVersion(process.env['PATH'] ?? '').then(() => null, toMusterError),
     readMachine: async (isController) => ({
-      ...(await readMachineFacts(home, process.env, config['worker.microvm_kernel'].text ?? undefined)),
+      ...(await readMachineFacts(
+        home,
+        process.env,
+        config['worker.microvm_kernel'].text ?? undefined,
+      )),
       hostSignin: isController ? await hostSigninFacts(config, clock) : null,
     }),
     isPortTaken: (port) => isPortTaken(textOf(config, 'bind'), port),

@@ -1,5 +1,13 @@
 /** Detects and installs the system packages that tests and benchmarks use. */
-import { accessSync, constants, existsSync, mkdirSync, readdirSync, renameSync, rmSync } from 'node:fs';
+import {
+  accessSync,
+  constants,
+  existsSync,
+  mkdirSync,
+  readdirSync,
+  renameSync,
+  rmSync,
+} from 'node:fs';
 import { basename, delimiter, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { run } from './run.js';
@@ -103,7 +111,9 @@ export function systemPath() {
 
 /** @param {readonly PackageName[]} names */
 export function missingPackages(names) {
-  return names.filter((name) => name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]));
+  return names.filter((name) =>
+    name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]),
+  );
 }
 
 /**

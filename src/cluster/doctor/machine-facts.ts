@@ -1,6 +1,5 @@
 /** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
 
-import { findMicrovmRequirements } from '../../drivers/microvm/requirements.ts';
 import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
 import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
@@ -11,6 +10,7 @@ import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { findEngine } from '../../drivers/container/engine.ts';
+import { findMicrovmRequirements } from '../../drivers/microvm/requirements.ts';
 import { findOciRuntime } from '../../drivers/oci/support.ts';
 import {
   defaultProgramDirectories,
@@ -110,7 +110,9 @@ async function tryEngine(
 
 async function findMicrovmFacts(kernel: string | undefined): Promise<MachineFacts['microvm']> {
   const found = await findMicrovmRequirements(await findDriverPrograms(), kernel);
-  return 'problem' in found ? found : { kernel: found.kernel, hasKvm: await isWritable('/dev/kvm') };
+  return 'problem' in found
+    ? found
+    : { kernel: found.kernel, hasKvm: await isWritable('/dev/kvm') };
 }
 
 /** An unused uid just below those of attempts. */

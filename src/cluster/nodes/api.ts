@@ -1,6 +1,7 @@
 /** API schemas and endpoints for nodes, their GPUs, metrics and lending rules. */
-import { microvmModes } from '../../drivers/microvm/model/microvm.ts';
+
 import { localRoles } from '../../accounts/model/roles.ts';
+import { microvmModes } from '../../drivers/microvm/model/microvm.ts';
 import { Count, nullable, Texts, Time, type TSchema, Type, type Wire } from '../../lib/schema.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import {
@@ -81,7 +82,12 @@ export const Node = namedObject('Node', {
   tags: Texts,
   drivers: Texts,
   isolation_levels: Type.Array(Type.Integer()),
-  microvm: Type.Optional(Type.Enum([...microvmModes], { description: 'how the node runs microVMs; `testing` until its first test boot has ended; absent if it runs none' })),
+  microvm: Type.Optional(
+    Type.Enum([...microvmModes], {
+      description:
+        'how the node runs microVMs; `testing` until its first test boot has ended; absent if it runs none',
+    }),
+  ),
   last_seen_at: nullable(Time),
   joined_at: Time,
   labels: Type.Record(Type.String(), Type.String()),

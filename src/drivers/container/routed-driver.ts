@@ -41,7 +41,9 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
         if (!ofExec || !ofContainer) return undefined;
         return {
           ...ofExec,
-          isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels].toSorted((a, b) => a - b),
+          isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels].toSorted(
+            (a, b) => a - b,
+          ),
           notes: [...ofExec.notes, ...ofContainer.notes],
         };
       };

@@ -16,7 +16,13 @@ import {
 import { freeBytes, keepFreeBytes } from './image-bounds.ts';
 import { unusableImageError, withPeerFailure } from './model/image-errors.ts';
 import { canonicalImageName, type ImageReference, parseImageName } from './model/reference.ts';
-import { type ContainerDocuments, type ImageFormat, type ImageParts, packedFile, rootDirectory } from './protocol.ts';
+import {
+  type ContainerDocuments,
+  type ImageFormat,
+  type ImageParts,
+  packedFile,
+  rootDirectory,
+} from './protocol.ts';
 import { RegistryClient } from './registry-client.ts';
 import { unpackImage } from './unpack-image.ts';
 import { archiveOf } from './write-archive.ts';

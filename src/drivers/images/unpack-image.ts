@@ -45,11 +45,10 @@ export async function unpackImage(
   const { directory } = context;
   const result = await withImageProcess(download, context, async (helper, parts) => {
     const operation = format === 'container' ? 'unpackForContainer' : 'unpackForMicrovm';
-    const documents = format !== 'sandbox'
-      ? JSON.stringify(
-          validResult(ContainerDocuments, await helper.call(operation, parts)),
-        )
-      : validResult(UnpackResult, await helper.call('unpack', parts)).passwd;
+    const documents =
+      format !== 'sandbox'
+        ? JSON.stringify(validResult(ContainerDocuments, await helper.call(operation, parts)))
+        : validResult(UnpackResult, await helper.call('unpack', parts)).passwd;
     return { parts, documents };
   });
   let attributes: AttributeTable | undefined;

@@ -36,6 +36,14 @@ for module in modules/*/*; do
   *.zst) zstd -qd --rm "$module" ;;
   esac
 done
+# Verifying signatures is slow under emulation. Without its last 28 bytes, a module counts as unsigned.
+if grep -qs '^# CONFIG_MODULE_SIG_FORCE is not set' ../config; then
+  for module in modules/*/*; do
+    if [ "$(tail -c 28 "$module")" = '~Module signature appended~' ]; then
+      head -c -28 "$module" >../unsigned && mv ../unsigned "$module"
+    fi
+  done 2>/dev/null
+fi
 cp "$busybox" bin/busybox
 for applet in $("$busybox" --list); do [ "$applet" = busybox ] || echo "$applet"; done |
   while read -r applet; do ln -s busybox "bin/$applet"; done

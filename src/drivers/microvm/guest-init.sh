@@ -284,7 +284,7 @@ boot() {
     ip link set eth0 up
     [ "$has_route" ] && ip route add default via 10.0.2.2
   fi
-  until [ -e /dev/hvc5 ]; do sleep 0.05; done
+  until [ -e /dev/hvc3 ]; do sleep 0.05; done
   set -- /dev/vport*p1
   exec 3<>"$1"
   if [ "$is_test" ]; then report 'exit 0 0 0'; else spawn main "${1%1}"; fi

@@ -22,10 +22,17 @@ export interface Guest {
   readonly mounts: readonly { readonly target: string; readonly takesImageFiles: boolean }[];
 }
 
-const terminalCount = 6;
+/** One is for health checks. Each takes 4 MiB of the guest's memory. */
+const terminalCount = 4;
 /** The extensions are those of x86-64-v2, which many images need, and a source of entropy. */
 const emulatedCpu = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand';
-const emulatedKernelOptions = 'tsc=reliable no_timer_check mitigations=off';
+const emulatedKernelOptions = [
+  'tsc=reliable no_timer_check mitigations=off',
+  // With random addresses, QEMU would translate a program again each time that it starts.
+  'norandmaps',
+  // Tracing and other debugging interfaces account for a third of the kernel's boot time.
+  'initcall_blacklist=init_kprobe_trace,tracer_init_tracefs,trace_eval_init,slab_sysfs_init',
+].join(' ');
 
 const words = (list: readonly string[]) => list.map(shellQuote).join(' ');
 
@@ -88,7 +95,8 @@ function qemuArguments({ launch, busybox, usesKvm, memoryBytes }: Guest): string
     `user,id=net,ipv6=off,restrict=${launch.network === 'none' ? 'on' : 'off'}`,
     ...portsOf(launch, 'udp').map((port) => `hostfwd=udp:127.0.0.1:${port}-:${port}`),
     ...linksOf(launch).map(
-      ({ inner, outer, port }) => `guestfwd=tcp:${inner}:${port}-cmd:${busybox} nc ${outer} ${port}`,
+      ({ inner, outer, port }) =>
+        `guestfwd=tcp:${inner}:${port}-cmd:${busybox} nc ${outer} ${port}`,
     ),
   ];
   return [

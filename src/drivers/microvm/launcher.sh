@@ -6,7 +6,7 @@
 trap '' XFSZ
 rm -rf /tmp/vm
 mkdir /tmp/vm && cd /tmp/vm || exit
-for slot in 0 1 2 3 4 5; do fifos="$fifos terminal-$slot.in terminal-$slot.out"; done
+for slot in 0 1 2 3; do fifos="$fifos terminal-$slot.in terminal-$slot.out"; done
 mkfifo $fifos terminal-console.in monitor.in control.out control.in || exit
 : >terminal-console.out
 ln -s /dev/null monitor.out
@@ -52,7 +52,7 @@ explain_stop() {
   fail "the microVM did not boot: $(tr -d '\r' <terminal-console.out | grep -a . | head -n 1)"
 }
 
-# Closes the sessions whose process has exited, and frees their terminals.
+# Closes the sessions whose process was killed, and frees their terminals.
 close_sessions() {
   for lock in lock-*; do
     [ -s "$lock" ] && read -r pid <"$lock" && ! kill -0 "$pid" 2>/dev/null || continue

@@ -13,15 +13,16 @@ import type { Launch } from '../ports.ts';
 import { driverDirectoryName } from '../process/host.ts';
 import type { ExecHost } from '../process/host-types.ts';
 import { statDevice } from '../process/prepare-directory.ts';
-import { type DriverUnderTest, explain, type ProbeOptions, runProbe } from '../process/self-test.ts';
+import {
+  type DriverUnderTest,
+  explain,
+  type ProbeOptions,
+  runProbe,
+} from '../process/self-test.ts';
 import buildScript from './build.sh' with { type: 'text' };
 import initScript from './guest-init.sh' with { type: 'text' };
 import { type MicrovmMode, microvmLevel } from './model/microvm.ts';
-import {
-  type MicrovmPlace,
-  type PreparedMicrovm,
-  prepareMicrovm,
-} from './prepare-microvm.ts';
+import { type MicrovmPlace, type PreparedMicrovm, prepareMicrovm } from './prepare-microvm.ts';
 import type { MicrovmRequirements } from './requirements.ts';
 
 /** The guest's kernel modules, in the order of loading. A kernel may lack one or have it built in. */
@@ -99,7 +100,9 @@ export class Microvms {
   async ready(): Promise<void> {
     await this.#test;
     if (this.problem === undefined) return;
-    throw new MusterError('UNAVAILABLE', 'this node cannot run microVMs', { details: this.problem });
+    throw new MusterError('UNAVAILABLE', 'this node cannot run microVMs', {
+      details: this.problem,
+    });
   }
 
   /** A launch without an image is a test boot. */

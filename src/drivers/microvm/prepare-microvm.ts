@@ -6,12 +6,7 @@ import { attemptVariable } from '../../lib/system/process-table.ts';
 import { assertContainerOptions } from '../container/launch-options.ts';
 import type { ContainerImage } from '../images/image-store.ts';
 import { resolveUser } from '../images/model/accounts.ts';
-import {
-  commandOf,
-  environmentOf,
-  signalNumber,
-  stopSignalOf,
-} from '../images/model/documents.ts';
+import { commandOf, environmentOf, signalNumber, stopSignalOf } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
 import { type BindMount, prepareBindMounts, seedVolumes } from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';

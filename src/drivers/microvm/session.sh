@@ -1,16 +1,16 @@
 # Connects its standard streams to a new command in the guest, and exits with that command's status. It runs
-# in the sandbox, beside launcher.sh, which closes the session after this process has exited.
+# in the sandbox, beside launcher.sh, which closes the session if this process is killed.
 #
 #   busybox sh session.sh MODE QUOTED_COMMAND     MODE is terminal, main, check or console
 mode=$1
 until [ -p /tmp/vm/control.in ]; do sleep 0.1; done
 cd /tmp/vm || exit
 
-# Health checks have their own terminals, so that users cannot exhaust them.
+# Health checks have their own terminal, so that users cannot block them.
 case $mode in
-check) slots='0 1' ;;
+check) slots=0 ;;
 console) slots=console ;;
-*) slots='2 3 4 5' ;;
+*) slots='1 2 3' ;;
 esac
 claim_slot() {
   for _ in 1 2 3 4; do
@@ -59,4 +59,6 @@ done
 while [ "$mode" != console ] && read -r -t 0 <&5; do sleep 0.05; done
 sleep 0.2
 kill $relays 2>/dev/null
+echo "close $slot" >&7
+rm -f "events-$$" "/vm/sessions/$$" "lock-$slot"
 exit "$event"

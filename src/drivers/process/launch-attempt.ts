@@ -1,7 +1,5 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
 
-import type { Microvms } from '../microvm/microvms.ts';
-import { microvmLevel, withMicrovmOverhead } from '../microvm/model/microvm.ts';
 import { basename, isAbsolute, join, relative } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
@@ -12,6 +10,8 @@ import { isPrivileged } from '../container/launch-options.ts';
 import { isContainerImage } from '../images/image-store.ts';
 import { imageVariableName } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
+import type { Microvms } from '../microvm/microvms.ts';
+import { microvmLevel, withMicrovmOverhead } from '../microvm/model/microvm.ts';
 import {
   fileMountPoints,
   prepareBindMounts,
@@ -155,7 +155,10 @@ export async function prepareAttempt(
  * Returns the limits for QEMU. The guest enforces the task's own. An rlimit would count address space that
  * QEMU never uses, so without a cgroup only the size of the guest limits its memory.
  */
-function withQemuLimits({ memoryBytes, pids: _pids, ...launch }: Launch, hasCgroups: boolean): Launch {
+function withQemuLimits(
+  { memoryBytes, pids: _pids, ...launch }: Launch,
+  hasCgroups: boolean,
+): Launch {
   const taskBytes = memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
   return hasCgroups ? { ...launch, memoryBytes: withMicrovmOverhead(taskBytes) } : launch;
 }

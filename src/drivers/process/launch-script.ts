@@ -1,12 +1,13 @@
 /**
  * Renders the shell script that starts an attempt, and the launch record that is embedded in it.
  */
-import { microvmLevel } from '../microvm/model/microvm.ts';
+
 import { readFile } from 'node:fs/promises';
 import { MusterError } from '../../lib/errors.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { attemptVariable, type ProcessIdentity } from '../../lib/system/process-table.ts';
 import type { StopSignal } from '../images/model/documents.ts';
+import { microvmLevel } from '../microvm/model/microvm.ts';
 import type { SandboxHost } from './host-types.ts';
 import { runnerDirectory, shellQuote } from './runner.ts';
 import { secretFiles } from './secret-files.ts';

@@ -1,13 +1,13 @@
 /** Builds an attempt's exit report from its runner's report, its files and its cgroup. */
 
-import { microvmLevel } from '../microvm/model/microvm.ts';
-import { readMicrovmResult } from '../microvm/result.ts';
 import { constants } from 'node:os';
 import type { GroupUsage, UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { notStarted } from '../../tasks/model/states.ts';
+import { microvmLevel } from '../microvm/model/microvm.ts';
+import { readMicrovmResult } from '../microvm/result.ts';
 import { wasCreated } from '../oci/running-container.ts';
 import type { DriverExit } from '../ports.ts';
 import { commandRan } from '../sandbox/bubblewrap.ts';
@@ -62,8 +62,8 @@ export async function settleAttempt(
   if (problem !== undefined) await files.truncate('stderr', record.stderrOffsetBytes ?? 0);
   const killReason =
     attempt.killReason ??
- (isExceeded ? outputReason(record.outputBytes) : undefined) ??
- (hostOomKills === 0 ? guest?.failure : undefined);
+    (isExceeded ? outputReason(record.outputBytes) : undefined) ??
+    (hostOomKills === 0 ? guest?.failure : undefined);
   // A guest's error never counts as a fault of the node.
   const startError = problem ?? guest?.startError;
   const interruptReason =

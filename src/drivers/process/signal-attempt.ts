@@ -1,5 +1,5 @@
 /** Sends signals to the processes of an attempt, including for a graceful shutdown. */
-import { microvmLevel } from '../microvm/model/microvm.ts';
+
 import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
@@ -13,6 +13,7 @@ import {
   sendSignal,
 } from '../../lib/system/process-table.ts';
 import { type StopSignal, signalNumber } from '../images/model/documents.ts';
+import { microvmLevel } from '../microvm/model/microvm.ts';
 import type { Driver } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import {
@@ -89,7 +90,9 @@ async function signalSandbox(
 
 /** Returns the first of the processes that started. A parent counts as older than its child. */
 function oldestOf(table: readonly ProcessStat[], pids: readonly number[]): number[] {
-  const tops = table.filter(({ pid, parentPid }) => pids.includes(pid) && !pids.includes(parentPid));
+  const tops = table.filter(
+    ({ pid, parentPid }) => pids.includes(pid) && !pids.includes(parentPid),
+  );
   const oldestFirst = tops.toSorted((a, b) => a.startTicks - b.startTicks);
   return oldestFirst.slice(0, 1).map(({ pid }) => pid);
 }

@@ -1,12 +1,12 @@
 /** Validates the rules of a task spec that its JSON schema cannot express. */
 
-import { driverLimits } from '../../drivers/limits.ts';
-import { microvmContainerSettings } from '../../drivers/microvm/model/microvm.ts';
 import { shareNameOf, shareNamePattern } from '../../cluster/lending/model/shares.ts';
 import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
+import { driverLimits } from '../../drivers/limits.ts';
+import { microvmContainerSettings } from '../../drivers/microvm/model/microvm.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
 import { reuseObstacle } from '../receipts/model/reuse.ts';

@@ -3,11 +3,11 @@
  * starts it.
  */
 
-import { driverLimits } from '../../drivers/limits.ts';
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import type { Readable } from 'node:stream';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
+import { driverLimits } from '../../drivers/limits.ts';
 import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';

@@ -213,7 +213,11 @@ function subjectOf(target: OpenTerminalOptions['target']): string {
   return target.kind === 'node' ? `node ${target.node}` : `task ${target.task}`;
 }
 
-function changeOf(action: string, { command, target }: OpenTerminalOptions, subject: string): AuditLine {
+function changeOf(
+  action: string,
+  { command, target }: OpenTerminalOptions,
+  subject: string,
+): AuditLine {
   const fallback = target.kind === 'task' && target.isConsole ? 'the serial console' : 'a shell';
   const details = command.length === 0 ? fallback : command.join(' ').slice(0, 200);
   return { action, subject, details };

@@ -42,8 +42,9 @@ const AttachQuery = Type.Object(
         description: 'The command and its arguments as a JSON array. Defaults to a shell',
       }),
       console: Type.Boolean({
- description: 'Connect to the serial console of the task’s microVM instead of running a command',
- }),
+        description:
+          'Connect to the serial console of the task’s microVM instead of running a command',
+      }),
     }),
     columns: length('Terminal width', 80),
     rows: length('Terminal height', 24),

@@ -321,9 +321,15 @@ function containerFinding(machine: MachineFacts): Finding {
 function microvmFinding({ microvm, installCommand }: MachineFacts): Finding {
   if ('problem' in microvm) {
     const { problem, packages } = microvm;
-    const install = installCommand.includes('apt-get') ? installCommand : 'install the equivalent of';
+    const install = installCommand.includes('apt-get')
+      ? installCommand
+      : 'install the equivalent of';
     const fix = `to use --isolation microvm: ${install} ${packages.join(' ')}; then restart Muster`;
-    return ok('microvm', `microVMs are not available: ${problem}`, packages.length > 0 ? [fix] : []);
+    return ok(
+      'microvm',
+      `microVMs are not available: ${problem}`,
+      packages.length > 0 ? [fix] : [],
+    );
   }
   const mode = microvm.hasKvm
     ? 'KVM is used if a test boot succeeds; muster nodes show reports the result'

@@ -50,8 +50,8 @@ export interface MachineFacts {
   readonly ociProblem: string | null;
   /** What microVMs lack, with the Debian packages that provide it, or the kernel that they would boot. */
   readonly microvm:
- | { readonly problem: string; readonly packages: readonly string[] }
- | { readonly kernel: string; readonly hasKvm: boolean };
+    | { readonly problem: string; readonly packages: readonly string[] }
+    | { readonly kernel: string; readonly hasKvm: boolean };
   /** Whether each executable is installed. */
   readonly programs: Readonly<Partial<Record<ProgramName, boolean>>>;
   /** The container engine (Docker or Podman) that runs images, or null if there is none. */

@@ -1,7 +1,7 @@
 /** A machine owner's rules for tasks, which a node reports when it registers. */
 
-import { microvmModes } from '../../../drivers/microvm/model/microvm.ts';
 import { apiRoles } from '../../../accounts/model/roles.ts';
+import { microvmModes } from '../../../drivers/microvm/model/microvm.ts';
 import { hostNetworkRules, networkFeatures } from '../../../drivers/network/model/network-mode.ts';
 import { ociFeatures } from '../../../drivers/oci/model/oci-features.ts';
 import { type Static, Type } from '../../../lib/schema.ts';

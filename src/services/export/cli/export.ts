@@ -87,6 +87,8 @@ async function forKubernetes(
   }
   for (const { name, spec } of exported) {
     const { omitted } = podSettingsOf(spec?.container);
+    if (spec?.isolation === 'microvm')
+      await cli.note(`${name}: to keep it in a microVM, add a runtimeClassName such as kata`);
     if (omitted.length > 0)
       await cli.note(`${name}: Kubernetes has no equivalent of: ${omitted.join(', ')}`);
     if ((spec?.restart ?? 'always') !== 'always')

@@ -2,10 +2,10 @@
  * Converts a task spec to a `Demand`: the resource request and constraints that placement checks.
  */
 
-import { driverLimits } from '../../../drivers/limits.ts';
-import { withMicrovmOverhead } from '../../../drivers/microvm/model/microvm.ts';
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { MountRequest } from '../../../cluster/lending/model/shares.ts';
+import { driverLimits } from '../../../drivers/limits.ts';
+import { withMicrovmOverhead } from '../../../drivers/microvm/model/microvm.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
 import {
@@ -205,7 +205,10 @@ export function levelsOf(spec: TaskSpec): readonly number[] | null {
 
 function memoryBytesOf({ resources, limits, isolation }: TaskSpec): number {
   if (isolation !== 'microvm') return resources?.memory_bytes ?? defaultMemoryBytes;
-  const unreserved = Math.min(limits?.memory_bytes ?? Infinity, driverLimits.microvmMemoryBytesDefault);
+  const unreserved = Math.min(
+    limits?.memory_bytes ?? Infinity,
+    driverLimits.microvmMemoryBytesDefault,
+  );
   return withMicrovmOverhead(resources?.memory_bytes ?? unreserved);
 }
 

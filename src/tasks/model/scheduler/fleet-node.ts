@@ -1,6 +1,5 @@
 /** The dispatcher's state for one node: capacity, reservations, measurements and liveness. */
 
-import type { MicrovmMode } from '../../../drivers/microvm/model/microvm.ts';
 import type {
   AttemptLoad,
   Gpu,
@@ -19,6 +18,7 @@ import {
 } from '../../../cluster/nodes/model/liveness.ts';
 import { NodeObservations } from '../../../cluster/nodes/model/observations.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
+import type { MicrovmMode } from '../../../drivers/microvm/model/microvm.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { taskLimits } from '../../limits.ts';
 import { addResources, noResources, subtractResources } from '../placement/candidate.ts';

@@ -83,7 +83,11 @@ export class NodeTerminals {
   async #runSession(request: Request, channel: Channel): Promise<PtyExit | null> {
     const { task_id: taskId, attempt = 0 } = request;
     const key = taskId === undefined ? undefined : { taskId, attempt };
-    const target = { command: request.command, ...(key && { attempt: key }), ...(request.console && { isConsole: true }) };
+    const target = {
+      command: request.command,
+      ...(key && { attempt: key }),
+      ...(request.console && { isConsole: true }),
+    };
     if (key && (await this.#deps.terminals.isMainCommand(target))) {
       const terminal = await this.#taskTerminal(key, () => this.#openPty(request, target));
       return await terminal.serve(channel, request);
