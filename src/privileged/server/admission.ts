@@ -5,6 +5,7 @@
  * An attempt that starts under a cap has a reservation until the driver reports its end. The reservation
  * is a file in the attempt directory, so it outlasts the daemon's connection and this process.
  */
+import { microvmLevel, withMicrovmOverhead } from '../../drivers/microvm/model/microvm.ts';
 import { join } from 'node:path';
 import { closedByClock } from '../../cluster/lending/model/lending-gate.ts';
 import type { LendingRules } from '../../cluster/lending/model/rules.ts';
@@ -39,7 +40,8 @@ export class Admission {
     if (cpusMax === null && bytesMax === null) return launch;
     // These are the smallest reservations that the scheduler makes for an attempt without limits.
     const { cpus = 0, memoryBytes = defaultMemoryBytes } = launch;
-    const wanted = { milliCpus: Math.ceil(cpus * 1000), memoryBytes };
+    const isMicrovm = launch.isolationLevel === microvmLevel;
+    const wanted = { milliCpus: Math.ceil(cpus * 1000), memoryBytes: isMicrovm ? withMicrovmOverhead(memoryBytes) : memoryBytes };
     const reserved = await this.#reserved;
     const name = nameOf(launch.key);
     if (reserved.has(name)) throw notLent('the attempt is already running');
