@@ -49,7 +49,7 @@ explain_stop() {
   [ "$panic" ] && [ "$is_started" ] && fail "the microVM crashed: $panic"
   [ "$1" = 0 ] || fail "QEMU exited with status $1: $(grep -v warning: qemu.log | tail -n 1)"
   [ "$is_started" ] && fail 'the microVM shut down or rebooted before its command exited'
-  fail "the microVM did not boot: $(tr -d '\r' <terminal-console.out | grep -a . | head -n 1)"
+  fail "the microVM did not boot: $(tr -d '\r' <terminal-console.out | grep -av -e '^$' -e PCI: | head -n 1)"
 }
 
 # Closes the sessions whose process was killed, and frees their terminals.

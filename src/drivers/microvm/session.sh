@@ -30,7 +30,15 @@ exec 5<>"terminal-$slot.out" 6<&0 7<>control.in 8<>"events-$$"
 
 size() { stty size 2>/dev/null <&6 || echo 24 80; }
 if [ "$mode" != check ]; then
-  stty raw -echo
+# A switch to raw mode would turn a pending end of input into a NUL byte, so read that input first.
+  stty -echo
+  : >"typed-$slot"
+  while read -r -t 0; do
+    dd bs=4096 count=1 >"part-$slot" 2>/dev/null
+    if [ -s "part-$slot" ]; then cat "part-$slot"; else printf '\004'; fi >>"typed-$slot"
+    [ -s "part-$slot" ] || break
+  done
+  stty raw
   trap 'echo "resize $slot $(size)" >&7' WINCH
 fi
 
@@ -50,7 +58,7 @@ while :; do
   started)
     [ "$mode" = check ] || [ "$has_input" ] && continue
     has_input=1
-    cat <&6 >"terminal-$slot.in" &
+    cat "typed-$slot" - <&6 >"terminal-$slot.in" &
     relays="$relays $!"
     ;;
   [0-9] | [0-9][0-9] | [0-9][0-9][0-9]) break ;;

@@ -77,7 +77,8 @@ export async function makeEmptyNetwork(
   let creator: readonly [string, ...string[]] = uid === 0 ? [bwrap] : inUserNamespace;
   if (uid === 0 && hasEgress) {
     if (!setpriv) throw noEgress('setpriv is not installed');
-    creator = [setpriv, ...asEgressUser, '--', ...inUserNamespace];
+    // The placeholder needs this capability, in its own user namespace, to allow privileged ports.
+    creator = [setpriv, ...asEgressUser, '--', ...inUserNamespace, '--cap-add', 'CAP_NET_ADMIN'];
   }
   const [program, ...options] = creator;
   const command = [sh, '-c', placeholderScript];
