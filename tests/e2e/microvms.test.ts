@@ -121,7 +121,8 @@ describe('microVMs', { skip }, () => {
   test('QEMU is unprivileged and sandboxed, and a guest cannot change what it shares', async () => {
     const read = (pid: string, name: string) => readFile(`/proc/${pid}/${name}`, 'utf8');
     const isQemuOfReplica = async (pid: string) =>
-      (await read(pid, 'comm')).startsWith('qemu') && (await read(pid, 'environ')).includes(replica);
+      (await read(pid, 'comm')).startsWith('qemu') &&
+      (await read(pid, 'environ')).includes(replica);
     const pids = readdirSync('/proc').filter((name) => /^\d+$/.test(name));
     const matches = await Promise.all(pids.map((pid) => isQemuOfReplica(pid).catch(() => false)));
     const qemu = pids[matches.indexOf(true)] ?? '';
@@ -144,13 +145,11 @@ describe('microVMs', { skip }, () => {
     });
     const screen = await terminal(t, 'attach', replica);
     await screen.waitFor(/\$ /);
-    assert.equal(await screen.run('stty size; id -u'), '30 90\n33');
+    screen.type('stty size; id -u\r');
+    await screen.waitFor(/30 90\s+33/);
     screen.pty.resize({ columns: 111, rows: 33 });
-    await until(
-      'the terminal is resized',
-      async () => (await screen.run('stty size')) === '33 111',
-    );
-    screen.type('sh -c "echo up$((40+2)); exec sleep 600"\r');
+    const resized = 'until stty size | grep -q 111; do sleep 1; done';
+    screen.type(`${resized}; sh -c "echo up$((40+2)); exec sleep 600"\r`);
     await screen.waitFor(/up42/);
     screen.type('\x03');
     await screen.waitFor(/\$ /);

@@ -5,10 +5,11 @@
  * An attempt that starts under a cap has a reservation until the driver reports its end. The reservation
  * is a file in the attempt directory, so it outlasts the daemon's connection and this process.
  */
-import { microvmLevel, withMicrovmOverhead } from '../../drivers/microvm/model/microvm.ts';
+
 import { join } from 'node:path';
 import { closedByClock } from '../../cluster/lending/model/lending-gate.ts';
 import type { LendingRules } from '../../cluster/lending/model/rules.ts';
+import { microvmLevel, withMicrovmOverhead } from '../../drivers/microvm/model/microvm.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -41,7 +42,10 @@ export class Admission {
     // These are the smallest reservations that the scheduler makes for an attempt without limits.
     const { cpus = 0, memoryBytes = defaultMemoryBytes } = launch;
     const isMicrovm = launch.isolationLevel === microvmLevel;
-    const wanted = { milliCpus: Math.ceil(cpus * 1000), memoryBytes: isMicrovm ? withMicrovmOverhead(memoryBytes) : memoryBytes };
+    const wanted = {
+      milliCpus: Math.ceil(cpus * 1000),
+      memoryBytes: isMicrovm ? withMicrovmOverhead(memoryBytes) : memoryBytes,
+    };
     const reserved = await this.#reserved;
     const name = nameOf(launch.key);
     if (reserved.has(name)) throw notLent('the attempt is already running');
