@@ -152,7 +152,7 @@ run_main() {
 
 device_of() {
   device=/dev/hvc$1
-  [ "$1" = console ] && device=/dev/ttyS0
+  if [ "$1" = console ]; then device=/dev/ttyS0; fi
 }
 
 # This process leads a session, so the device becomes its controlling terminal.

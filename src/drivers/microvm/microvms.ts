@@ -148,7 +148,6 @@ export class Microvms {
     const { busybox, kernel, modules } = this.#deps.requirements;
     const command = [busybox, 'sh', '-c', buildScript, 'build.sh', busybox];
     await this.#run('building the boot files', 2, command, {
-      timeoutMs: driverLimits.microvmBootMsMax,
       async before(work) {
         using source = Directory.open(dirname(kernel));
         await copy(source, basename(kernel), work, 'vmlinuz');
@@ -173,9 +172,17 @@ export class Microvms {
   }
 
   async #run(what: string, level: number, command: readonly string[], options: ProbeOptions) {
-    const abort = this.#stopping.signal;
-    abort.throwIfAborted();
-    const probe = await runProbe(this.#deps, level, command, false, 'none', { ...options, abort });
+    this.#stopping.signal.throwIfAborted();
+    // Kill the probe before its own timeout, which would not wait for its processes to exit.
+    const { timeoutMs = driverLimits.microvmBootMsMax } = options;
+    const deadline = new AbortController();
+    const cancel = this.#deps.clock.after(timeoutMs, () => deadline.abort());
+    const abort = AbortSignal.any([this.#stopping.signal, deadline.signal]);
+    const settings = { ...options, abort, timeoutMs: 2 * timeoutMs };
+    const probe = await runProbe(this.#deps, level, command, false, 'none', settings);
+    cancel();
+    if (deadline.signal.aborted)
+      throw new MusterError('TIMEOUT', `${what} timed out after ${timeoutMs / 1000} s`);
     if (probe.exit.exitCode !== 0)
       throw new MusterError('UNAVAILABLE', `${what} failed: ${explain(probe.exit, probe.stderr)}`);
   }

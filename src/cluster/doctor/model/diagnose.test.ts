@@ -196,6 +196,14 @@ test('a missing container prerequisite is a note with an install suggestion', ()
   assert.equal(verdict(withRunc), 'ok: images run in runc containers');
 });
 
+test('the microVM check names the missing packages', () => {
+  const microvm = { problem: 'QEMU is not installed', packages: ['qemu-system-x86'] };
+  assert.equal(
+    verdict(findingFor('microvm', { machine: { microvm, installCommand: 'apt-get install' } })),
+    'ok: microVMs are not available; to enable them: apt-get install qemu-system-x86',
+  );
+});
+
 test('the clock check uses the NTP server with the shortest round trip', () => {
   const clock = {
     responses: [

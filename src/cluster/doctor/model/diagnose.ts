@@ -324,17 +324,12 @@ function microvmFinding({ microvm, installCommand }: MachineFacts): Finding {
     const install = installCommand.includes('apt-get')
       ? installCommand
       : 'install the equivalent of';
-    const fix = `to use --isolation microvm: ${install} ${packages.join(' ')}; then restart Muster`;
-    return ok(
-      'microvm',
-      `microVMs are not available: ${problem}`,
-      packages.length > 0 ? [fix] : [],
-    );
+    if (packages.length === 0) return ok('microvm', `microVMs are not available: ${problem}`);
+    const summary = `microVMs are not available; to enable them: ${install} ${packages.join(' ')}`;
+    return ok('microvm', summary, [problem]);
   }
-  const mode = microvm.hasKvm
-    ? 'KVM is used if a test boot succeeds; muster nodes show reports the result'
-    : 'QEMU emulates the processor, which is slow, because /dev/kvm is not accessible';
-  return ok('microvm', `microVMs boot ${microvm.kernel}`, [mode]);
+  const mode = microvm.hasKvm ? 'KVM if a test boot succeeds' : 'emulation (no access to /dev/kvm)';
+  return ok('microvm', `microVMs boot ${microvm.kernel} with ${mode}`);
 }
 
 function signinFinding(
