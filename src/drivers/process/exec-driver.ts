@@ -125,7 +125,8 @@ interface Runtime {
 
 /**
  * Runs commands as host processes: without isolation (level 0), with resource limits (1), or in a
- * bubblewrap sandbox (2). For a microVM (4), the sandbox runs QEMU. Attempts outlive the daemon; see `runner.sh`.
+ * bubblewrap sandbox (2). For a microVM (4), the sandbox runs QEMU.
+ * Attempts outlive the daemon; see `runner.sh`.
  *
  * A command's environment is exactly `Launch.env`, plus PWD, MUSTER_ATTEMPT, and defaults for HOME,
  * PATH, USER, LOGNAME and TMPDIR.

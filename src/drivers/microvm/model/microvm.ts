@@ -20,7 +20,7 @@ export function withMicrovmOverhead(taskBytes: number): number {
   return guestMemoryBytes(taskBytes) + driverLimits.microvmProcessBytes;
 }
 
-/** The guest's RAM, in whole MiB. Its kernel uses 64 bytes to describe each page, and more for page tables. */
+/** The guest's RAM, in whole MiB. Its kernel needs 1/32 of it to describe and map the pages. */
 export function guestMemoryBytes(taskBytes: number): number {
   const bytes = taskBytes * (1 + 1 / 32) + driverLimits.microvmKernelBytes;
   return Math.ceil(bytes / 2 ** 20) * 2 ** 20;
