@@ -179,7 +179,7 @@ export class Microvms {
     const cancel = this.#deps.clock.after(timeoutMs, () => deadline.abort());
     const abort = AbortSignal.any([this.#stopping.signal, deadline.signal]);
     const settings = { ...options, abort, timeoutMs: 2 * timeoutMs };
-    const probe = await runProbe(this.#deps, level, command, false, 'none', settings);
+    const probe = await runProbe(this.#deps, level, command, false, settings);
     cancel();
     if (deadline.signal.aborted)
       throw new MusterError('TIMEOUT', `${what} timed out after ${timeoutMs / 1000} s`);

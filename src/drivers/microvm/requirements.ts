@@ -45,9 +45,10 @@ async function findKernel(configured: string | undefined) {
   const directory = configured ? dirname(configured) : '/boot';
   using boot = Directory.find(directory);
   const names = configured ? [basename(configured)] : ((await boot?.list().catch(() => [])) ?? []);
+  const sortKey = (name: string) => name.replace(/\d+/g, (digits) => digits.padStart(9, '0'));
   const newestFirst = names
     .filter((name) => name.startsWith('vmlinuz-'))
-    .toSorted((a, b) => b.localeCompare(a, 'en', { numeric: true }));
+    .toSorted((a, b) => (sortKey(a) < sortKey(b) ? 1 : -1));
   for (const name of newestFirst) {
     const modules = join(directory, '../lib/modules', name.slice('vmlinuz-'.length));
     using tree = Directory.find(modules);

@@ -58,6 +58,7 @@ interface Probe {
 }
 
 export interface ProbeOptions {
+  readonly network?: NetworkMode;
   readonly timeoutMs?: number;
   /** Kills the probe. */
   readonly abort?: AbortSignal;
@@ -129,7 +130,7 @@ type Run = (
   level: number,
   command: readonly string[],
   limited: boolean,
-  network?: NetworkMode,
+  options?: ProbeOptions,
 ) => Promise<Probe>;
 
 interface LimitResult {
@@ -165,7 +166,9 @@ async function testSandbox(run: Run, host: ExecHost): Promise<string | null> {
 }
 
 async function testOutbound(run: Run): Promise<string | null> {
-  const { exit, stdout, stderr } = await run(2, ['sh', '-c', listDevices], false, 'outbound');
+  const { exit, stdout, stderr } = await run(2, ['sh', '-c', listDevices], false, {
+    network: 'outbound',
+  });
   if (exit.exitCode === 0 && stdout.includes('device tap0:')) return null;
   return `network: sandboxes cannot have their own network with outbound access: ${explain(exit, stderr)}`;
 }
@@ -185,11 +188,10 @@ export async function runProbe(
   level: number,
   command: readonly string[],
   limited: boolean,
-  network: NetworkMode = 'none',
   options: ProbeOptions = {},
 ): Promise<Probe> {
   const { driver, host, clock } = deps;
-  const { timeoutMs = probeMsMax, abort } = options;
+  const { timeoutMs = probeMsMax, network = 'none', abort } = options;
   const key = { taskId: `self-test-${randomUUID()}`, attempt: 1 };
   const directory = join(host.attemptsDirectory, driverDirectoryName, key.taskId);
   const launch: Launch = {
