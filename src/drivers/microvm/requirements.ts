@@ -1,5 +1,6 @@
 /** Finds the programs and the kernel that microVMs need. It starts no process. */
 import { basename, dirname, join } from 'node:path';
+import { compareNames } from '../../lib/compare-names.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Programs } from '../process/host-types.ts';
 
@@ -45,10 +46,9 @@ async function findKernel(configured: string | undefined) {
   const directory = configured ? dirname(configured) : '/boot';
   using boot = Directory.find(directory);
   const names = configured ? [basename(configured)] : ((await boot?.list().catch(() => [])) ?? []);
-  const sortKey = (name: string) => name.replace(/\d+/g, (digits) => digits.padStart(9, '0'));
   const newestFirst = names
     .filter((name) => name.startsWith('vmlinuz-'))
-    .toSorted((a, b) => (sortKey(a) < sortKey(b) ? 1 : -1));
+    .toSorted((a, b) => compareNames(b, a));
   for (const name of newestFirst) {
     const modules = join(directory, '../lib/modules', name.slice('vmlinuz-'.length));
     using tree = Directory.find(modules);
