@@ -96,7 +96,7 @@ export function ServicePanel({ name }: { readonly name: string }) {
         ))}
       </nav>
       {tab === 'replicas' ? <Replicas tasks={tasks} /> : null}
-      {tab === 'log' ? <ServiceLog tasks={tasks} /> : null}
+      {tab === 'log' ? <ServiceLog service={service} /> : null}
       {tab === 'requests' ? <AccessLog service={name} /> : null}
       {tab === 'gateway' ? (
         <GatewaySettingsForm key={name} service={service} onChanged={refresh} />
@@ -157,28 +157,40 @@ function Replicas({ tasks }: { readonly tasks: Replicas }) {
 }
 
 /** The log of one replica; by default, the newest. */
-export function ServiceLog({ tasks }: { readonly tasks: Replicas }) {
+export function ServiceLog({
+  service: { tasks = [], failure },
+}: {
+  readonly service: ServiceView;
+}) {
   const selectedId = useSignal('');
-  const [newest] = tasks.filter(({ node }) => node !== null).toReversed();
-  const shown = tasks.find(({ id }) => id === selectedId.value) ?? newest;
-  if (shown === undefined) return <p class="muted">No running replicas.</p>;
+  const sources = [
+    ...tasks
+      .filter(({ id }) => id !== failure?.task_id)
+      .map(({ id, node }, index) => ({ id, label: `${index + 1} ${sanitise(node ?? '')}` })),
+    ...(failure?.task_id
+      ? [{ id: failure.task_id, label: `Failed version ${failure.version}` }]
+      : []),
+  ];
+  const newestId = tasks.findLast(({ node }) => node !== null)?.id ?? failure?.task_id;
+  const shownId = sources.find(({ id }) => id === selectedId.value)?.id ?? newestId;
+  if (!shownId) return <p class="muted">No running replicas.</p>;
   return (
     <>
-      {tasks.length < 2 ? null : (
+      {sources.length < 2 && !failure?.task_id ? null : (
         <div class="buttons" role="group" aria-label="Replica">
-          {tasks.map(({ id, node }, index) => (
+          {sources.map(({ id, label }) => (
             <button
               key={id}
               type="button"
-              aria-pressed={id === shown.id}
+              aria-pressed={id === shownId}
               onClick={() => (selectedId.value = id)}
             >
-              {index + 1} {sanitise(node ?? '')}
+              {label}
             </button>
           ))}
         </div>
       )}
-      <TaskLog key={shown.id} taskId={shown.id} attempt={null} />
+      <TaskLog key={shownId} taskId={shownId} attempt={null} />
     </>
   );
 }

@@ -69,6 +69,8 @@ export const driverLimits = {
    * Disk space that a running task with a cache must leave free. Below it, the task is terminated.
    */
   cachesFreeBytesMin: 256 << 20,
+  /** Characters in the command of an image's `HEALTHCHECK`. A longer check always fails. */
+  imageCheckLengthMax: 16_384,
   /** Exports, imports and backups that run on one node at a time. Further ones are rejected. */
   volumeJobsMax: 8,
   /** Run time of a pre-backup command, after which the backup fails. */

@@ -4,6 +4,7 @@ import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
 import type { BuildOptions } from './container/model/build-options.ts';
 import type { ContainerOptions } from './container/model/container-options.ts';
+import type { ImageCheck } from './images/model/image-check.ts';
 import type { MicrovmMode } from './microvm/model/microvm.ts';
 import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
 import type { ProjectNetwork } from './network/projects/model/project-network.ts';
@@ -320,6 +321,11 @@ export interface Driver {
    * it exits with status 0, otherwise with a human-readable reason. Never rejects.
    */
   check(key: AttemptKey, command: readonly string[], timeoutMs: number): Promise<string | null>;
+  /**
+   * The `HEALTHCHECK` of the attempt's image, or null if there is none. Rejects with NOT_FOUND if the
+   * attempt is not running.
+   */
+  imageCheck(key: AttemptKey): Promise<ImageCheck | null>;
   /** Deletes a volume. Rejects with UNAVAILABLE while an attempt uses it. */
   removeVolume(name: string): Promise<void>;
   /** Like `removeVolume`, for a cache id from `Launch.caches`. */

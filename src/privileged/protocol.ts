@@ -11,6 +11,7 @@ import type { SharedPath } from '../cluster/inventory/ports.ts';
 import type { LendingRules } from '../cluster/lending/model/rules.ts';
 import { BuildOptions } from '../drivers/container/model/build-options.ts';
 import { ContainerOptions } from '../drivers/container/model/container-options.ts';
+import type { ImageCheck } from '../drivers/images/model/image-check.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
 import {
   ProjectNetwork,
@@ -180,6 +181,7 @@ export const privilegedOperations = {
   'driver.renewLease': operation(fields({ key, remainingMs: Type.Number() })).returns<void>(),
   'driver.usage': operation(fields({ key })).returns<Usage>(),
   'driver.load': operation(fields({ key })).returns<DriverLoad>(),
+  'driver.imageCheck': operation(fields({ key })).returns<ImageCheck | null>(),
   'driver.check': operation(fields({ key, command: Texts, timeoutMs: Amount })).returns<
     string | null
   >(),

@@ -45,7 +45,16 @@ export const Service = namedObject('Service', {
   created_at: Time,
   policy_warnings: PolicyWarnings,
   /** The last update that failed and was rolled back. */
-  failure: nullable(Type.Object({ version: Version, reason: Type.String(), at: Time })),
+  failure: nullable(
+    Type.Object({
+      version: Version,
+      reason: Type.String(),
+      at: Time,
+      task_id: nullable(
+        Type.String({ description: 'the replica that failed; null after a manual rollback' }),
+      ),
+    }),
+  ),
   /** This field and the following ones are returned only for a single service, not in lists. */
   ...optional({
     spec: refTo(Spec),

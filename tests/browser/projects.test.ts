@@ -106,7 +106,7 @@ test('the panel shows the logs of each service, and the sizes of the volumes', a
   assert.deepEqual(pageErrors, []);
 });
 
-test('stops, starts and removes a project with its volumes', async () => {
+test('stops, starts, restarts and removes a project with its volumes', async () => {
   await page.goto(`${muster.origin}/services/shop-db`);
   await page.getByRole('definition').getByRole('link', { name: 'shop' }).click();
   await members.waitFor();
@@ -114,6 +114,9 @@ test('stops, starts and removes a project with its volumes', async () => {
   await members.getByRole('row', { name: /db stopped 0/ }).waitFor();
   await button('Start').click();
   await members.getByRole('row', { name: /db running 1/ }).waitFor();
+  const restarted = page.waitForResponse(/projects\/shop\/restart$/);
+  await button('Restart').click();
+  assert.equal((await restarted).status(), 200);
   await button('Remove…').click();
   await page.getByLabel('Also delete its volumes and their data: shop_data').check();
   await page.getByLabel(/Type shop/).fill('shop');

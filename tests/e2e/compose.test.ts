@@ -259,7 +259,8 @@ socket.getfqdn = str
 time.sleep(1)
 s.test(s.SimpleHTTPRequestHandler, port=80)`;
     const lazy = { command: ['python3', '-c', server], ports: ['8081:80'] };
-    await deployed('lazy', { services: { lazy } }, ['--idle', '5s']);
+    await deployed('lazy', { services: { lazy } });
+    await controller.expect('services', 'update', 'lazy', '--idle', '5s');
     await until('the service sleeps', async () => (await show('lazy')).state === 'sleeping');
     const resolve = ['--resolve', 'lazy.local:443:127.0.0.1'];
     const { stdout } = await controller.machine.execute('curl', [
@@ -269,6 +270,36 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
     ]);
     assert.match(stdout, /Directory listing/);
     await controller.expect('projects', 'remove', 'lazy', '--yes');
+  });
+
+  test('a restart replaces replicas in order, and the logs show a replica that was rolled back', async () => {
+    const file = (command: readonly string[], restart = 'always') => ({
+      services: {
+        db: { command: idle('sleep 1; touch /tmp/up'), healthcheck: check('test -e /tmp/up') },
+        app: { command, restart, depends_on: { db: needs('healthy') } },
+      },
+    });
+    await deployed('blog', file(idle('seq 5')));
+    const { stderr } = await controller.muster(['projects', 'restart', 'blog']);
+    assert.match(stderr, /app: updating \(waiting for blog-db to become healthy/);
+    assert.deepEqual(
+      column(await show('blog'), ({ state, tasks }) => [state, tasks?.map((it) => it.version)]),
+      { db: ['running', [2]], app: ['running', [2]] },
+    );
+    const logs = (...flags: string[]) =>
+      controller.expect('projects', 'logs', 'blog', 'app', ...flags);
+    assert.equal(await logs('--tail', '2'), 'app | 4\napp | 5\n');
+    assert.equal(await controller.expect('services', 'logs', 'blog-app', '-n', '1'), '5\n');
+
+    for (const [version, restart] of [
+      [3, 'no'],
+      [4, 'always'],
+    ] as const) {
+      const failed = await deploy('blog', file(shell('echo bad setting; exit 3'), restart));
+      assert.match(failed.stderr, /rolled back[^]*see muster projects logs blog/);
+      await untilLogged('blog', new RegExp(`app \\(failed version ${version}\\) \\| bad setting`));
+    }
+    await controller.expect('projects', 'remove', 'blog', '--yes');
   });
 
   test('an unhealthy service keeps running, and blocks its dependants', async () => {

@@ -63,6 +63,7 @@ describe('hostile users', () => {
     await accepted('operator', 'projects/tool/stop');
     const started = await post('operator', 'projects/tool/start');
     assert.deepEqual([needsAdmin.test(backedUp), needsAdmin.test(started)], [true, true]);
+    assert.match(await post('operator', 'projects/tool/restart'), needsAdmin);
     await accepted('admin', 'projects/tool/start');
     await accepted('admin', 'projects/tool/stop');
   });

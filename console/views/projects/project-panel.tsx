@@ -94,6 +94,7 @@ function ProjectActions({
   const hasEnded = states.some((it) => it === 'stopped' || it === 'failed');
   const actions = [
     ['start', 'Start', hasEnded || project.state === 'completed' || project.state === 'sleeping'],
+    ['restart', 'Restart', states.some((it) => it !== 'stopped')],
     ['stop', 'Stop', states.some((it) => it !== 'stopped')],
   ] as const;
   return (
@@ -215,7 +216,7 @@ function Logs({ project: { services } }: ProjectProps) {
           </button>
         ))}
       </div>
-      <ServiceLog key={shown.key} tasks={shown.service.tasks ?? []} />
+      <ServiceLog key={shown.key} service={shown.service} />
     </>
   );
 }

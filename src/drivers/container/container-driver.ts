@@ -16,6 +16,7 @@ import {
 } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
+import { imageCheckOf } from '../images/model/image-check.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
 import { stagesDirectory } from '../mounts/mount-stage.ts';
 import { setuidProfile } from '../mounts/setuid-profile.ts';
@@ -111,6 +112,7 @@ interface ContainerRecord
     | 'memoryBytes'
     | 'secretsFolder'
     | 'stopSignal'
+    | 'imageCheck'
   > {
   readonly name: string;
   /** The client process that copies the output. It outlives the daemon. */
@@ -255,12 +257,18 @@ export class ContainerDriver implements Driver {
   ): Promise<
     Pick<
       ContainerRecord,
-      'name' | 'secretsFolder' | 'volumes' | 'writable' | 'stopSignal' | 'madeFor'
+      'name' | 'secretsFolder' | 'volumes' | 'writable' | 'stopSignal' | 'imageCheck' | 'madeFor'
     >
   > {
     const { directory, image, secrets, volumes = {} } = launch;
-    const { Architecture: architecture, Config: config } =
-      (await engine.inspect('image', image)) ?? throwImageNotFound(image);
+    const inspected = (await engine.inspect('image', image)) ?? throwImageNotFound(image);
+    const { Architecture: architecture, Config: config } = inspected;
+    const imageCheck = imageCheckOf(
+      (await engine.storedConfig(inspected.Id)) ?? {
+        Healthcheck: inspected.Healthcheck,
+        ...config,
+      },
+    );
     const name = nameOf(directory);
     const { volumes: directories } = this.#options;
     const user = basename(directory);
@@ -320,6 +328,7 @@ export class ContainerDriver implements Driver {
       volumes: volumeNames,
       writable,
       stopSignal: stopSignalOf(launch.container?.stop_signal ?? config.StopSignal),
+      imageCheck,
       ...(!isForMachine({ architecture }, process.arch) && { madeFor: architecture }),
       ...(secretsFolder !== undefined && { secretsFolder }),
     };
@@ -605,6 +614,12 @@ export class ContainerDriver implements Driver {
       ...(cpuMs !== undefined && { cpuMs }),
       ...(memoryBytes !== undefined && { memoryBytes }),
     });
+  }
+
+  async imageCheck(key: AttemptKey): ReturnType<Driver['imageCheck']> {
+    const attempt = this.#find(key);
+    if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
+    return attempt.record.imageCheck ?? null;
   }
 
   async check(...requested: Parameters<Driver['check']>): Promise<string | null> {

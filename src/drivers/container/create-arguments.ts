@@ -86,6 +86,8 @@ export function createArguments(
     ...(keepsEntrypoint ? [] : ['--entrypoint', program]),
     ...workdirOf(launch, config),
     ...['--oom-score-adj', '500'],
+    // The worker runs the image's health check, so the engine must not run it as well.
+    '--no-healthcheck',
     ...optionArguments(
       launch.joinedNetwork?.container === undefined
         ? launch

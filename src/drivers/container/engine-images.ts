@@ -262,7 +262,8 @@ export class EngineImages {
       if (step !== undefined) onProgress(`building the image: step ${step}`);
     };
     try {
-      await this.#engine.follow(buildArguments(options, tag), onLine, abort, await context.fetch());
+      const args = buildArguments(options, tag, this.#engine.program);
+      await this.#engine.follow(args, onLine, abort, await context.fetch());
     } catch (error) {
       for (const line of (toMusterError(error).details ?? '').split('\n')) onLine(line);
       const details = output.replace(/; $/, '');

@@ -1,6 +1,7 @@
 /** A client for Docker and Podman, with engine detection and network setup. */
+
 import { type ChildProcess, execFile, spawn } from 'node:child_process';
-import { lstat, mkdir, readlink, rm, symlink } from 'node:fs/promises';
+import { lstat, mkdir, readFile, readlink, rm, stat, symlink } from 'node:fs/promises';
 import { type IncomingMessage, request } from 'node:http';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
@@ -8,6 +9,7 @@ import { pipeline, Readable } from 'node:stream';
 import { text as textOf } from 'node:stream/consumers';
 import { promisify } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import type { CheckConfig } from '../images/model/image-check.ts';
 
 const run = promisify(execFile);
 /** An engine that does not respond within this time is considered unavailable. */
@@ -23,7 +25,7 @@ const eventHistorySize = 256;
 const responseBytesMax = 16 << 20;
 
 /** The fields of an image's configuration that Muster reads. */
-export interface ImageConfig {
+export interface ImageConfig extends CheckConfig {
   readonly WorkingDir?: string;
   readonly Entrypoint?: string[] | null;
   readonly Cmd?: string[] | null;
@@ -37,6 +39,8 @@ interface InspectResults {
     readonly Size: number;
     readonly Architecture: string;
     readonly Config: ImageConfig;
+    /** Only Podman reports the health check here. */
+    readonly Healthcheck?: unknown;
   };
   readonly container: {
     readonly State: {
@@ -58,6 +62,7 @@ export class Engine {
   readonly program: 'docker' | 'podman';
   readonly #env: NodeJS.ProcessEnv;
   #socketPath: Promise<string | undefined> | undefined;
+  #podmanImagesDirectory: string | undefined;
 
   constructor(program: 'docker' | 'podman', env: NodeJS.ProcessEnv) {
     this.program = program;
@@ -149,6 +154,30 @@ export class Engine {
   async problem(): Promise<string | null> {
     const query = ['version', '--format', '{{.Server.Version}}'];
     return await this.request(query, responseTimeoutMs).then(() => null, detailsOf);
+  }
+
+  /**
+   * Reads an image's configuration from Podman's storage, because `podman image inspect` omits `Shell`, and
+   * omits the health check if the manifest has the OCI format. Undefined for Docker, and if the file
+   * cannot be read.
+   */
+  async storedConfig(imageId: string): Promise<CheckConfig | undefined> {
+    if (this.program !== 'podman') return undefined;
+    const format = '{{.Store.GraphRoot}}/{{.Store.GraphDriverName}}-images';
+    this.#podmanImagesDirectory ??= (await this.request(['info', '--format', format])).trim();
+    const hash = imageId.replace('sha256:', '');
+    // containers/storage names the file after the digest of the configuration, which is the image id.
+    const path = join(this.#podmanImagesDirectory, hash, `=${btoa(`sha256:${hash}`)}`);
+    try {
+      if ((await stat(path)).size > responseBytesMax) return undefined;
+      // Podman has parsed this file as an image configuration, and `imageCheckOf` validates the fields.
+      const { config } = JSON.parse(await readFile(path, 'utf8')) as {
+        config?: CheckConfig | null;
+      };
+      return config ?? undefined;
+    } catch {
+      return undefined;
+    }
   }
 
   /** Null if the engine has no such object. Rejects with UNAVAILABLE if it does not respond. */

@@ -77,6 +77,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     enter: (key, command) => driverOf(key).enter(key, command),
     ...(exec.enterConsole && { enterConsole: exec.enterConsole.bind(exec) }),
     check: (key, command, timeoutMs) => driverOf(key).check(key, command, timeoutMs),
+    imageCheck: (key) => driverOf(key).imageCheck(key),
     removeVolume: (name) => exec.removeVolume(name),
     removeCache: (cache) => exec.removeCache(cache),
     ownerOf: (pid) => exec.ownerOf(pid),

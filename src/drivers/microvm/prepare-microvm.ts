@@ -7,6 +7,7 @@ import { assertContainerOptions } from '../container/launch-options.ts';
 import type { ContainerImage } from '../images/image-store.ts';
 import { resolveUser } from '../images/model/accounts.ts';
 import { commandOf, environmentOf, signalNumber, stopSignalOf } from '../images/model/documents.ts';
+import { type ImageCheck, imageCheckOf } from '../images/model/image-check.ts';
 import { driverLimits } from '../limits.ts';
 import { type BindMount, prepareBindMounts, seedVolumes } from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';
@@ -34,6 +35,7 @@ export interface PreparedMicrovm {
   readonly user: { readonly uid: number; readonly gid: number };
   readonly binds: readonly BindMount[];
   readonly writable: readonly string[];
+  readonly imageCheck: ImageCheck | null;
 }
 
 const defaultPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
@@ -111,6 +113,7 @@ export async function prepareMicrovm(
       ...binds.map((each, index) => ({ ...each, target: `/vm/share/mounts/${index}` })),
     ],
     writable,
+    imageCheck: imageCheckOf(settings),
   };
 }
 

@@ -20,6 +20,7 @@ import {
   type StopSignal,
   stopSignalOf,
 } from '../images/model/documents.ts';
+import { type ImageCheck, imageCheckOf } from '../images/model/image-check.ts';
 import { writableCopiesDirectory } from '../images/model/image-paths.ts';
 import { driverLimits } from '../limits.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';
@@ -75,6 +76,7 @@ export interface PreparedContainer {
   /** The command that the runner executes. */
   readonly command: readonly string[];
   readonly stopSignal: StopSignal;
+  readonly imageCheck: ImageCheck | null;
   /** See `PreparedMounts`. */
   readonly writable: readonly string[];
   /** The process that runs a privileged container. */
@@ -191,6 +193,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   };
   const common = {
     stopSignal: stopSignalOf(options.stop_signal ?? StopSignal),
+    imageCheck: imageCheckOf(image.config.config ?? {}),
     writable: mounts.writable,
   };
   const runc = runCommand(request, programs, hasHostRoot);

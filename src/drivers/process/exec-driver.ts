@@ -856,6 +856,12 @@ export class ExecDriver implements Driver {
     return await enterAttempt(host, attempt, relay, this.#clock);
   }
 
+  async imageCheck(key: AttemptKey): ReturnType<Driver['imageCheck']> {
+    const attempt = this.#attempts.get(attemptName(key));
+    if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
+    return attempt.facts.record.imageCheck ?? null;
+  }
+
   async check(...args: Parameters<Driver['check']>): Promise<string | null> {
     const [key, command, timeoutMs] = args;
     try {

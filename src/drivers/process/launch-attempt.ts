@@ -112,9 +112,11 @@ export async function prepareAttempt(
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
       ...(writable.length > 0 && { writable }),
       ...(writesToHost(launch) && { writesToHost: true }),
-      ...(image && { stopSignal: image.stopSignal }),
+      ...(image && { stopSignal: image.stopSignal, imageCheck: image.imageCheck }),
+      ...(microvm && { imageCheck: microvm.imageCheck }),
       ...(container && {
         stopSignal: container.stopSignal,
+        imageCheck: container.imageCheck,
         container: { ...(container.launcher && { launcher: container.launcher }) },
       }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),

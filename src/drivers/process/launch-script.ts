@@ -7,6 +7,7 @@ import { MusterError } from '../../lib/errors.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { attemptVariable, type ProcessIdentity } from '../../lib/system/process-table.ts';
 import type { StopSignal } from '../images/model/documents.ts';
+import type { ImageCheck } from '../images/model/image-check.ts';
 import { microvmLevel } from '../microvm/model/microvm.ts';
 import type { SandboxHost } from './host-types.ts';
 import { runnerDirectory, shellQuote } from './runner.ts';
@@ -225,6 +226,8 @@ export interface LaunchRecord {
   readonly container?: { readonly launcher?: ProcessIdentity };
   /** The stop signal that the image or the task specifies. */
   readonly stopSignal?: StopSignal;
+  /** See `Driver.imageCheck`. */
+  readonly imageCheck?: ImageCheck | null;
   /**
    * Name of the attempt's `OutputPipes`, relative to the attempts directory. Absent: it writes
    * directly to files.

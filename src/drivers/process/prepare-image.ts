@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptRequest } from '../images/attempt-image.ts';
 import { commandOf, environmentOf, stopSignalOf } from '../images/model/documents.ts';
+import { imageCheckOf } from '../images/model/image-check.ts';
 import { isWithin } from '../images/model/image-paths.ts';
 import { rootDirectory } from '../images/protocol.ts';
 import type { Launch } from '../ports.ts';
@@ -55,5 +56,6 @@ export async function prepareImage(
     command: args,
     env: environmentOf(config),
     stopSignal: stopSignalOf(stopSignal),
+    imageCheck: imageCheckOf(config.config ?? {}),
   };
 }

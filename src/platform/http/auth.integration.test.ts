@@ -105,6 +105,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/projects', 'submitter', { files: {} }],
   ['POST', '/api/v1/projects/:id/stop', 'submitter'],
   ['POST', '/api/v1/projects/:id/start', 'submitter'],
+  ['POST', '/api/v1/projects/:id/restart', 'submitter'],
   ['DELETE', '/api/v1/projects/:id', 'submitter'],
   ['POST', '/api/v1/services/none/update', 'submitter', { change: {} }],
   ['POST', '/api/v1/services/none/scale', 'submitter', { replicas: 1 }],

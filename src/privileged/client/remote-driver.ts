@@ -4,6 +4,7 @@
  */
 
 import { PassThrough, type Readable, type Writable } from 'node:stream';
+import type { ImageCheck } from '../../drivers/images/model/image-check.ts';
 import type { NodeRoutes } from '../../drivers/network/projects/model/topology.ts';
 import type {
   AttemptKey,
@@ -212,6 +213,10 @@ export class RemoteDriver implements WorkerDriver {
 
   load(key: AttemptKey): Promise<DriverLoad> {
     return this.#connection.call('driver.load', { key: keyOf(key) });
+  }
+
+  imageCheck(key: AttemptKey): Promise<ImageCheck | null> {
+    return this.#connection.call('driver.imageCheck', { key: keyOf(key) });
   }
 
   check(key: AttemptKey, command: readonly string[], timeoutMs: number): Promise<string | null> {

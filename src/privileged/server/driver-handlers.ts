@@ -86,6 +86,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
     'driver.renewLease': ({ key, remainingMs }) => driver.renewLease(key, remainingMs),
     'driver.usage': ({ key }) => driver.usage(key),
     'driver.load': ({ key }) => driver.load(key),
+    'driver.imageCheck': ({ key }) => driver.imageCheck(key),
     'driver.check': ({ key, command, timeoutMs }) => driver.check(key, command, timeoutMs),
     'driver.setProjectRoutes': async (routes) => await driver.setProjectRoutes?.(routes),
     'driver.ownerOf': ({ pid }) => driver.ownerOf(pid),

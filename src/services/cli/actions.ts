@@ -28,7 +28,7 @@ import { withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
 import { replicaCountFields, untilReady } from './deployment.ts';
 import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
-import { printReplicaLogs } from './replica-logs.ts';
+import { logSourcesOf, printReplicaLogs, type ReplicaLogOptions } from './replica-logs.ts';
 
 type Arguments = readonly string[];
 
@@ -241,7 +241,13 @@ async function accessLog(
   service: string | undefined,
   { follow, lines = accessLinesDefault }: { readonly follow: boolean; readonly lines?: number },
 ): Promise<void> {
-  const limit = follow ? platformLimits.accessLogEntriesMax : lines;
+  const entriesMax = platformLimits.accessLogEntriesMax;
+  if (lines < 1 || lines > entriesMax) {
+    throw invalidFlagValue('--lines', String(lines), {
+      suggestion: `with --access, use a number from 1 to ${entriesMax}`,
+    });
+  }
+  const limit = follow ? entriesMax : lines;
   let known: ReadonlySet<string> | undefined;
   for (;;) {
     const entries = await client.request('GET /access-log', { service, limit });
@@ -259,36 +265,26 @@ function accessLine(cli: Cli, entry: AccessLogEntryView): string {
   return `${printable([time, service, address, method, path, status, bytes, `${ms}ms`, node].join(' '))}\n`;
 }
 
-interface LogOptions {
-  readonly follow?: boolean;
+interface LogOptions extends ReplicaLogOptions {
   readonly access?: boolean;
-  readonly lines?: number;
 }
 
-export async function serviceLogs(
-  cli: Cli,
-  [id]: Arguments,
-  { follow = false, access, lines }: LogOptions,
-): Promise<void> {
+export async function serviceLogs(cli: Cli, [id]: Arguments, options: LogOptions): Promise<void> {
+  const { follow = false, access, lines = options.tail } = options;
   const client = await cli.client();
   if (access)
     return await accessLog(cli, client, id, { follow, ...(lines !== undefined && { lines }) });
-  if (id === undefined || lines !== undefined) {
-    throw new MusterError(
-      'INVALID_ARGUMENT',
-      'expected a service name or --access; --lines requires --access',
-      {
-        suggestion:
-          'use muster services logs NAME, or muster services logs --access for the access log',
-      },
-    );
+  if (id === undefined) {
+    throw new MusterError('INVALID_ARGUMENT', 'expected a service name or --access', {
+      suggestion:
+        'use muster services logs NAME, or muster services logs --access for the access log',
+    });
   }
   const local = await replicasWithoutController(cli, ({ service }) => service === id);
-  if (local.length > 0) return await showLocalLogs(cli, local, { follow });
-  await printReplicaLogs(cli, client, follow, async () => {
-    const { tasks = [], replicas } = await client.request('GET /services/:id', { id });
-    return tasks.map((task) => ({ ...task, label: replicas > 1 ? `${task.node} | ` : '' }));
-  });
+  if (local.length > 0) return await showLocalLogs(cli, local, options);
+  await printReplicaLogs(cli, client, options, async () =>
+    logSourcesOf(await client.request('GET /services/:id', { id })),
+  );
 }
 
 export const listServices = listing(

@@ -1,4 +1,5 @@
 /** Command definitions for services. */
+
 import { apiRoles } from '../../accounts/model/roles.ts';
 import {
   choiceOption,
@@ -10,7 +11,7 @@ import {
   type Run,
 } from '../../cli/command.ts';
 import { idleMsMax, idleMsMin } from '../../gateway/model/idle.ts';
-import { platformLimits } from '../../platform/limits.ts';
+import { linesOption, tailOption } from '../../tasks/cli/commands.ts';
 import {
   defineInputs,
   definePlacementFlags,
@@ -124,10 +125,12 @@ function defineLogs(services: MusterCommand, run: Run): void {
       '--access',
       'print the access log: time, service, client, request, status, bytes, duration, node',
     )
-    .number('-n, --lines <n>', 'number of access log entries (default: 100)', {
-      min: 1,
-      max: platformLimits.accessLogEntriesMax,
-    })
+    .addOption(
+      linesOption(
+        'show only the last n lines of each replica’s stdout and stderr, or n access log entries (default: 100)',
+      ),
+    )
+    .addOption(tailOption())
     .remoteAction(run(async () => (await import('./actions.ts')).serviceLogs));
 }
 

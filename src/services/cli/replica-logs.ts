@@ -3,9 +3,46 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import type { Output } from '../../cli/output.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { toMusterError } from '../../lib/errors.ts';
+import { copyTail } from '../../tasks/cli/logs.ts';
+import type { ServiceView } from '../api.ts';
 
 /** Poll interval for new replicas while following logs. */
 const newReplicasMs = 2000;
+
+export interface ReplicaLogOptions {
+  readonly follow?: boolean;
+  readonly lines?: number;
+  /** Alias of `lines`. */
+  readonly tail?: number;
+}
+
+interface LogSource {
+  readonly id: string;
+  readonly label: string;
+  /** The replica was rolled back, so its task or its output may have been deleted since. */
+  readonly mayBeGone?: boolean;
+}
+
+/**
+ * The replicas of a service that have output, after the replica that made its last update fail.
+ * @param name Starts each label.
+ */
+export function logSourcesOf(
+  { tasks = [], replicas, failure }: ServiceView,
+  name = '',
+): readonly LogSource[] {
+  const labelOf = (detail: string | null) => {
+    const text = [name, detail].filter(Boolean).join(' ');
+    return text === '' ? '' : `${text} | `;
+  };
+  const current = tasks
+    .filter(({ id, node }) => node !== null && id !== failure?.task_id)
+    .map(({ id, node }) => ({ id, label: labelOf(replicas > 1 ? node : null) }));
+  if (!failure?.task_id) return current;
+  const label = labelOf(`(failed version ${failure.version})`);
+  return [{ id: failure.task_id, label, mayBeGone: true }, ...current];
+}
 
 /**
  * Prints the output of replicas, with their labels in front of each line.
@@ -14,35 +51,46 @@ const newReplicasMs = 2000;
 export async function printReplicaLogs(
   cli: Cli,
   client: MusterClient,
-  follow: boolean,
-  list: () => Promise<
-    readonly { readonly id: string; readonly node: string | null; readonly label: string }[]
-  >,
+  options: ReplicaLogOptions,
+  list: () => Promise<readonly LogSource[]>,
 ): Promise<void> {
-  const read = async (task: string, label: string) => {
-    const out = labelled(cli.out, label);
-    const err = labelled(cli.err, label);
-    if (follow) {
-      for await (const event of client.followLog(task, { stream: 'both' })) {
-        if (event.type === 'log') await (event.stream === 'stderr' ? err : out).write(event.bytes);
+  const { follow = false, lines = options.tail } = options;
+  const read = async ({ id, label }: LogSource, count: number | undefined) => {
+    const outputs = { stdout: labelled(cli.out, label), stderr: labelled(cli.err, label) };
+    const streams = ['stdout', 'stderr'] as const;
+    const write = (stream: keyof typeof outputs, bytes: Uint8Array) => outputs[stream].write(bytes);
+    if (count !== undefined) {
+      const each = (stream: keyof typeof outputs) =>
+        copyTail(cli, id, { stream }, { lines: count, follow }, (bytes) => write(stream, bytes));
+      if (follow) await Promise.all(streams.map(each));
+      else for (const stream of streams) await each(stream);
+    } else if (follow) {
+      for await (const event of client.followLog(id, { stream: 'both' })) {
+        if (event.type === 'log') await write(event.stream, event.bytes);
       }
     } else {
-      for (const [stream, to] of [['stdout', out] as const, ['stderr', err] as const]) {
-        const body = await client.readLog(task, { stream });
+      for (const stream of streams) {
+        const body = await client.readLog(id, { stream });
         // Without an encoding, the body yields buffers.
-        for await (const chunk of body) await to.write(chunk as Buffer);
+        for await (const chunk of body) await write(stream, chunk as Buffer);
       }
     }
-    await out.end();
-    await err.end();
+    for (const stream of streams) await outputs[stream].end();
   };
   const following = new Set<string>();
   const failed = Promise.withResolvers<never>();
-  for (;;) {
-    for (const task of await list()) {
-      if (following.has(task.id) || task.node === null) continue;
-      following.add(task.id);
-      const done = read(task.id, task.label);
+  // All output of a replica that appears later is new, so only the first replicas are limited.
+  for (let count = lines; ; count = undefined) {
+    for (const source of await list()) {
+      if (following.has(source.id)) continue;
+      following.add(source.id);
+      const done = read(source, count).catch(async (error: unknown) => {
+        if (!source.mayBeGone) throw error;
+        const { message } = toMusterError(error);
+        await cli.note(
+          `muster: cannot read the output of the failed replica ${source.id}: ${message}`,
+        );
+      });
       if (follow) done.catch(failed.reject);
       else await done;
     }

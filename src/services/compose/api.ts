@@ -231,6 +231,10 @@ export const projects = defineEndpoints('services', {
   }),
   stop: change('POST /projects/:id/stop', 'Stop the services of a project, dependants first'),
   start: change('POST /projects/:id/start', 'Start the services of a project'),
+  restart: change(
+    'POST /projects/:id/restart',
+    'Replace the replicas of a project, dependencies first',
+  ),
   remove: endpoint({
     route: 'DELETE /projects/:id',
     summary: 'Remove a project with its services and secrets',

@@ -476,6 +476,7 @@ export class ServiceOperations {
         version: failure.generation,
         reason: failure.reason,
         at: isoTime(failure.at),
+        task_id: failure.taskId ?? null,
       },
     };
   }
@@ -537,6 +538,7 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
     delete health.http;
     delete health.command;
     delete health.disable;
+    delete health.from_image;
   }
   const known = { ...spec, health };
   const merged = tables.flatMap((name) => {

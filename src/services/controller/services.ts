@@ -61,6 +61,7 @@ import {
   dataNodeOf,
   type GroupMember,
   gatewaySettingsOf,
+  isFailing,
   type ReplicaSlots,
   reconcile,
   reconcileEach,
@@ -374,7 +375,7 @@ export class Services implements Reconciler {
     const steps = each ?? { ...reconcile(shape, spread?.members ?? members), startOn: null };
     const failure = steps.failure ?? (isUpdating ? crash : null);
     if (failure !== null) {
-      const old = rolledBack(service, failure, at.wallMs);
+      const old = rolledBack(service, failure, at.wallMs, failedReplicaOf(service, members));
       out.steps.push(this.#services.put(old.name, old));
       return this.#reconcileOne(at, tasks, old, inQueue, out);
     }
@@ -611,6 +612,15 @@ function gatewayPortName(service: TaskSpec, replica: TaskSpec): string | undefin
   );
 }
 
+/** The replica of the current version that has exited with an error, or else the one that is failing. */
+function failedReplicaOf(
+  { exits = [], generation }: ServiceRecord,
+  members: readonly GroupMember[],
+): string | undefined {
+  const failing = members.find((member) => member.generation === generation && isFailing(member));
+  return (exits.find(({ problem }) => problem !== null) ?? failing)?.taskId;
+}
+
 /** Records the exit of a replica that is not restarted. Returns undefined for any other task. */
 function withExit(service: ServiceRecord, task: TaskRecord): ServiceRecord | undefined {
   const { id: taskId, nodeId, state, outcome } = task;
@@ -702,6 +712,7 @@ export function membersOf(
       state: record.state,
       isReady,
       isUnhealthy: record.state === 'running' && task.readiness?.is_unhealthy === true,
+      lacksCheck: task.readiness?.lacks_check === true,
       isStopping: record.cancelReason !== null,
       isUnreachable: task.isUnreachable,
       needsSubstitute: needsSubstitute(tasks, task),
@@ -719,14 +730,14 @@ export function membersOf(
  * `remainingMinReadyMs`).
  */
 function isUsable(
-  { record, isServing, isUnreachable }: Readonly<ActiveTask>,
+  { record, readiness, isServing, isUnreachable }: Readonly<ActiveTask>,
   wallMs: number,
 ): boolean {
   return (
     isServing &&
     !isUnreachable &&
     record.cancelReason === null &&
-    remainingMinReadyMs(record, wallMs) === 0
+    remainingMinReadyMs(record, wallMs, readiness?.lacks_check) === 0
   );
 }
 
@@ -737,7 +748,7 @@ function isUsable(
 function nextReadyInMs(tasks: DispatcherView, groupId: string, { wallMs }: Moment): number {
   const running = tasks.membersOf(groupId).filter(({ isServing }) => isServing);
   const waits = running
-    .map(({ record }) => remainingMinReadyMs(record, wallMs))
+    .map(({ record, readiness }) => remainingMinReadyMs(record, wallMs, readiness?.lacks_check))
     .filter((ms) => ms > 0);
   return Math.min(Number.POSITIVE_INFINITY, ...waits);
 }

@@ -9,9 +9,10 @@
  * cannot be scheduled while the old replica runs.
  */
 
+import { gatewayLimits } from '../../gateway/limits.ts';
 import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
 import { taskLimits } from '../../tasks/limits.ts';
-import { reportsReadiness } from '../../tasks/model/port-spec.ts';
+import { firstTcpPortName, reportsReadiness } from '../../tasks/model/port-spec.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
@@ -91,6 +92,8 @@ export interface ServiceRecord extends ServiceVersion {
     readonly generation: number;
     readonly reason: string;
     readonly at: number;
+    /** The replica that failed. Absent after a manual rollback. */
+    readonly taskId?: string;
   } | null;
 }
 
@@ -102,11 +105,32 @@ export function gatewaySettingsOf({ gateway }: ServiceRecord): GatewaySettings {
  * The spec that replicas run. The image is pinned, so all replicas match even if its tag moves. A replica
  * that writes to a shared file system needs a lease, so that it never runs beside its replacement.
  */
-export function replicaSpec({ spec, image }: ServiceVersion): TaskSpec {
+export function replicaSpec(service: ServiceRecord): TaskSpec {
+  const { image } = service;
+  const spec = gatewaySettingsOf(service).idle_ms === null ? service.spec : wakeable(service.spec);
   const fenced: TaskSpec = writesToShare(spec, 'named')
     ? { ...spec, on_disconnect: 'exclusive' }
     : spec;
   return image ? { ...fenced, image } : fenced;
+}
+
+/**
+ * The spec for a service that scales to zero. The gateway holds the waking request until the replica is
+ * ready, so the replica must not be ready before it listens, nor wait for the interval of its image's check.
+ */
+function wakeable(spec: TaskSpec): TaskSpec {
+  const {
+    disable,
+    from_image: fromImage,
+    start_period_ms: periodMs = 0,
+    ...rest
+  } = spec.health ?? {};
+  if ((!disable && fromImage === undefined) || firstTcpPortName(spec) === undefined) return spec;
+  const startMs = Math.max(gatewayLimits.gatewayHoldMsMax, periodMs);
+  const health: TaskSpec['health'] = disable
+    ? { start_ms: startMs, on_unhealthy: 'unready' }
+    : { start_ms: startMs, ...rest, from_image: 'or_port' };
+  return { ...spec, health };
 }
 
 /**
@@ -216,7 +240,12 @@ export function withNewVersion(
  * Rolls back a failed update. The previous version gets its old version number (`generation`) back,
  * so its replicas that are still running count as current and are not replaced.
  */
-export function rolledBack(service: ServiceRecord, reason: string, at: number): ServiceRecord {
+export function rolledBack(
+  service: ServiceRecord,
+  reason: string,
+  at: number,
+  taskId?: string,
+): ServiceRecord {
   const { generation } = service;
   const [before, ...earlier] = service.earlier;
   if (before === undefined) return service;
@@ -226,7 +255,7 @@ export function rolledBack(service: ServiceRecord, reason: string, at: number): 
     earlier,
     isProven: true,
     exits: [],
-    failure: { generation, reason, at },
+    failure: { generation, reason, at, ...(taskId !== undefined && { taskId }) },
   };
 }
 
@@ -270,14 +299,16 @@ const minReadyMsMax = 60_000;
  * Milliseconds until a replica without ports counts as ready. The minimum ready time doubles with
  * each restart. Without this wait, a replica that crashes at startup would briefly count as ready,
  * and a broken update would succeed.
+ * @param lacksCheck See `Readiness.lacks_check`.
  */
 export function remainingMinReadyMs(
   { spec, startedAt, retries }: Pick<TaskRecord, 'spec' | 'startedAt' | 'retries'>,
   wallMs: number,
+  lacksCheck = false,
 ): number {
   const ranMs = startedAt === null ? 0 : wallMs - startedAt;
   // A negative run time means that the clock was set back. Do not wait for it to catch up.
-  if ((reportsReadiness(spec) && !spec.health?.disable) || ranMs < 0) return 0;
+  if ((reportsReadiness(spec) && !spec.health?.disable && !lacksCheck) || ranMs < 0) return 0;
   return Math.max(0, Math.min(minReadyMsMax, minReadyMs * 2 ** Math.min(retries, 10)) - ranMs);
 }
 
@@ -351,6 +382,8 @@ export interface GroupMember {
   readonly isReady: boolean;
   /** The replica keeps running although its health check fails. */
   readonly isUnhealthy?: boolean;
+  /** The replica should run the health check of its image, which has none. */
+  readonly lacksCheck?: boolean;
   /** The replica has been cancelled and is stopping. */
   readonly isStopping: boolean;
   /** The replica's node is not responding. The replica is not ready, but may still be running. */
@@ -510,7 +543,7 @@ export function reconcileEach(
   };
 }
 
-function isFailing({
+export function isFailing({
   isReady,
   isUnreachable,
   isUnhealthy = false,

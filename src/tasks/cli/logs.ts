@@ -73,8 +73,8 @@ export async function showLogs(
   const attemptQuery = attempt === undefined ? {} : { attempt };
   const streams = streamsOf(options);
   if (lines !== undefined) {
-    const show = follow ? followTail : showTail;
-    const each = (stream: OutputStreamName) => show(cli, id, { stream, ...attemptQuery }, lines);
+    const each = (stream: OutputStreamName) =>
+      copyTail(cli, id, { stream, ...attemptQuery }, { lines, follow });
     if (follow) await Promise.all(streams.map(each));
     else for (const stream of streams) await each(stream);
   } else if (follow) {
@@ -124,17 +124,22 @@ interface StreamQuery extends LogQuery {
   readonly stream: OutputStreamName;
 }
 
-async function showTail(cli: Cli, id: string, query: StreamQuery, lines: number): Promise<void> {
-  const { bytes } = await readTail(cli, id, query, lines);
-  await (query.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
-}
+type Write = (bytes: Uint8Array) => Promise<void>;
 
-async function followTail(cli: Cli, id: string, query: StreamQuery, lines: number): Promise<void> {
+/** Writes the last lines of a stream and, with `follow`, the output that comes after them. */
+export async function copyTail(
+  cli: Cli,
+  id: string,
+  query: StreamQuery,
+  { lines, follow }: { readonly lines: number; readonly follow: boolean },
+  write: Write = (bytes) => (query.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes),
+): Promise<void> {
   const { bytes, isComplete } = await readTail(cli, id, query, lines);
-  if (isComplete) return await followLogs(cli, id, query);
+  if (!follow) return await write(bytes);
+  if (isComplete) return await followLogs(cli, id, query, { write });
   // Request the tail plus the newline before it, and skip to the first newline. If the task has
   // written more in the meantime, the requested bytes start in the middle of a line.
-  await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, true);
+  await followLogs(cli, id, { ...query, tailBytes: bytes.length + 1 }, { fromLine: true, write });
 }
 
 /** Reads the last `lines` lines of a stream, up to `taskLimits.tailBytesMax` bytes. */
@@ -187,8 +192,16 @@ async function copy(cli: Cli, id: string, query: LogQuery): Promise<void> {
   }
 }
 
-/** @param fromLine Skip everything up to and including the first newline. */
-async function followLogs(cli: Cli, id: string, query: LogQuery, fromLine = false): Promise<void> {
+/**
+ * @param options `fromLine` skips everything up to and including the first newline. `write` replaces
+ *   the standard streams.
+ */
+async function followLogs(
+  cli: Cli,
+  id: string,
+  query: LogQuery,
+  { fromLine = false, write }: { readonly fromLine?: boolean; readonly write?: Write } = {},
+): Promise<void> {
   let isSkipping = fromLine;
   const client = await cli.client();
   // Resolve the ID first: after a reconnection, a name could refer to another task.
@@ -200,7 +213,8 @@ async function followLogs(cli: Cli, id: string, query: LogQuery, fromLine = fals
     if (isSkipping && start === 0) continue;
     isSkipping = false;
     const bytes = event.bytes.subarray(start);
-    await (event.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
+    if (write) await write(bytes);
+    else await (event.stream === 'stderr' ? cli.err : cli.out).writeTaskOutput(bytes);
   }
 }
 

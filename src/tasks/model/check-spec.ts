@@ -185,11 +185,17 @@ function checkTerminal({ terminal, stdin, lifetime }: TaskSpec): Violation | und
     : undefined;
 }
 
-function checkHealth({ health, ports = {} }: TaskSpec): Violation | undefined {
+function checkHealth({ health, image, build, ports = {} }: TaskSpec): Violation | undefined {
   if (health === undefined) return undefined;
   if (health.http !== undefined && health.command !== undefined)
     return violation('health', 'set either http or command, not both');
-  if (health.command !== undefined || health.disable) return undefined;
+  if (health.from_image !== undefined) {
+    if ((health.http ?? health.command) !== undefined)
+      return violation('health', 'from_image cannot be combined with http or command');
+    if ((image ?? build) === undefined) return violation('health', 'from_image needs an image');
+  }
+  if (health.command !== undefined || health.disable || health.from_image === 'or_none')
+    return undefined;
   if (Object.keys(ports).length > 0) return undefined;
   return violation('health', 'a health check uses the first port of the task; add one to ports');
 }

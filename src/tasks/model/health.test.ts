@@ -49,3 +49,21 @@ test('on the schedule of Docker, the first check waits for one interval', () => 
     2000,
   );
 });
+
+test('the fields of the spec override the health check of the image', () => {
+  const image = { command: ['ok'], interval_ms: 10_000, retries: 7 };
+  const health = { from_image: 'or_none' } as const;
+  const merged = healthSettings({ health: { ...health, retries: 2 } }, image);
+  assert.deepEqual(
+    [merged.command, merged.retries, merged.timeout_ms, firstProbeMs(merged)],
+    [['ok'], 2, 30_000, 10_000],
+  );
+  assert.equal(
+    firstProbeMs(healthSettings({ health }, { ...image, interval_ms: 300_000 })),
+    30_000,
+  );
+  assert.equal(firstProbeMs(healthSettings({ health: { ...health, start_ms: 5000 } }, image)), 0);
+  assert.equal(healthSettings({ health }, null).disable, true);
+  assert.equal(healthSettings({ health: { from_image: 'or_port' } }, null).disable, false);
+  assert.match(healthSettings({ health }, { problem: 'x' }).problem ?? '', /HEALTHCHECK.*invalid/);
+});

@@ -6,6 +6,7 @@
  * `start_ms` or, on Docker's schedule, after `retries` failures outside `start_period_ms`. Readiness and
  * liveness are separate: `on_unhealthy` decides whether an unhealthy attempt is also restarted.
  */
+import type { ImageCheck } from '../../drivers/images/model/image-check.ts';
 import type { TaskSpec } from './spec.ts';
 
 export interface Health {
@@ -48,10 +49,43 @@ const defaults = {
 /** The minimum probe interval during startup. */
 const startupProbeMsMin = 100;
 
-export function healthSettings({ health }: Pick<TaskSpec, 'health'>) {
-  return { ...defaults, ...health };
+/** Docker's defaults, where they differ from Muster's. */
+export const dockerCheckDefaults = { interval_ms: 30_000, timeout_ms: 30_000, start_period_ms: 0 };
+
+type Requested = NonNullable<TaskSpec['health']>;
+export type Settings = Requested &
+  Required<Pick<Requested, keyof typeof defaults>> & {
+    /** Set if every probe fails with this reason. */
+    readonly problem?: string;
+  };
+
+/** @param image The health check of the image, which applies only with `health.from_image`. */
+export function healthSettings(
+  { health = {} }: Pick<TaskSpec, 'health'>,
+  image: ImageCheck | null = null,
+): Settings {
+  const own = { ...defaults, ...health };
+  if (health.from_image === undefined || health.disable) return own;
+  if (image === null) return { ...own, disable: health.from_image === 'or_none' };
+  if ('problem' in image) {
+    const problem = `the HEALTHCHECK of the image is invalid, because ${image.problem}; replace or disable it`;
+    return { ...own, start_period_ms: 0, interval_ms: defaults.interval_ms, retries: 1, problem };
+  }
+  const { start_period_ms: periodMs, ...merged } = {
+    ...defaults,
+    ...dockerCheckDefaults,
+    ...image,
+    ...health,
+  };
+  // `start_ms` selects Muster's schedule, unless the spec itself selects Docker's.
+  if (health.start_ms !== undefined && health.start_period_ms === undefined) return merged;
+  // Unlike in Docker, a container gets no requests before its first check. An image that is checked every
+  // few minutes therefore gets a start period, in which it is checked at the default interval.
+  const { interval_ms: defaultMs } = dockerCheckDefaults;
+  if (periodMs === 0 && health.interval_ms === undefined && merged.interval_ms > defaultMs)
+    return { ...merged, start_period_ms: merged.interval_ms, start_interval_ms: defaultMs };
+  return { ...merged, start_period_ms: periodMs };
 }
-type Settings = ReturnType<typeof healthSettings>;
 
 /**
  * The delay before the first probe. Checks that were written for Docker rely on it. For example, PostgreSQL's

@@ -35,8 +35,10 @@ export function publishAddressOf(
 export function reportsReadiness({
   ports,
   health,
-}: WithPorts & { readonly health?: { readonly command?: readonly string[] } }): boolean {
-  return ports !== undefined || health?.command !== undefined;
+}: WithPorts & {
+  readonly health?: { readonly command?: readonly string[]; readonly from_image?: string };
+}): boolean {
+  return ports !== undefined || (health?.command ?? health?.from_image) !== undefined;
 }
 
 export function isPrivatePort({ ports }: WithPorts, name: string): boolean {

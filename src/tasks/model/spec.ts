@@ -307,6 +307,10 @@ export const TaskSpec = Type.Object(
               maxItems: 1024,
               description: 'command to run in the task’s sandbox; exit status 0 is healthy',
             }),
+            from_image: Type.Enum(['or_none', 'or_port'], {
+              description:
+                'run the image’s `HEALTHCHECK`, whose settings the other fields override; if it has none, the task is ready as soon as it runs (`or_none`) or when its first port accepts connections (`or_port`)',
+            }),
             interval_ms: Type.Integer({
               minimum: 100,
               maximum: 3_600_000,

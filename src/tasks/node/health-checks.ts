@@ -14,6 +14,7 @@ import {
   firstProbeMs,
   type Health,
   healthSettings,
+  type Settings,
   unknownHealth,
 } from '../model/health.ts';
 import type { Readiness } from '../model/outcome.ts';
@@ -23,7 +24,7 @@ import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 interface HealthWatchDeps {
   readonly clock: Clock;
   readonly ports: LocalPorts;
-  readonly driver: Pick<Driver, 'check'>;
+  readonly driver: Pick<Driver, 'check' | 'imageCheck'>;
   /** The attempt's directory. */
   readonly directory: string;
   /** Called when readiness or its reason changes. */
@@ -31,6 +32,9 @@ interface HealthWatchDeps {
   /** Called when the attempt is unhealthy and must be restarted. */
   failed(reason: string): void;
 }
+
+/** Delay before the health check of the image is requested again from a driver that failed. */
+const imageCheckRetryMs = 1000;
 
 /** Probes an attempt's health by TCP, HTTP or command, for as long as it runs. */
 export class HealthWatch {
@@ -41,6 +45,8 @@ export class HealthWatch {
    * period again.
    */
   readonly #startedMs: number;
+  #settings: Settings;
+  #lacksCheck = false;
   #health: Health = unknownHealth;
   #cancelProbe: () => void = () => {};
   #isStopped = false;
@@ -50,11 +56,33 @@ export class HealthWatch {
     this.#deps = deps;
     this.#assignment = assignment;
     this.#startedMs = deps.clock.now();
-    const delayMs = firstProbeMs(healthSettings(assignment.spec)) - ageMs;
+    this.#settings = healthSettings(assignment.spec);
+    const { from_image: fromImage, disable } = assignment.spec.health ?? {};
+    if (fromImage === undefined || disable) this.#scheduleFirstProbe(ageMs);
+    else void this.#useImageCheck(ageMs);
+  }
+
+  /** Adds the health check of the image to the settings, and starts probing. Never rejects. */
+  async #useImageCheck(ageMs: number): Promise<void> {
+    const { taskId, attempt, spec } = this.#assignment;
+    const { driver, clock } = this.#deps;
+    const check = await driver.imageCheck({ taskId, attempt }).catch(() => undefined);
+    if (this.#isStopped) return;
+    if (check === undefined) {
+      this.#cancelProbe = clock.after(imageCheckRetryMs, () => void this.#useImageCheck(ageMs));
+      return;
+    }
+    this.#settings = healthSettings(spec, check);
+    this.#lacksCheck = check === null;
+    this.#scheduleFirstProbe(ageMs);
+  }
+
+  #scheduleFirstProbe(ageMs: number): void {
+    const delayMs = firstProbeMs(this.#settings) - ageMs;
     if (delayMs <= 0) void this.#probe();
     else {
       this.#health = awaitingProbe;
-      this.#cancelProbe = deps.clock.after(delayMs, () => void this.#probe());
+      this.#cancelProbe = this.#deps.clock.after(delayMs, () => void this.#probe());
       // The caller stores this watch before the first report.
       queueMicrotask(() => this.#report());
     }
@@ -73,6 +101,7 @@ export class HealthWatch {
     return {
       is_ready: isReady,
       ...(isUnhealthy && { is_unhealthy: true }),
+      ...(this.#lacksCheck && { lacks_check: true }),
       ports: { ...ports },
       ...(problem !== null && { reason: problem.slice(0, 1000) }),
     };
@@ -86,7 +115,7 @@ export class HealthWatch {
   /** Runs one probe and schedules the next. Never rejects. */
   async #probe(): Promise<void> {
     const { taskId, attempt, spec, ports = {} } = this.#assignment;
-    const settings = healthSettings(spec);
+    const settings = this.#settings;
     const name = firstTcpPortName(spec) ?? '';
     const port = ports[name] ?? 0;
     const { ports: ownPorts, driver, directory } = this.#deps;
@@ -96,6 +125,7 @@ export class HealthWatch {
         ? driver.check({ taskId, attempt }, command, timeoutMs)
         : ownPorts.probe(port, timeoutMs, http);
     const found =
+      settings.problem ??
       (await ownPorts.findPortConflict(Object.values(ports), directory)) ??
       (settings.disable || (!command && port === 0) ? null : await check());
     // Report the port number that the program listens on, not the mapped host port.

@@ -27,13 +27,19 @@ export const BuildOptions = Type.Object(
 export type BuildOptions = Static<typeof BuildOptions>;
 
 /** The arguments of `docker build` for a context on standard input. No value can become an option. */
-export function buildArguments(options: BuildOptions, tag: string): readonly string[] {
+export function buildArguments(
+  options: BuildOptions,
+  tag: string,
+  engine: string,
+): readonly string[] {
   const { dockerfile, target, network, args = {}, labels = {} } = options;
   const each = (flag: string, values: Readonly<Record<string, string>>) =>
     Object.entries(values).map(([name, value]) => `${flag}=${name}=${value}`);
   return [
     'build',
     '--force-rm',
+    // In its default format, Podman drops `HEALTHCHECK` and `SHELL`.
+    ...(engine === 'podman' ? ['--format=docker'] : []),
     `--tag=${tag}`,
     ...(dockerfile === undefined ? [] : [`--file=${dockerfile}`]),
     ...(target === undefined ? [] : [`--target=${target}`]),

@@ -119,8 +119,10 @@ function commandSettingsOf({ config }: ImageConfig): ImageConfig {
     Cmd = null,
     WorkingDir = '',
     StopSignal = '',
+    Healthcheck = null,
+    Shell = null,
   } = config ?? {};
-  return { config: { Env, Entrypoint, Cmd, WorkingDir, StopSignal } };
+  return { config: { Env, Entrypoint, Cmd, WorkingDir, StopSignal, Healthcheck, Shell } };
 }
 
 /**

@@ -30,6 +30,9 @@ export const ImageConfig = Type.Object({
         WorkingDir: Type.Optional(Type.String()),
         User: Type.Optional(Type.String()),
         StopSignal: Type.Optional(Type.String()),
+        // `imageCheckOf` validates these two, so that an invalid check does not make the image unusable.
+        Healthcheck: Type.Optional(Type.Unknown()),
+        Shell: Type.Optional(Type.Unknown()),
         Volumes: Type.Optional(
           Type.Union([Type.Null(), Type.Record(Type.String(), Type.Unknown())]),
         ),

@@ -11,7 +11,7 @@ import { printable } from '../../../lib/printable.ts';
 import type { ServiceView } from '../../api.ts';
 import { ready, state, stateTones } from '../../cli/columns.ts';
 import { withAddress } from '../../cli/deployment.ts';
-import { printReplicaLogs } from '../../cli/replica-logs.ts';
+import { logSourcesOf, printReplicaLogs, type ReplicaLogOptions } from '../../cli/replica-logs.ts';
 import type { ProjectView } from '../api.ts';
 import { blockedPrefix, toleratedRestarts } from '../model/coordination.ts';
 
@@ -155,6 +155,15 @@ export async function startProject(cli: Cli, [id = '']: Arguments): Promise<numb
   );
 }
 
+export async function restartProject(cli: Cli, [id = '']: Arguments): Promise<number> {
+  const client = await cli.client();
+  return await showUntilReady(
+    cli,
+    client,
+    await client.request('POST /projects/:id/restart', { id }),
+  );
+}
+
 export async function stopProject(cli: Cli, [id = '']: Arguments): Promise<void> {
   await printProject(cli, await stopProjectAndWait(await cli.client(), id));
 }
@@ -179,10 +188,10 @@ export async function removeProject(
 export async function projectLogs(
   cli: Cli,
   [id = '', ...keys]: Arguments,
-  { follow = false }: { readonly follow?: boolean },
+  options: ReplicaLogOptions,
 ): Promise<void> {
   const client = await cli.client();
-  await printReplicaLogs(cli, client, follow, async () => {
+  await printReplicaLogs(cli, client, options, async () => {
     const { services } = await client.request('GET /projects/:id', { id });
     const unknown = keys.find((wanted) => !services.some(({ key }) => key === wanted));
     if (unknown !== undefined) {
@@ -192,11 +201,6 @@ export async function projectLogs(
     }
     const chosen = services.filter(({ key }) => keys.length === 0 || keys.includes(key));
     const width = Math.max(...chosen.map(({ key }) => key.length));
-    return chosen.flatMap(({ key, service: { tasks = [], replicas } }) =>
-      tasks.map((task) => ({
-        ...task,
-        label: `${key.padEnd(width)}${replicas > 1 ? ` ${task.node}` : ''} | `,
-      })),
-    );
+    return chosen.flatMap(({ key, service }) => logSourcesOf(service, key.padEnd(width)));
   });
 }

@@ -1,6 +1,7 @@
 /** Command definitions for Compose projects. */
 import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { linesOption, tailOption } from '../../../tasks/cli/commands.ts';
 import type { GatewayFlags } from '../../cli/gateway-flags.ts';
 
 /** The flags of `muster deploy` that apply to a Compose project. */
@@ -77,9 +78,12 @@ export function defineProjects(program: MusterCommand, run: Run): void {
   ]).remoteAction(run(async () => (await actions()).showProject));
   leaf(projects, 'logs <project> [services...]', 'print the output of a project’s services', [
     ['muster projects logs shop', 'all services'],
+    ['muster projects logs shop --tail 20', 'the last lines of each service; same as -n 20'],
     ['muster projects logs shop db --follow', 'stream the output of one service'],
   ])
     .option('-f, --follow', 'stream new lines until Ctrl-C')
+    .addOption(linesOption('show only the last n lines of each replica’s stdout and stderr'))
+    .addOption(tailOption())
     .remoteAction(run(async () => (await actions()).projectLogs));
   leaf(projects, 'stop <project>', 'stop a project’s services but keep their definitions', [
     ['muster projects stop shop', 'a service stops before those that it depends on'],
@@ -87,6 +91,9 @@ export function defineProjects(program: MusterCommand, run: Run): void {
   leaf(projects, 'start <project>', 'start a stopped project', [
     ['muster projects start shop', 'one-off services run again'],
   ]).remoteAction(run(async () => (await actions()).startProject));
+  leaf(projects, 'restart <project>', 'replace the replicas of a project’s services', [
+    ['muster projects restart shop', 'in dependency order; one-off services run again'],
+  ]).remoteAction(run(async () => (await actions()).restartProject));
   leaf(projects, 'remove <project>', 'remove a project with its services and secrets', [
     ['muster projects remove shop', 'keep its volumes'],
     ['muster projects remove shop --volumes', 'also delete its volumes and their data'],

@@ -8,7 +8,7 @@ import { type AuthenticatedCaller, requireRole } from '../../../platform/http/ap
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
-import type { ServiceRecord, ServiceState } from '../../model/service.ts';
+import { type ServiceRecord, type ServiceState, withNewVersion } from '../../model/service.ts';
 import type { projects as endpoints, ProjectView } from '../api.ts';
 import type { ProjectRecord } from '../model/project.ts';
 import type { ProjectDeps } from './project-deps.ts';
@@ -58,6 +58,13 @@ export class ProjectOperations {
         this.#deps.operations.checkStart(call.caller, service);
         this.#checkVolumesAreLocal(this.#find(id), service);
         return { ...service, isStopped: false, exits: [] };
+      }),
+    restart: ({ id }, call) =>
+      this.#change(id, call, (service) => {
+        const next = withNewVersion(service, service.spec, service.image ?? null);
+        this.#deps.operations.checkStart(call.caller, next);
+        this.#checkVolumesAreLocal(this.#find(id), next);
+        return { ...next, isAsleep: false };
       }),
     remove: async ({ id }, { caller, commit }) => {
       const { services, secrets } = this.#deps;

@@ -61,6 +61,9 @@ test('each condition waits for the current version of the dependency', () => {
   assert.match(reason('service_healthy', [replica({ isReady: false })]) ?? '', /^waiting/);
   assert.match(reason('service_healthy', [replica({ generation: 1 })]) ?? '', /^waiting/);
   assert.equal(reason('service_healthy', [replica()]), null);
+  const unchecked = [replica({ lacksCheck: true })];
+  assert.match(reason('service_healthy', unchecked) ?? '', /^blocked.*db has no health check/);
+  assert.equal(reason('service_healthy', unchecked, {}, false), null);
   assert.match(reason('service_completed_successfully', [replica()]) ?? '', /^waiting/);
   assert.equal(reason('service_completed_successfully', [], exit(null)), null);
   assert.match(

@@ -50,6 +50,8 @@ function obstacleTo({ condition }: Dependency, { service, members }: Observed): 
     (one) =>
       one.generation === generation && !one.isStopping && !one.mustMove && !one.isUnreachable,
   );
+  if (condition === 'service_healthy' && current.some(({ lacksCheck }) => lacksCheck))
+    return 'has no health check, neither in the Compose file nor in its image; add a healthcheck test, or use the condition service_started';
   const isMet = {
     service_started: () =>
       exits.length > 0 ||

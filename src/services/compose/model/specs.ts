@@ -1,9 +1,8 @@
 /** Completes the specs of a translated project for one node, whose shares decide how binds are mounted. */
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
-import { gatewayLimits } from '../../../gateway/limits.ts';
 import { findViolation } from '../../../lib/validate.ts';
 import { checkSpec } from '../../../tasks/model/check-spec.ts';
-import { firstTcpPortName, publicPortNames } from '../../../tasks/model/port-spec.ts';
+import { publicPortNames } from '../../../tasks/model/port-spec.ts';
 import {
   type FileMount,
   type FileRef,
@@ -194,21 +193,12 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       { ...rest, ...(address !== undefined && !isAlsoPublic && { private: true }) },
     ] as const;
   });
-  // Without a health check, the gateway would release a held request before the program listens.
-  const { idle_ms: idleMs = around.storedOptions(draft.name)?.idle_ms } = draft.options;
-  const awaitedPort =
-    idleMs && draft.spec.health?.disable
-      ? draft.spec.ports?.[firstTcpPortName(draft.spec) ?? '']?.number
-      : undefined;
   const selector = draft.constraints.join(' ');
   const spec: TaskSpec = {
     ...draft.spec,
     name: draft.name,
     lifetime: 'service',
     ...(ports.length > 0 && { ports: Object.fromEntries(ports) }),
-    ...(awaitedPort !== undefined && {
-      health: { start_ms: gatewayLimits.gatewayHoldMsMax, on_unhealthy: 'unready' },
-    }),
     ...(volumes.length > 0 && { volumes }),
     ...(mounts.length > 0 && { mounts }),
     ...(files.length > 0 && { files }),
@@ -222,10 +212,6 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   };
   const report = () => {
     for (const one of reports) one();
-    if (awaitedPort !== undefined)
-      draft.at.note(
-        `the service scales to zero and has no healthcheck, so it is ready when port ${awaitedPort} accepts connections`,
-      );
     if (volumes.some((mount) => !mount.read_only) && draft.replicas !== 1 && draft.replicas !== 0)
       draft.at.note('each replica gets volumes of its own');
     if (spec.command.length > 0 || spec.image !== undefined) reportInvalidSpec(draft, spec);

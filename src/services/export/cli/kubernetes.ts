@@ -176,7 +176,9 @@ function containerOf(name: string, spec: Spec, ports: readonly NamedPort[]): Con
     ...(Object.keys(limits).length > 0 && { resources: { limits } }),
     ...settings.container,
     ...((probed ?? spec.health?.command) !== undefined &&
-      !spec.health?.disable && { readinessProbe: probeOf(spec, probed?.number) }),
+      !spec.health?.disable &&
+      // Kubernetes does not run the health check of an image.
+      spec.health?.from_image !== 'or_none' && { readinessProbe: probeOf(spec, probed?.number) }),
     ...ifNotEmpty('volumeMounts', mounts),
   };
 }

@@ -100,6 +100,8 @@ export const features = [
   'verify',
   // Not a field: the `protocol` and `publish_address` of a port.
   'port_options',
+  // Not a field: `health.from_image`.
+  'image_health',
 ] as const;
 export type Feature = (typeof features)[number];
 
@@ -117,6 +119,7 @@ function featuresOf(spec: TaskSpec): readonly Feature[] {
 /** Support for `files` came together with the list form of `volumes` and `mounts`. */
 function usesFeature(spec: TaskSpec, feature: Feature): boolean {
   if (feature === 'files') return usesMountLists(spec);
+  if (feature === 'image_health') return spec.health?.from_image !== undefined;
   if (feature !== 'port_options') return spec[feature] !== undefined;
   return Object.values(spec.ports ?? {}).some(
     (port) => port.protocol === 'udp' || port.publish_address !== undefined,

@@ -1,6 +1,8 @@
 /** Translates `deploy`, restart policies, resource limits, health checks and `build`. */
+
 import type { BuildOptions } from '../../../../drivers/container/model/build-options.ts';
 import { taskLimits } from '../../../../tasks/limits.ts';
+import { dockerCheckDefaults } from '../../../../tasks/model/health.ts';
 import type { TaskSpec } from '../../../../tasks/model/spec.ts';
 import { serviceLimits } from '../../../limits.ts';
 import { pathWithin, resolvePath } from '../loader/paths.ts';
@@ -167,9 +169,6 @@ export const readDeploy: KeyReader = (value, draft) => {
   fields.endpoint_mode?.note('the name of the service resolves to the addresses of its replicas');
 };
 
-/** Docker's defaults. */
-const checkDefaults = { interval_ms: 30_000, timeout_ms: 30_000, start_period_ms: 0 };
-
 export const readHealthcheck: KeyReader = (value, { spec }) => {
   const fields = value.fields(
     'test',
@@ -182,14 +181,17 @@ export const readHealthcheck: KeyReader = (value, { spec }) => {
   );
   const [first, ...rest] = fields.test?.items() ?? [];
   const kind = first?.choice('CMD', 'CMD-SHELL', 'NONE');
-  if (fields.disable?.boolean() || kind === 'NONE') return;
-  if (first === undefined) return value.note('the HEALTHCHECK of the image is not run; add a test');
+  if (fields.disable?.boolean() || kind === 'NONE') {
+    spec.health = { disable: true, on_unhealthy: 'unready' };
+    return;
+  }
+  if (first === undefined && spec.health?.from_image === undefined)
+    return value.problem('the service has no image, so its health check needs a test');
   const words = rest.map((word) => word.text() ?? '');
-  if (words.length === 0) return first.problem('the test has no command');
+  if (first && words.length === 0) return first.problem('the test has no command');
   const command = kind === 'CMD' ? words : ['/bin/sh', '-c', words.join(' ')];
   const health: NonNullable<TaskSpec['health']> = {
-    command,
-    ...checkDefaults,
+    ...(first ? { command, ...dockerCheckDefaults } : spec.health),
     on_unhealthy: 'unready',
   };
   const duration = (at: Value | undefined, msMax: number) => {

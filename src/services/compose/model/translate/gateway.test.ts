@@ -61,22 +61,6 @@ test('with sign-in, no host port leads to the port behind the URL', () => {
   assert.deepEqual([opened.published, opened.notes], [[[8080, 2222, 8081, 8082]], '']);
 });
 
-test('a service that scales to zero is ready only when its port accepts connections', () => {
-  const ports = 'ports: ["2222:22", "8080:80"]';
-  const stored = { around: { storedOptions: () => ({ idle_ms: 60_000 }) } };
-  for (const { specs, notes } of [
-    plan({ a: ports }, { gateway: { idle_ms: 60_000 } }),
-    plan({ a: ports }, stored),
-  ]) {
-    assert.equal(specs['a']?.health?.disable, undefined);
-    assert.match(notes, /ready when port 80 accepts connections/);
-  }
-  const checked = plan({ a: `${ports}, healthcheck: {test: [CMD, ok]}` }, stored);
-  assert.deepEqual(checked.specs['a']?.health?.command, ['ok']);
-  const awake = plan({ a: ports }, { ...stored, gateway: { idle_ms: null } });
-  assert.equal(awake.specs['a']?.health?.disable, true);
-});
-
 test('a service that shares its network cannot publish a protected port', () => {
   const { problems } = plan({
     vpn: 'ports: ["8080:80"]',

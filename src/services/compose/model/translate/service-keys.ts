@@ -167,7 +167,7 @@ export const serviceKeys: Readonly<Record<string, ServiceKey>> = {
     readRestart,
   ),
   healthcheck: honoured(
-    'an unhealthy service gets no requests from the gateway, and is not restarted',
+    'defaults to the check of the image; an unhealthy service gets no requests from the gateway, and is not restarted',
     readHealthcheck,
   ),
   depends_on: honoured('all conditions, `required` and `restart`'),

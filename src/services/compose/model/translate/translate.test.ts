@@ -193,6 +193,15 @@ deploy: {resources: {limits: {cpus: "0.5", memory: 1G}, reservations: {devices: 
   });
 });
 
+test('a service without a test uses the health check of its image, unless it is turned off', () => {
+  const health = (keys: string) => translated(app(keys)).specs['app']?.health;
+  const inherited = { from_image: 'or_none', on_unhealthy: 'unready' };
+  assert.deepEqual(health(''), inherited);
+  assert.deepEqual(health('healthcheck: {interval: 5s}'), { ...inherited, interval_ms: 5000 });
+  for (const off of ['{disable: true}', '{test: [NONE]}'])
+    assert.deepEqual(health(`healthcheck: ${off}`), { disable: true, on_unhealthy: 'unready' });
+});
+
 test('naming a service selects its profile and its dependencies only', () => {
   const compose =
     'services: {a: {image: a}, b: {image: b}, tool: {image: c, profiles: [x], depends_on: [b]}}';

@@ -70,6 +70,7 @@ function translateService(key: string, at: Value, scope: Scope): Draft {
     constraints: [],
     isStartFirst: false,
   };
+  if (hasImage(draft)) draft.spec.health = { from_image: 'or_none', on_unhealthy: 'unready' };
   if (!/^[A-Za-z0-9_][\w.-]*$/.test(key))
     at.problem('a service name consists of letters, digits, "_", "." and "-"');
   const fields = at.fields(...Object.keys(serviceKeys));
@@ -107,7 +108,10 @@ function readDependencies(draft: Draft, { drafts }: Scope): void {
       followsUpdates: fields.restart?.boolean() ?? false,
     });
     if (condition === 'service_healthy' && other.spec.health?.disable) {
-      at.note(`${name} has no healthcheck test, so it counts as healthy after it has run for 2s`);
+      const cause = `${name} has no health check, so it cannot become healthy`;
+      if (isRequired)
+        at.problem(`${cause}: add a healthcheck test, or use the condition service_started`);
+      else at.note(`${cause}: this service starts when ${name} has run for 2s`);
     }
     if (condition === 'service_completed_successfully' && other.spec.restart === 'always') {
       at.note(`${name} must complete, so it is restarted only if it fails`);

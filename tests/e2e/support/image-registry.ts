@@ -1,0 +1,35 @@
+/** Serves a test image from a registry at 127.0.0.1:5000 on a test machine. */
+import { until } from '../../support/until.ts';
+import type { Machine } from './machine.ts';
+
+/** A registry that serves the image of an archive from `makeImage` under every name. */
+const registry = `
+import hashlib, http.server, json, sys, tarfile
+archive, blobs, prefix = tarfile.open(sys.argv[1]), {}, 'application/vnd.oci.image.'
+def add(body, kind):
+    entry = {'mediaType': prefix + kind, 'digest': 'sha256:' + hashlib.sha256(body).hexdigest(), 'size': len(body)}
+    blobs[entry['digest']] = entry, body
+    return entry
+config = add(archive.extractfile('config.json').read(), 'config.v1+json')
+layer = add(archive.extractfile('layer.tar').read(), 'layer.v1.tar')
+manifest = add(json.dumps({'schemaVersion': 2, 'config': config, 'layers': [layer]}).encode(), 'manifest.v1+json')
+class Handler(http.server.BaseHTTPRequestHandler):
+    def do_GET(self):
+        entry, body = blobs.get(self.path.split('/')[-1], blobs[manifest['digest']])
+        self.send_response(200)
+        self.send_header('content-type', entry['mediaType'])
+        self.send_header('docker-content-digest', entry['digest'])
+        self.send_header('content-length', len(body))
+        self.end_headers()
+        if self.command == 'GET': self.wfile.write(body)
+    do_HEAD = do_GET
+http.server.ThreadingHTTPServer(('127.0.0.1', 5000), Handler).serve_forever()
+`;
+
+export async function serveImage(machine: Machine, archive: string): Promise<void> {
+  machine.start('python3', ['-c', registry, archive]);
+  await until(
+    'the registry responds',
+    async () => (await machine.execute('curl', ['-sf', '127.0.0.1:5000/v2/'])).exitCode === 0,
+  );
+}
