@@ -163,7 +163,9 @@ export class Exchange implements StreamHandlers {
 
   /** Holds the request once while a sleeping service starts, and otherwise fails it. Never rejects. */
   async #waitForReplica(): Promise<void> {
-    const held = this.#wasHeld ? null : this.#replicas.hold(this.#service, () => this.#isFinished);
+    const held = this.#wasHeld
+      ? null
+      : this.#replicas.hold(this.#service, () => this.#isFinished, this.#tried);
     if (held === null)
       return this.#fail(this.#replicas.noReplicaError(this.#service, this.#tried.length));
     this.#wasHeld = true;

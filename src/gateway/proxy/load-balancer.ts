@@ -175,10 +175,18 @@ export class LoadBalancer {
   /**
    * If the service scales to zero and has no ready replica, wakes it and returns a promise that resolves
    * when the client should stop waiting. Otherwise returns null. Never rejects.
+   * @param tried The replicas that have refused this client. One that has just been stopped for being idle
+   *   can still be in the routing table.
    */
-  hold(service: string, isCancelled: () => boolean): Promise<void> | null {
+  hold(
+    service: string,
+    isCancelled: () => boolean,
+    tried: readonly string[] = [],
+  ): Promise<void> | null {
     const name = this.#services.get(service)?.name ?? '';
-    const isOver = () => isCancelled() || this.#services.get(service)?.replicas.length !== 0;
+    const isOver = () =>
+      isCancelled() ||
+      (this.#services.get(service)?.replicas.some(({ id }) => !tried.includes(id)) ?? true);
     return this.#idle.hold(name, isOver);
   }
 
