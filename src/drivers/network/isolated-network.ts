@@ -65,6 +65,21 @@ export async function makeEmptyNetwork(
   programs: Programs,
   { hasEgress = false } = {},
 ): Promise<EmptyNetwork> {
+  for (let tries = 1; ; tries++) {
+    try {
+      return await startPlaceholder(programs, hasEgress);
+    } catch (error) {
+      // bwrap fails if any mount of the machine disappears while it binds the root directory.
+      const isRace =
+        error instanceof MusterError && error.details?.includes('Unable to apply mount flags');
+      if (!isRace || tries === placeholderTriesMax) throw error;
+    }
+  }
+}
+
+const placeholderTriesMax = 5;
+
+async function startPlaceholder(programs: Programs, hasEgress: boolean): Promise<EmptyNetwork> {
   const { bwrap, nsenter, setpriv, sh, unshare } = programs;
   const unavailable = (details: string) =>
     new MusterError('UNAVAILABLE', 'cannot create a network namespace for the sandbox', {
