@@ -52,7 +52,7 @@ export const controllers = defineEndpoints('cluster', {
     route: 'POST /controllers',
     summary: 'Make nodes controllers',
     description:
-      'The nodes receive the CA key, the secrets key and the cluster state. The response waits up to a minute for them to catch up.',
+      'The nodes receive the CA key, the secrets key and the cluster state. The response waits up to 45 seconds for them to catch up.',
     role: 'admin',
     input: { nodes: Type.Array(NodeName, { minItems: 1, maxItems: clusterLimits.controllersMax }) },
     output: refTo(Controllers),

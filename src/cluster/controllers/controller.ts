@@ -27,7 +27,8 @@ const leaderDocument = { collection: 'settings', id: 'leader' } as const;
 const successorDocument = { collection: 'settings', id: 'successor' } as const;
 const addressCheckMs = 2000;
 /** How long a request waits for a change of the controllers to complete. */
-const settleMsMax = 60_000;
+// Stay below the 60 seconds after which clients give up on a response.
+const settleMsMax = 45_000;
 const settleCheckMs = 200;
 
 export interface ControllersDeps {
