@@ -210,8 +210,8 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'an attempt that names its node is marked lost',
     file: after,
-    from: ' || demand.where?.names(node) === true',
-    to: '',
+    from: 'demand.where?.names(node) ?',
+    to: 'false ?',
   },
   {
     name: 'an isolated controller marks attempts lost',
@@ -321,7 +321,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a cancelled task is placed',
     file: 'src/tasks/model/scheduler/active-task.ts',
-    from: "return this.record.state === 'queued';",
+    from: "return this.record.state === 'queued' && !this.awaitsLookup;",
     to: 'return true;',
   },
   {

@@ -30,7 +30,7 @@ before(async () => {
   };
   const overrides = {
     heartbeat_ms: 600_000,
-    features: ['image', 'restart', 'container', 'project_network'],
+    features: ['image', 'restart', 'container', 'project_network', 'image_health'],
     policy,
   };
   for (const member of [cluster.member, await cluster.join('second')])
