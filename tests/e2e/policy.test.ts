@@ -40,7 +40,7 @@ describe('policies', () => {
       /line 5: rule small: unknown field task.cpsu[\s\S]*did you mean task.cpus/,
     );
     const path = await file('lab.toml', lab);
-    assert.match(await controller.expect('policy', 'test', path), /of 1 recent tasks: 1 rejected/);
+    assert.match(await controller.expect('policy', 'test', path), /of 1 recent task: 1 rejected/);
     await controller.expect('policy', 'apply', path);
     assert.match(await controller.expect('policy', 'list'), /lab +toml +small, limited, elsewhere/);
     assert.equal(await controller.expect('policy', 'show', 'lab', '--source'), lab);

@@ -38,7 +38,7 @@ export function policyFieldsPage(): string {
     '## node',
     '',
     'Work that fails a rule only because of a field that changes waits instead of being rejected. The controller pings',
-    'each node every 30 seconds, or every 5 seconds while a rule reads latency, jitter or loss. Observations start again',
+    'each node every 30 seconds, or every 5 seconds while a rule reads latency, jitter or loss. Observations are reset',
     'when the controller restarts.',
     '',
     '| Field | Type | Description | Source |',

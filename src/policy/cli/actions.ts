@@ -67,8 +67,9 @@ export async function testPolicy(cli: Cli, [path = '']: Arguments, options: File
   const counts = effects.map(
     (effect) => `${tasks.filter((task) => task.effect === effect).length} ${effect}`,
   );
+  const total = `${tested} recent ${tested === 1 ? 'task' : 'tasks'}`;
   if (cli.format === 'table' && !cli.quiet)
-    await cli.out.write(`the policy is valid; of ${tested} recent tasks: ${counts.join(', ')}\n`);
+    await cli.out.write(`the policy is valid; of ${total}: ${counts.join(', ')}\n`);
   if (tasks.length > 0 || cli.format !== 'table') await cli.showList(effectView, tasks, '');
   for (const note of notes) await cli.note(printable(note));
 }

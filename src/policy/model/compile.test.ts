@@ -40,6 +40,13 @@ test('a misspelt field, a type error or an expensive expression is rejected with
     ['prefer', 'node.trusted ? 1 : 0.5', /type error/],
     ['place', 'node.cpus >', /syntax error/],
     ['place', '', /syntax error/],
+    ['admit', 'task.network and task.terminal', /syntax error.*write &&/],
+    ['admit', 'task.name = "this and that"', /syntax error.*write ==/],
+    ['admit', 'task.memory_bytes <= 4g', /syntax error.*numbers have no units/],
+    ['admit', 'task.priority != "urgnet"', /"urgnet" is not a value of task.priority; .*"urgent"/],
+    ['admit', '"job" == task.kind', /"job" is not a value of task.kind/],
+    ['admit', 'user.role in ["admin", "ops"]', /"ops" is not a value of user.role/],
+    ['place', '"vm" in node.isolation', /"vm" is not a value of node.isolation/],
     ['admit', '[1, 2].all(a, [1, 2].all(b, a == b))', /too expensive: it has a loop inside a loop/],
     ['admit', 'task.command.all(a, a in task.command)', /too expensive/],
     ['admit', doubling, /too expensive/],
@@ -62,6 +69,7 @@ test('ordinary expressions are accepted', () => {
   );
   for (const expression of [
     ...everyField,
+    'task.isolation in ["", "microvm"] && task.isolation in node.isolation && user.role != "viewer"',
     'task.cpus <= 4 && task.cpus in [1, 2] && task.gpus + 1 < node.gpus',
     'task.command.exists(a, a.matches("^--privileged(=.*)?$") || a in ["sudo", "su"])',
     'task.env.filter(e, e.startsWith("AWS_")).map(e, e + "!").all(e, size(e) < 40)',
@@ -92,7 +100,7 @@ test('a problem in the structure of a file is reported with its line', () => {
     [hypercorePolicy({ max_packet_loss: 101 }, []), /^line 6: max_packet_loss .*from 0 to 100/],
     [hypercorePolicy({ required_capabilities: ['" || true'] }, []), /^line 6: required_capa/],
     [hypercorePolicy({}, [], 'strict'), /^line 4: mode/],
-    ['{"name": ', /correct the JSON syntax/],
+    ['{\n"name": "a"\n"mode": "enforce"\n}', /^line 3: .*correct the JSON syntax/],
   ];
   for (const [source, expected] of cases) assert.match(problemOf(source), expected);
 });

@@ -67,7 +67,7 @@ function compileRule({ lines: [first, last], ...rule }: LocatedRule): CompiledRu
       throw invalid(offset, error.message, error.suggestion);
     }
     const { offset, problem } = syntaxProblem(expression, error);
-    throw invalid(offset, `syntax error: ${problem}`, 'correct the CEL expression');
+    throw invalid(offset, `syntax error: ${problem}`, syntaxSuggestion(expression));
   }
   if (kind === 'prefer' ? type !== 'int' && type !== 'double' : type !== 'bool') {
     const [expected, example] =
@@ -98,12 +98,25 @@ function compileRule({ lines: [first, last], ...rule }: LocatedRule): CompiledRu
   };
 }
 
+function withoutStrings(expression: string): string {
+  return expression.replaceAll(/"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'/g, '');
+}
+
+/** Recognises the syntax of other languages and of Muster's flags. */
+function syntaxSuggestion(expression: string): string {
+  const code = withoutStrings(expression);
+  if (/\b(and|or|not)\b/i.test(code)) return 'write &&, || and ! instead of and, or and not';
+  if (/(?<![=!<>])=(?!=)/.test(code)) return 'write == to compare two values';
+  if (/\b\d+([kmgt]i?b?|[hsd]|ms)\b/i.test(code))
+    return 'numbers have no units: write 4 GiB as 4 * 1024 * 1024 * 1024, and 8 hours as 8 * 60 * 60 * 1000';
+  return 'correct the CEL expression';
+}
+
 /** The deepest level of brackets outside of strings. Deep nesting makes the parser very slow. */
 function nestingOf(expression: string): number {
   let depth = 0;
   let deepest = 0;
-  const code = expression.replaceAll(/"(?:\\.|[^"\\])*"|'(?:\\.|[^'\\])*'/g, '');
-  for (const [bracket] of code.matchAll(/[()[\]{}]/g)) {
+  for (const [bracket] of withoutStrings(expression).matchAll(/[()[\]{}]/g)) {
     depth = Math.max(0, depth + ('([{'.includes(bracket) ? 1 : -1));
     deepest = Math.max(deepest, depth);
   }

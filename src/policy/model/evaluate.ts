@@ -92,7 +92,7 @@ export class ActiveRule {
     return this.rule.reads.node.some((name) => sourceOf(name) === source);
   }
 
-  /** Returns a text that is equal for subjects that this rule cannot tell apart. */
+  /** Returns a cache key, which consists of the task and user fields that this rule reads. */
   keyOf({ task, user }: Subject): string {
     const { reads } = this.rule;
     const values = [

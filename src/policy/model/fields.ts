@@ -3,7 +3,7 @@
  * docs/reference/policy-fields.md are all derived from these tables.
  */
 
-import type { ApiRole } from '../../accounts/model/roles.ts';
+import { type ApiRole, apiRoles } from '../../accounts/model/roles.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import {
   canonicalImageName,
@@ -14,7 +14,7 @@ import { taskLimits } from '../../tasks/limits.ts';
 import type { Candidate } from '../../tasks/model/placement/candidate.ts';
 import { demandOf } from '../../tasks/model/placement/demand.ts';
 import { networkDemandOf } from '../../tasks/model/placement/node-policy.ts';
-import { isolationLevels, type TaskSpec } from '../../tasks/model/spec.ts';
+import { isolationLevels, priorities, type TaskSpec } from '../../tasks/model/spec.ts';
 import { blobsOf, hostMountsOf, mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { policyLimits } from '../limits.ts';
 
@@ -86,7 +86,7 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
   ),
   image_repository: field(
     'string',
-    'Image name without tag or digest, such as `docker.io/library/python`. `""` if `image_registry` is.',
+    'Image name without tag or digest, such as `docker.io/library/python`. `""` for an image file, a build or no image.',
     (spec) => {
       const image = imageOf(spec);
       return image ? `${registryName(image)}/${image.repository}` : '';
@@ -244,7 +244,7 @@ function from(source: NodeFieldSource, fields: Readonly<Record<string, Field<Can
 export const nodeFields: Readonly<Record<string, NodeField>> = {
   ...from('admin', {
     name: field('string', 'Name of the node.', ({ name }) => name),
-    id: field('string', 'Id of the node.', ({ id }) => id),
+    id: field('string', 'ID of the node.', ({ id }) => id),
     trusted: field(
       'bool',
       'False for a borrowed machine (`muster nodes untrust`).',
@@ -342,6 +342,18 @@ export const nodeFields: Readonly<Record<string, NodeField>> = {
     tasks_running: field('int', 'Attempts assigned to the node.', (node) => node.attemptCount),
   }),
 };
+
+/** All possible values of the fields that are enumerations. For a list, the values of its entries. */
+export const enumerations: ReadonlyMap<string, readonly string[]> = new Map<
+  string,
+  readonly string[]
+>([
+  ['task.kind', ['task', 'service']],
+  ['task.priority', Object.keys(priorities)],
+  ['task.isolation', ['', ...Object.keys(isolationLevels)]],
+  ['user.role', apiRoles],
+  ['node.isolation', Object.keys(isolationLevels)],
+]);
 
 export const variables = { task: taskFields, user: userFields, node: nodeFields };
 export type Variable = keyof typeof variables;

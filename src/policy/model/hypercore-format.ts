@@ -4,6 +4,7 @@
  */
 
 import { toMusterError } from '../../lib/errors.ts';
+import { jsonErrorLine } from '../../lib/json-syntax.ts';
 import { suggestionFor } from '../../lib/suggestions.ts';
 import {
   invalidPolicy,
@@ -149,6 +150,6 @@ function parseJson(source: string): unknown {
     return JSON.parse(source);
   } catch (error) {
     const { details = '' } = toMusterError(error);
-    throw invalidPolicy(null, details.slice(0, 200), 'correct the JSON syntax');
+    throw invalidPolicy(jsonErrorLine(source), details.slice(0, 200), 'correct the JSON syntax');
   }
 }

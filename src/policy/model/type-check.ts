@@ -7,7 +7,7 @@ import type { CelEnv, parse } from '@bufbuild/cel';
 import { mostSimilar, suggestionFor } from '../../lib/suggestions.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { policyLimits } from '../limits.ts';
-import { type Field, type Variable, variables } from './fields.ts';
+import { enumerations, type Field, type Variable, variables } from './fields.ts';
 
 type Expr = ReturnType<typeof parse>['expr'];
 type Part<Case> = Extract<Expr['exprKind'], { case: Case }>['value'];
@@ -24,7 +24,7 @@ export class ExpressionError extends Error {
   }
 }
 
-/** What is known about a value before evaluation. */
+/** The type and the maximum size of a value, which are known before evaluation. */
 interface Shape {
   /** A CEL type name without parameters, such as `int` or `list`. */
   readonly type: string;
@@ -295,6 +295,10 @@ export class TypeChecker {
     this.#spend(expr, a.entries + b.entries + (characters * factor) / charactersPerStep);
     if (name === '_==_' || name === '_!=_') demand(isSameType(a, b, true));
     if (name === '@in') demand(isSameType(a, b.key ?? b.element, true));
+    if (name === '_==_' || name === '_!=_' || name === '@in') {
+      checkEnumeration(args[0], args[1]);
+      checkEnumeration(args[1], args[0]);
+    }
     if (name === 'matches') this.#checkMatches(expr, args.at(-1));
     const type = this.#resultOf(expr, name, target !== undefined, shapes);
     demand(type !== undefined && (name !== '_+_' || type !== 'list' || isSameType(a, b)));
@@ -323,15 +327,35 @@ export class TypeChecker {
   }
 
   #checkMatches(expr: Expr, argument: Expr | undefined): void {
-    const kind = argument?.exprKind;
-    const constant = kind?.case === 'constExpr' ? kind.value.constantKind : undefined;
+    const pattern = stringLiteralOf(argument);
     const problem =
-      constant?.case === 'stringValue'
-        ? this.#checkPattern(constant.value)
-        : 'the pattern is not a literal';
+      pattern === undefined ? 'the pattern is not a literal' : this.#checkPattern(pattern);
     if (problem !== null)
       throw new ExpressionError(expr, problem, 'pass a quoted RE2 pattern to matches()');
   }
+}
+
+/** Rejects a comparison of a field with a string, or a list of strings, that the field can never have. */
+function checkEnumeration(field: Expr | undefined, other: Expr | undefined): void {
+  if (field?.exprKind.case !== 'selectExpr' || other === undefined) return;
+  const variable = field.exprKind.value.operand?.exprKind;
+  if (variable?.case !== 'identExpr') return;
+  const name = `${variable.value.name}.${field.exprKind.value.field}`;
+  const values = enumerations.get(name);
+  if (values === undefined) return;
+  for (const one of other.exprKind.case === 'listExpr' ? other.exprKind.value.elements : [other]) {
+    const text = stringLiteralOf(one);
+    if (text === undefined || values.includes(text)) continue;
+    const problem = `${JSON.stringify(text.slice(0, 64))} is not a value of ${name}`;
+    const all = values.map((value) => JSON.stringify(value)).join(', ');
+    throw new ExpressionError(one, problem, `use one of: ${all}`);
+  }
+}
+
+function stringLiteralOf(expr: Expr | undefined): string | undefined {
+  const constant =
+    expr?.exprKind.case === 'constExpr' ? expr.exprKind.value.constantKind : undefined;
+  return constant?.case === 'stringValue' ? constant.value : undefined;
 }
 
 function mismatch(expr: Expr, operation: string, shapes: readonly Shape[]): ExpressionError {

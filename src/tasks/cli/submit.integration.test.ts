@@ -81,6 +81,7 @@ test('errors name the line and suggest a correction', async () => {
     ['x.yaml', 'a: {command: x, memory: 1g}\nb:\n  command: x\n  memory: lots\n', 4],
     ['x.toml', '[a]\ncommand = "x"\ntimeout = "1h"\n[b]\ncommand = "x"\ntimeout = "long"\n', 6],
     ['x.jsonl', '{"command":["a"],"cpus":1}\n{"command":["a"],"cpus":-1}\n', 2],
+    ['x.json', '{\n"command":["a"]\n"cpus":1}', 3],
     ['x.jsonl', '{"command":["a","b"]}\n{"command":["a",{}]}\n', 2],
     ['x.yaml', 'a:\n  command: x\n  env: {memry: 1}\nb:\n  command: x\n  memry: 2g\n', 6],
   ];

@@ -10,6 +10,7 @@ import { showProgress } from '../../cli/progress.ts';
 import { canPrompt, readFileArgument, readStdin } from '../../cli/prompt.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
+import { jsonErrorLine } from '../../lib/json-syntax.ts';
 import { suggestionFor } from '../../lib/suggestions.ts';
 import { taskLimits } from '../limits.ts';
 import { topologicalOrder } from '../model/scheduler/dependencies.ts';
@@ -179,8 +180,10 @@ async function parse({ path, text }: Source): Promise<readonly unknown[]> {
     const value: unknown = JSON.parse(text);
     return [value];
   } catch (error) {
-    const line = error instanceof TomlError ? `line ${error.line}: ` : '';
-    throw invalid(path, `${line}${toMusterError(error).details ?? toMusterError(error).message}`);
+    const jsonLine = error instanceof SyntaxError ? jsonErrorLine(text) : null;
+    const line = error instanceof TomlError ? error.line : jsonLine;
+    const place = line === null ? '' : `line ${line}: `;
+    throw invalid(path, `${place}${toMusterError(error).details ?? toMusterError(error).message}`);
   }
 }
 
