@@ -87,6 +87,14 @@ test('placement never falls back to a node that a rule excludes or cannot be eva
   assert.equal(cluster.task(waiting).nodeId, 'c');
 });
 
+test('an explanation names the rule that each node violates, and lists it once', () => {
+  const rules = rule('place', 'node.name != "a"', 'one') + rule('place', 'node.name == "a"', 'two');
+  const { summary, nodes } = new Cluster({ a: {}, b: {}, c: {} }, rules).plan();
+  assert.match(summary, /^a: message of one .*; b, c: message of two /);
+  const failed = nodes[0]?.rules.filter(({ pass }) => !pass).map((one) => one.rule);
+  assert.deepEqual(failed, ['policy']);
+});
+
 test('tasks that differ only in a field that a rule reads are placed separately', () => {
   const cluster = new Cluster({ a: {}, b: {} }, rule('place', 'task.name == node.name'));
   const ids = ['none', 'b', 'a', 'b'].map((name) => cluster.submit({ name }));

@@ -41,13 +41,15 @@ const reasonsShownMax = 4;
 
 /** Returns the error for a selector that matches no node, or undefined if it matches one. */
 function noMatchingNode({ nodes }: Explanation, selector: string): MusterError | undefined {
-  const verdicts = nodes.flatMap(({ rules }) => rules.find(({ rule }) => rule === 'node') ?? []);
+  const verdicts = nodes.flatMap(({ node, rules }) =>
+    rules.filter(({ rule }) => rule === 'node').map(({ pass, detail }) => ({ node, pass, detail })),
+  );
   if (verdicts.some(({ pass }) => pass)) return undefined;
   if (/[:=<>]/.test(selector)) {
     return new MusterError('UNSATISFIABLE', `no node matches ${selector}`, {
       details: verdicts
         .slice(0, 3)
-        .map(({ detail }) => detail)
+        .map(({ node, detail }) => `${node}: ${detail}`)
         .join('; '),
       suggestion: `select by ${selectorFieldNames}, or a label; or wait for a matching node: --queue-if-unsatisfiable`,
     });

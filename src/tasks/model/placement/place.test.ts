@@ -328,7 +328,7 @@ test('--on accepts the filter syntax of the console', () => {
   );
   assert.deepEqual(wrong.filter(on), []);
   const [only] = explain([node('a', rig)], demand({ requirements: { node: 'os:arch a' } })).nodes;
-  assert.equal(only?.rules.find(({ pass }) => !pass)?.detail, 'name-a does not match os:arch');
+  assert.equal(only?.rules.find(({ pass }) => !pass)?.detail, 'the node does not match os:arch');
 });
 
 test('a task gets only GPUs that match its --on selector', () => {

@@ -126,8 +126,12 @@ export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation
     const fits = firstFailedRule(node, demand) === null;
     const { policy } = demand;
     const preference = policy?.hasPreference ? policy.preference(node) : Number.NaN;
+    const refusal = policy?.rejection ?? policy?.refusal(node);
+    // A permanent violation fails both rules, but is listed only once.
+    const isRepeated = Boolean(refusal) && refusal === policy?.permanentRefusal(node);
     const shown = (node.hasRegistered === false ? unregisteredNodeRules : rules).filter(
-      ({ name }) => policy !== null || !name.startsWith('policy'),
+      ({ name }) =>
+        policy === null ? !name.startsWith('policy') : !(isRepeated && name === 'policy now'),
     );
     verdicts.push({
       node: node.name,
@@ -197,7 +201,11 @@ export function listed(names: readonly string[]): string {
  * listed together, with the explanation for the first of them.
  */
 export function blockersText(verdicts: readonly NodeVerdict[]): string {
-  const blocked = Map.groupBy(verdicts, (verdict) => blockerOf(verdict)?.rule);
+  const blocked = Map.groupBy(verdicts, (verdict) => {
+    const { rule = '', detail } = blockerOf(verdict) ?? {};
+    // These rules cover several conditions, and each node can fail a different one.
+    return rule === 'node' || rule.startsWith('policy') ? detail : rule;
+  });
   return [...blocked.values()]
     .map(
       (group) =>

@@ -51,7 +51,7 @@ export const rules: readonly Rule[] = [
       const missing = where?.missing(node, node.hasRegistered);
       return missing === undefined
         ? 'the task may run on this node'
-        : `${node.name} does not match ${missing}`;
+        : `the node does not match ${missing}`;
     },
   },
   {

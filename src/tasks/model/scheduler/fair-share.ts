@@ -74,15 +74,19 @@ export class Shares {
     const held = this.#held.get(account) ?? zero();
     if (held.tasks >= (limits.maxRunning ?? Number.POSITIVE_INFINITY))
       return `${limits.name} has reached the limit of ${limits.maxRunning} running tasks`;
-    const quota = exceededQuota(limits, held, demand);
-    return quota && `the running work of ${limits.name} leaves too little of the quota of ${quota}`;
+    const exceeded = exceededQuota(limits, held, demand);
+    return (
+      exceeded &&
+      `the running work of ${limits.name} leaves too little of the quota of ${exceeded.quota}`
+    );
   }
 
   /** Describes the quota that this task exceeds by itself, or returns null. */
   exceededBy(account: string, demandOf: () => Demand): string | null {
     const limits = this.limits.get(account);
-    const quota = limits && exceededQuota(limits, zero(), demandOf());
-    return quota ? `${limits.name} has a quota of ${quota}` : null;
+    const exceeded = limits && exceededQuota(limits, zero(), demandOf());
+    if (!exceeded) return null;
+    return `${limits.name} has a quota of ${exceeded.quota}, but the task reserves ${exceeded.requested}`;
   }
 
   /**
@@ -107,16 +111,23 @@ function exceededQuota(
   limits: AccountLimits,
   held: Amounts,
   { resources, gpus }: Demand,
-): string | null {
+): { readonly quota: string; readonly requested: string } | null {
+  const counted = (unit: string, max: number, requested: number) => ({
+    quota: `${max} ${unit}${max === 1 ? '' : 's'}`,
+    requested: String(requested),
+  });
   const { maxCpus, maxMemoryBytes, maxGpus } = limits;
   // A task that requests none of a resource may start even if the account is above that quota.
   const exceeds = (requested: number, used: number, max: number) =>
     requested > 0 && used + requested > max;
   if (maxCpus != null && exceeds(resources.milliCpus, held.milliCpus, Math.ceil(maxCpus * 1000)))
-    return `${maxCpus} CPUs`;
+    return counted('CPU', maxCpus, resources.milliCpus / 1000);
   if (maxMemoryBytes != null && exceeds(resources.memoryBytes, held.memoryBytes, maxMemoryBytes))
-    return `${formatSize(maxMemoryBytes)} of memory`;
+    return {
+      quota: `${formatSize(maxMemoryBytes)} of memory`,
+      requested: formatSize(resources.memoryBytes),
+    };
   return maxGpus != null && exceeds(gpus?.count ?? 0, held.gpus, maxGpus)
-    ? `${maxGpus} GPUs`
+    ? counted('GPU', maxGpus, gpus?.count ?? 0)
     : null;
 }

@@ -146,7 +146,10 @@ for (const [quota, resources] of [
       /quota of/,
     );
     const large = { command: ['true'], resources: { cpus: 4, memory_bytes: 2 ** 32, gpus: 2 } };
-    assert.match(cluster.dispatcher.exceededQuota(large, owner) ?? '', /^ann has a quota of/);
+    assert.match(
+      cluster.dispatcher.exceededQuota(large, owner) ?? '',
+      /^ann has a quota of (3 CPUs, .* 4|3\b.* of memory, .* 4\b.*GiB|1 GPU, but the task reserves 2)$/,
+    );
     cluster.end(first);
     assert.equal(cluster.state(second), 'assigned');
   });

@@ -36,6 +36,13 @@ test('two nodes that agree complete the task', () => {
   assert.deepEqual(cluster.dispatcher.takeWrongResults(), []);
 });
 
+test('the reason of an agreed failure starts with its exit code', () => {
+  const cluster = clusterOf('a', 'b');
+  const id = cluster.add({ verify: 2 });
+  report(cluster, id, failure, failure);
+  assert.match(cluster.task(id).reason ?? '', /^exit code \d+, verified by /);
+});
+
 for (const [kind, wrong] of Object.entries({ file: producing('2'), failure })) {
   test(`a third node outvotes a wrong ${kind}, and only the wrong node loses reliability`, () => {
     const cluster = clusterOf('a', 'b', 'c');

@@ -49,7 +49,8 @@ export function countVote(
       });
     const dissent = outvoted.length > 0 ? `; outvoted: ${names(outvoted)} (${different})` : '';
     const isExplained = vote.outcome.exit_code !== 0 && vote.outcome.reason !== undefined;
-    const reason = isExplained ? null : `verified by ${names(majority)}${dissent}`;
+    const failure = vote.outcome.exit_code ? `exit code ${vote.outcome.exit_code}, ` : '';
+    const reason = isExplained ? null : `${failure}verified by ${names(majority)}${dissent}`;
     return { verdict: { reason, isVerified: true }, wrongResults };
   }
   task.setVotes(votes);
