@@ -63,7 +63,10 @@ function BarChart({ report: { by, rows } }: { readonly report: UsageReportView }
   const nameOf = ({ name }: Row) =>
     name === null ? 'No task' : by === 'account' ? ownerName(name) : sanitise(name);
   const bars = measures.map(([key, title]) => {
-    const largest = Math.max(...rows.map((row) => row[key] ?? 0)) || 1;
+    // Reserved and used CPU-hours share a scale, so that their bars can be compared.
+    const valueOf = (row: Row) =>
+      key.startsWith('cpu') ? Math.max(row.cpu_hours, row.cpu_used_hours) : (row[key] ?? 0);
+    const largest = Math.max(...rows.map(valueOf)) || 1;
     const cell = ({ [key]: value }: Row) =>
       value === null ? (
         '–'

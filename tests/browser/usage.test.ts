@@ -10,6 +10,8 @@ test('charts usage by account and by day', async () => {
   await page.getByRole('link', { name: 'Usage' }).click();
   const table = page.getByRole('table', { name: 'Usage' });
   await table.locator('meter').first().waitFor();
+  const scaleOf = (at: number) => table.locator('meter').nth(at).getAttribute('max');
+  assert.equal(await scaleOf(0), await scaleOf(1), 'reserved and used CPU-hours share a scale');
   await page.getByLabel('Group by').selectOption('day');
   await table
     .getByText(/^\d{4}-\d\d-\d\d$/)

@@ -52,6 +52,8 @@ describe('what the controller measures', () => {
       await controller.expect('usage'),
       /^ACCOUNT +CPU-HOURS RESERVED.*\nlocal +0\.\d{3}/,
     );
+    const { stdout, stderr } = await controller.muster(['usage', '--node', 'typo']);
+    assert.match(stdout + stderr, /no usage on the node "typo" since .*--by node/);
   });
 
   test('an admin sets and removes quotas', async () => {

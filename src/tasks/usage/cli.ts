@@ -41,5 +41,10 @@ async function showUsage(
     gpu_hours: amount('GPU-hours'),
     energy_kwh: amount('kWh'),
   });
-  await cli.showList(view, report.rows, `no usage since ${report.since}`);
+  const filters = [
+    account && ` by the account "${account}"`,
+    node && ` on the node "${node}"`,
+  ].join('');
+  const hint = filters && '; to list the names, run muster usage or muster usage --by node';
+  await cli.showList(view, report.rows, `no usage${filters} since ${report.since}${hint}`);
 }
