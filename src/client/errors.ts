@@ -161,6 +161,10 @@ export function fileError(error: unknown, local: string | Buffer): MusterError {
     const details = String(local);
     return new MusterError('INVALID_ARGUMENT', 'too many levels of symbolic links', { details });
   }
+  if (code === 'EISDIR' || code === 'ENOTDIR') {
+    const details = `${local} ${code === 'EISDIR' ? 'is a directory' : 'has a parent that is not a directory'}`;
+    return new MusterError('INVALID_ARGUMENT', 'the path is not a file', { details });
+  }
   // Opening a socket fails with ENXIO.
   return code === 'ENXIO' ? notAFileError(local) : toMusterError(error);
 }

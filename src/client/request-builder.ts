@@ -1,5 +1,6 @@
 /** Builds an HTTP request from an API route and its input. */
 import type { InputOf, Route } from '../api.ts';
+import { MusterError } from '../lib/errors.ts';
 
 /** Allows optional properties to be set explicitly to undefined. */
 export type AllowUndefined<Input> = {
@@ -39,6 +40,12 @@ export function buildApiRequest(route: Route, input: object = {}): BuiltApiReque
   const path = pattern.replace(/:(\w+)/g, (_, name: string) => {
     const value = textOf(remaining.get(name));
     remaining.delete(name);
+    // URL parsers remove dot segments, even encoded ones, so the request would reach another endpoint.
+    if (value === '.' || value === '..') {
+      throw new MusterError('INVALID_ARGUMENT', `"${value}" is not a valid name or ID`, {
+        suggestion: 'pass the name or ID of an item, not a directory',
+      });
+    }
     return encodeURIComponent(value);
   });
   const fullPath = `/api/v1${path}`;

@@ -93,6 +93,33 @@ describe('receipts', () => {
     );
   });
 
+  test('a wrong path is reported as an invalid argument', async () => {
+    for (const [args, expected] of [
+      [['export', 'train', '--into', 'data'], /directory/],
+      [['show', './receipt'], /is a directory/],
+      [['show', '.'], /"." is not a valid name or ID/],
+      [['verify', 'missing'], /export the receipt first/],
+    ] as const) {
+      const { exitCode, stderr } = await muster('receipt', ...args);
+      assert.match(stderr, expected);
+      assert.equal(exitCode, 2, stderr);
+    }
+  });
+
+  test('an output of a failed task is not reported as a forgotten input', async () => {
+    const failing = [
+      '--no-stdin',
+      '--output',
+      'part.txt',
+      '--',
+      'sh',
+      '-c',
+      'date > part.txt; exit 3',
+    ];
+    const { exitCode, stderr } = await muster('run', ...failing);
+    assert.deepEqual([exitCode, stderr], [3, '']);
+  });
+
   test('an empty file does not pass for an empty standard output', async () => {
     await expect('run', '--name', 'quiet', '--receipt', '--no-stdin', '--', 'true');
     await expect('receipt', 'export', 'quiet', '--into', 'quiet-receipt');
@@ -129,6 +156,8 @@ describe('receipts', () => {
     const second = await sweep('new', 'a', 'b');
     assert.deepEqual(second.slice(1), first);
     assert.match(second[0] ?? '', /^new \w+$/);
+    const third = await expect('map', '--reuse', 'echo {} $MUSTER_TASK', ':::', 'a', 'b', 'c');
+    assert.match(third.stderr, /reused 2 of 3 results/);
 
     await writeFile(join(cwd, 'jobs.json'), JSON.stringify([{ command: ['date', '+%N'] }]));
     const submit = async () => {
@@ -147,6 +176,19 @@ describe('receipts', () => {
     assert.equal(exitCode, 1);
     await expect('run', '--name', 'plain', '--on=-faulty', '--no-stdin', '--', 'echo', 'same');
     assert.match((await expect('rerun', 'plain', '--compare')).stdout, /are identical/);
+  });
+
+  test('Ctrl-C cancels the task that rerun has started', async () => {
+    const script = 'test "$MUSTER_NODE" = honest || { echo started; exec sleep 600; }';
+    await expect('run', '--name', 'slow', '--on', 'honest', '--no-stdin', '--', 'sh', '-c', script);
+    const rerun = controller.start(['rerun', 'slow', '--compare']);
+    await until('the new task runs', async () =>
+      (await muster('logs', 'slow')).stdout.includes('started'),
+    );
+    rerun.signal('SIGINT');
+    const { exitCode, stderr } = await rerun.ended;
+    assert.match(stderr, /cancelled/);
+    assert.equal(exitCode, 130);
   });
 
   test('a node with wrong results is outvoted, loses reliability and raises an alert', async () => {

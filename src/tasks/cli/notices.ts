@@ -38,17 +38,17 @@ const wordsMax = 100;
 
 /**
  * Returns the local files that the command mentions but that were not uploaded, a common mistake.
- * @param sent Paths of the uploaded files in the work directory.
+ * @param known Paths of the task's inputs and outputs in the work directory.
  */
 export function forgottenFiles(
   command: readonly string[],
-  sent: readonly string[],
+  known: readonly string[],
   isFile: (path: string) => boolean,
 ): readonly string[] {
   const words = command.flatMap((word) => word.split(/[\s;&|<>()'"=]+/)).slice(0, wordsMax);
   const paths = words.map((word) => posix.normalize(word));
   const isForgotten = (path: string) =>
-    /\w[./]\w/.test(path) && !/^(\/|\.\.\/)/.test(path) && !sent.includes(path) && isFile(path);
+    /\w[./]\w/.test(path) && !/^(\/|\.\.\/)/.test(path) && !known.includes(path) && isFile(path);
   return [...new Set(paths.filter(isForgotten))];
 }
 

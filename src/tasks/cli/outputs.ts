@@ -38,14 +38,14 @@ export function selectOutputs(
 }
 
 /** Creates the directory if needed. Rejects with INVALID_ARGUMENT if it is not writable. */
-export async function prepareDirectory(directory: string): Promise<void> {
+export async function prepareDirectory(directory: string, flag = '--output-dir'): Promise<void> {
   try {
     await makeDirectory(directory);
     await access(directory, constants.W_OK | constants.X_OK);
   } catch (error) {
     throw new MusterError('INVALID_ARGUMENT', 'cannot write to the output directory', {
       details: error instanceof Error ? error.message : directory,
-      suggestion: 'choose another with --output-dir DIRECTORY',
+      suggestion: `choose another with ${flag} DIRECTORY`,
       cause: error,
     });
   }

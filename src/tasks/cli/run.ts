@@ -104,8 +104,9 @@ export async function run(
   if (hint) await cli.note(hint);
   // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.
   else if (end.state === 'failed' && end.exit_code && cli.remoteCaller === null) {
-    const sent = spec.inputs?.map(({ path }) => path) ?? [];
-    const [file] = forgottenFiles(command, sent, isFile);
+    // The outputs have just been downloaded, so they are local files too.
+    const known = [...(spec.inputs ?? []), ...end.outputs].map(({ path }) => path);
+    const [file] = forgottenFiles(command, known, isFile);
     if (file) await cli.note(`muster: ${file} was not uploaded; add --input ${file}`);
   }
   return following.interrupted && !end.exit_code && !end.signal

@@ -42,6 +42,8 @@ export interface FollowArrayOptions {
   readonly isSilent?: boolean;
   /** Read only the results that exist now, without waiting. */
   readonly isOnce?: boolean;
+  /** Called for each task that has ended. */
+  readonly onResult?: (task: TaskView) => void;
 }
 
 /**
@@ -83,6 +85,7 @@ export async function readGroup(
         await bar.count.end();
         if (!isSilent) await printResult(cli, client, result, group.outputs_keyed_by === 'node');
         if (files) await fetchFilesOf(cli, client, result.task, group.outputs_keyed_by, files);
+        options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
         const notice = result.task.state === 'failed' ? endNotice(result.task) : undefined;
         if (notice !== undefined && noticesLeft-- > 0) await cli.note(notice);
@@ -106,7 +109,7 @@ export async function followGroup(
   cli: Cli,
   client: MusterClient,
   { id }: Pick<GroupView, 'id'>,
-  options: FollowArrayOptions,
+  options: Omit<FollowArrayOptions, 'onResult'>,
 ): Promise<number> {
   const detached = new AbortController();
   let interrupted: NodeJS.Signals | undefined;
@@ -120,8 +123,12 @@ export async function followGroup(
     interrupted = signal;
     void cancel();
   });
+  let reusedCount = 0;
+  const onResult = (task: TaskView) => {
+    if (task.reused_from !== undefined) reusedCount += 1;
+  };
   try {
-    const reading = readGroup(cli, client, id, options, detached.signal);
+    const reading = readGroup(cli, client, id, { ...options, onResult }, detached.signal);
     const group = await Promise.race([reading, detaching.promise]);
     if (group === 'left') {
       reading.catch(() => {});
@@ -129,6 +136,7 @@ export async function followGroup(
       await cli.note(`muster: ${what}; follow it with: ${commandName()} tasks logs ${id} --follow`);
       return signalExitCode('SIGINT');
     }
+    if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${group.count} results`);
     await printSummary(cli, group);
     if (interrupted !== undefined) return signalExitCode(interrupted);
     return group.state === 'completed' ? 0 : 1;

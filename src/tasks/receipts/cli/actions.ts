@@ -1,14 +1,16 @@
 /** Handlers for `muster receipt show`, `muster receipt export` and `muster rerun`. */
-import { mkdir, writeFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
+import { onInterrupt } from '../../../cli/environment.ts';
 import { viewOf } from '../../../cli/render/column.ts';
 import { fileError } from '../../../client/errors.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { waitFor } from '../../cli/actions.ts';
-import { endNotice, printStatus, taskExitCode } from '../../cli/notices.ts';
+import { endNotice, printStatus, signalExitCode, taskExitCode } from '../../cli/notices.ts';
+import { prepareDirectory } from '../../cli/outputs.ts';
 import { isFile } from '../../cli/prepare-spec.ts';
 import { taskEndView } from '../../cli/views.ts';
 import type { ComparisonView, ReceiptView } from '../api.ts';
@@ -100,8 +102,8 @@ export async function exportReceipt(
     signature: Buffer.from(envelope.signatures[0]?.sig ?? '', 'base64'),
   };
   const names: Readonly<Record<string, string>> = exportedNames;
+  await prepareDirectory(directory, '--into');
   try {
-    await mkdir(directory, { recursive: true });
     for (const [kind, content] of Object.entries(contents))
       await writeFile(join(directory, names[kind] ?? kind), content);
   } catch (error) {
@@ -109,6 +111,22 @@ export async function exportReceipt(
   }
   if (cli.format === 'json') await cli.writeJson({ task_id: taskId, directory });
   else await cli.out.write(`${directory}\n`);
+}
+
+/** Waits until a task has ended. The first Ctrl-C cancels the task, and the second exits at once. */
+async function waitOrCancel(cli: Cli, id: string) {
+  const client = await cli.client();
+  let signal: NodeJS.Signals | undefined;
+  const release = onInterrupt(cli.remoteCaller, (received) => {
+    signal = received;
+    release();
+    printStatus(cli, `muster: cancelling ${id}; press Ctrl-C again to exit without waiting`);
+    // If the request fails, the task continues, and so does the wait.
+    client.request('POST /tasks/:id/cancel', { id }).catch(() => {});
+  });
+  printStatus(cli, `muster: waiting for task ${id}`);
+  const task = await waitFor(client, id, Number.POSITIVE_INFINITY).finally(release);
+  return { task, signal };
 }
 
 export async function rerun(
@@ -119,10 +137,10 @@ export async function rerun(
   // Resolve a name now, because the new task gets the same name.
   const original = await cli.request('GET /tasks/:id', { id });
   const submitted = await cli.request('POST /tasks/:id/rerun', { id: original.id });
-  printStatus(cli, `muster: waiting for task ${submitted.id}`);
-  const task = await waitFor(await cli.client(), submitted.id, Number.POSITIVE_INFINITY);
+  const { task, signal } = await waitOrCancel(cli, submitted.id);
   const notice = endNotice(task);
   if (notice) await cli.note(notice);
+  if (signal !== undefined) return signalExitCode(signal);
   if (!compare) {
     await cli.showList(taskEndView, [task], '');
     return taskExitCode(task);

@@ -35,6 +35,12 @@ export async function verifyReceipt(
   options: { readonly key?: string },
 ): Promise<number> {
   const envelopePath = isFile(receipt) ? receipt : join(receipt, exportedNames.envelope);
+  if (!isFile(envelopePath)) {
+    throw new MusterError('INVALID_ARGUMENT', 'no exported receipt was found', {
+      details: `${receipt} is neither a file nor a directory that contains ${exportedNames.envelope}`,
+      suggestion: 'export the receipt first: muster receipt export TASK --into DIRECTORY',
+    });
+  }
   const { payload, signatures, claims } = await readEnvelope(envelopePath);
   const key = await readKey(options.key ?? join(dirname(envelopePath), exportedNames.publicKey));
   const rawKey = Buffer.from(key.export({ format: 'jwk' }).x ?? '', 'base64url');
@@ -102,7 +108,7 @@ async function readEnvelope(path: string) {
     const parsed = JSON.parse(text) as Envelope & { readonly dsseEnvelope?: Envelope };
     const envelope = parsed.dsseEnvelope ?? parsed;
     const payload = Buffer.from(envelope.payload, 'base64');
-    // As above.
+    // A payload of another shape also causes a TypeError.
     const statement = JSON.parse(String(payload)) as Statement;
     const types = [envelope.payloadType, statement['_type'], statement.predicateType];
     if (types.join() !== [payloadType, statementType, predicateType].join()) throw new TypeError();
@@ -135,7 +141,7 @@ async function readKey(path: string): Promise<KeyObject> {
     const key = createPublicKey(pem);
     if (key.asymmetricKeyType === 'ed25519') return key;
   } catch {
-    // Report a file that is no key like a key of another type.
+    // A file without a key gets the same error as a key of another type.
   }
   throw new MusterError('INVALID_ARGUMENT', 'the file is not an Ed25519 public key in PEM format', {
     details: path,

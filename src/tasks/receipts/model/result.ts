@@ -16,7 +16,7 @@ function partsOf({ exit_code, outputs = [], stdout, receipt }: AttemptOutcome) {
   ]);
 }
 
-/** What a client acts on when it saves a file. The other permission bits depend on the node's umask. */
+/** The file properties that a client restores. The other permission bits depend on the node's umask. */
 function fileText({ sha256, size_bytes, packed_files, mode = 0 }: OutputFile): string {
   return `${sha256} ${size_bytes} ${packed_files} ${mode & 0o100}`;
 }
@@ -44,7 +44,7 @@ export function differences(first: AttemptOutcome, second: AttemptOutcome): read
     }));
 }
 
-/** What one node has reported. */
+/** The result that one node has reported. */
 export interface Vote {
   readonly nodeId: string;
   /** Null if the attempt ended without a result, such as after a timeout. All such votes agree. */

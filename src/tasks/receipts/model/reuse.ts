@@ -42,7 +42,7 @@ const ignored: ReadonlySet<string> = new Set<keyof TaskSpec>([
   ...(['on_disconnect', 'replace_after_ms', 'queue_if_unsatisfiable', 'receipt', 'reuse'] as const),
 ]);
 
-/** Returns a text that is equal for two tasks exactly if one may reuse the result of the other. */
+/** Returns a cache key. A task may reuse the result of another task only if their keys are equal. */
 export function reuseIdentity(account: string, spec: TaskSpec): string {
   const compared = Object.entries(spec).filter(([field]) => !ignored.has(field));
   const inputs = spec.inputs?.toSorted((a, b) => (a.path < b.path ? -1 : 1));
