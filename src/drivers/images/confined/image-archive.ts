@@ -85,7 +85,9 @@ class ImageArchive {
       return { config: manifest.Config, layers: manifest.Layers };
     }
     if (!this.#entries.has('index.json')) {
-      throw new Error('not an image archive: it has neither manifest.json nor index.json');
+      throw new Error(
+        'not an image archive: it has neither manifest.json nor index.json; create one with docker save, after docker import if the file is a root file system',
+      );
     }
     const read = (digest: string) => this.text(blobName(digest));
     const { config, layers } = await findManifest(
