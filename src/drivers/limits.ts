@@ -15,6 +15,8 @@ export const driverLimits = {
   microvmKernelBytes: 128 << 20,
   /** Memory that is reserved for QEMU, in addition to the memory of its microVM. */
   microvmProcessBytes: 128 << 20,
+  /** Without cgroups, memory that QEMU may allocate in addition. It is mostly for stacks that stay unused. */
+  microvmUnusedBytes: 2 * 2 ** 30,
   /** Virtual CPUs of one microVM. A task that requests more is rejected. */
   microvmCpusMax: 64,
   /** Time for a microVM to boot. Its task then fails. */

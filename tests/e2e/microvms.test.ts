@@ -69,6 +69,11 @@ describe('microVMs', { skip }, () => {
   });
 
   test('a task has its own kernel, and its files, streams, secrets and exit code', async () => {
+    // The task would wait too, but three boots in a row can exceed one timeout on a busy machine.
+    await until('the test boot has ended', async () => {
+      const [view] = await node.json<NodeView[]>('nodes', 'list');
+      return view?.microvm !== 'testing';
+    });
     writeFileSync(join(directory, 'in.txt'), 'input\n');
     await node.muster(['secrets', 'set', 'TOKEN'], { stdin: "it's secret" });
     const stdin = randomBytes(300_000);

@@ -240,8 +240,9 @@ serve() {
   [ "$ports" ] && interval=1
   while :; do
     request=
-    read -r -t $interval request slot arguments <&3
-    case $request in
+# A timeout discards what `read` has consumed, so it applies only to the first byte of a request.
+    read -r -t $interval -n 1 initial <&3 && read -r request slot arguments <&3
+    case $initial$request in
     signal) send_signal "$slot" ;;
     open) spawn session "$slot" $arguments ;;
     resize) device_of "$slot" && stty -F "$device" rows "${arguments% *}" cols "${arguments#* }" ;;

@@ -24,6 +24,8 @@ export interface Guest {
 
 /** One is for health checks. Each takes 4 MiB of the guest's memory. */
 const terminalCount = 4;
+/** Nested virtualisation would expose the most complex part of the node's KVM to the guest. */
+const kvmCpu = 'host,vmx=off,svm=off';
 /** The extensions are those of x86-64-v2, which many images need, and a source of entropy. */
 const emulatedCpu = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand';
 const emulatedKernelOptions = [
@@ -101,7 +103,7 @@ function qemuArguments({ launch, busybox, usesKvm, memoryBytes }: Guest): string
   ];
   return [
     ...['-machine', 'microvm,rtc=on', '-nodefaults', '-no-user-config', '-no-reboot'],
-    ...['-accel', usesKvm ? 'kvm' : 'tcg,tb-size=32', '-cpu', usesKvm ? 'host' : emulatedCpu],
+    ...['-accel', usesKvm ? 'kvm' : 'tcg,tb-size=32', '-cpu', usesKvm ? kvmCpu : emulatedCpu],
     ...['-smp', String(cpus), '-m', `${guestMemoryBytes(memoryBytes) / 2 ** 20}M`],
     // QEMU starts a relay process for each connection to a linked service.
     ...['-sandbox', `on,obsolete=deny${launch.links ? '' : ',elevateprivileges=deny,spawn=deny'}`],

@@ -9,6 +9,7 @@ mkdir /tmp/vm && cd /tmp/vm || exit
 for slot in 0 1 2 3; do fifos="$fifos terminal-$slot.in terminal-$slot.out"; done
 mkfifo $fifos terminal-console.in monitor.in control.out control.in || exit
 : >terminal-console.out
+: >qemu-status
 ln -s /dev/null monitor.out
 exec 4>&1 5>&2 6<&0 7<>control.in 8<>control.out 9<>monitor.in 2>>qemu.log
 
@@ -28,7 +29,8 @@ for signal in 1 2 10 12 15; do trap "forward $signal" $signal; done
 
 {
   "$qemu" "$@" -append "$kernel_options" <&6 >/dev/null 6<&- 7<&- 8<&- 9<&-
-  printf '\nstopped %s\n' $? >&8
+  echo $? >qemu-status
+  printf '\nstopped\n' >&8
 } &
 exec </dev/null 6<&-
 
@@ -65,7 +67,8 @@ close_sessions() {
 silent_seconds=0
 while :; do
   close_sessions
-  if ! read -r -t 1 message first second third <&8; then
+# A timeout discards what `read` has consumed, so it applies only to the first byte of a message.
+  if ! IFS= read -r -t 1 -n 1 initial <&8; then
     silent_seconds=$((silent_seconds + 1))
     if [ "$is_started" ] && [ $silent_seconds -ge "$hang_seconds" ]; then
       fail "the microVM hung: it did not respond for $hang_seconds s"
@@ -73,8 +76,9 @@ while :; do
     [ $silent_seconds -lt "$boot_seconds" ] || fail "the microVM did not boot within $boot_seconds s"
     continue
   fi
+  [ "$initial" ] && read -r -n 400 message first second third <&8 || continue
   silent_seconds=0
-  case $message in
+  case $initial$message in
   started) is_started=1 ;;
   unstarted) start_problem="$first $second $third" ;;
   session)
@@ -96,8 +100,10 @@ while :; do
     echo quit >&9
     ;;
   stopped)
+# The guest can send this message too.
+    read -r qemu_status <qemu-status || continue
     [ "$status" ] && exit "$status"
-    explain_stop "$first"
+    explain_stop "$qemu_status"
     ;;
   esac
 done

@@ -119,11 +119,13 @@ export async function prepareMicrovm(
 
 /** The controller rejects these launches earlier, with a better message. */
 function assertSupported(launch: Launch): void {
-  const { container = {}, privileged, project, devices = [] } = launch;
+  const { container = {}, privileged, project, network, devices = [] } = launch;
   const unsupported = [
     ...Object.keys(container).filter((name) => !microvmContainerSettings.includes(name)),
     ...(privileged ? ['privileges'] : []),
     ...(project ? ['a project network'] : []),
+    // QEMU forwards the guest's connections to 10.0.2.2 to loopback, and listens on the task's ports.
+    ...(network === 'host' ? ['the host network'] : []),
     ...devices,
   ];
   if (unsupported.length > 0)

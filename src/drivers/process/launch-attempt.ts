@@ -154,15 +154,17 @@ export async function prepareAttempt(
 }
 
 /**
- * Returns the limits for QEMU. The guest enforces the task's own. An rlimit would count address space that
- * QEMU never uses, so without a cgroup only the size of the guest limits its memory.
+ * Returns the limits for QEMU. The guest enforces the task's own. A guest can make QEMU allocate memory,
+ * for example with 9p handles, so QEMU always needs a limit. Unlike a cgroup, an rlimit also counts
+ * memory that is mapped but never used.
  */
-function withQemuLimits(
+export function withQemuLimits(
   { memoryBytes, pids: _pids, ...launch }: Launch,
   hasCgroups: boolean,
 ): Launch {
   const taskBytes = memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
-  return hasCgroups ? { ...launch, memoryBytes: withMicrovmOverhead(taskBytes) } : launch;
+  const unusedBytes = hasCgroups ? 0 : driverLimits.microvmUnusedBytes;
+  return { ...launch, memoryBytes: withMicrovmOverhead(taskBytes) + unusedBytes };
 }
 
 /** Prepares the image and the mounts of an attempt that is not an OCI container. */

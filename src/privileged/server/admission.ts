@@ -9,6 +9,7 @@
 import { join } from 'node:path';
 import { closedByClock } from '../../cluster/lending/model/lending-gate.ts';
 import type { LendingRules } from '../../cluster/lending/model/rules.ts';
+import { driverLimits } from '../../drivers/limits.ts';
 import { microvmLevel, withMicrovmOverhead } from '../../drivers/microvm/model/microvm.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -41,10 +42,12 @@ export class Admission {
     if (cpusMax === null && bytesMax === null) return launch;
     // These are the smallest reservations that the scheduler makes for an attempt without limits.
     const { cpus = 0, memoryBytes = defaultMemoryBytes } = launch;
+    // A guest always has a size. With the cap as its size, its kernel and QEMU would exceed the cap.
     const isMicrovm = launch.isolationLevel === microvmLevel;
+    const guestBytes = launch.memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
     const wanted = {
       milliCpus: Math.ceil(cpus * 1000),
-      memoryBytes: isMicrovm ? withMicrovmOverhead(memoryBytes) : memoryBytes,
+      memoryBytes: isMicrovm ? withMicrovmOverhead(guestBytes) : memoryBytes,
     };
     const reserved = await this.#reserved;
     const name = nameOf(launch.key);
@@ -64,7 +67,10 @@ export class Admission {
     // A container engine treats a limit of 0 as no limit.
     const hasCpuLimit = cpus > 0 || cpusMax === null || cpusMax >= usableCpus();
     const hasMemoryLimit =
-      Boolean(launch.memoryBytes) || bytesMax === null || bytesMax >= usableMemoryBytes();
+      isMicrovm ||
+      Boolean(launch.memoryBytes) ||
+      bytesMax === null ||
+      bytesMax >= usableMemoryBytes();
     return {
       ...launch,
       ...(!hasCpuLimit && { cpus: cpusMax }),
