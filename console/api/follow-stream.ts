@@ -1,5 +1,5 @@
 /** Subscribes to server-sent event streams, such as task logs, and reconnects after failures. */
-import type { LogEventView, StateEventView } from '../../src/client/client.ts';
+import type { FailureEventView, LogEventView, StateEventView } from '../../src/client/client.ts';
 import { type ApiError, probeStreamError, toApiError } from './api.ts';
 
 const retryMs = 2000;
@@ -75,7 +75,7 @@ interface LogFollower {
   /** Called when the connection is established or restored. */
   onConnected(): void;
   /** Called when the log cannot be read. There will be no retry. */
-  onFailed(): void;
+  onFailed(problem?: string): void;
 }
 
 /** Only this many bytes at the end of a log are streamed. The full log can be downloaded. */
@@ -121,6 +121,11 @@ function listen(source: EventSource, follower: LogFollower): void {
   source.addEventListener('end', () => {
     source.close();
     follower.onEnd();
+  });
+  source.addEventListener('failure', ({ data }) => {
+    source.close();
+    // Event payloads follow the API schema.
+    follower.onFailed((JSON.parse(String(data)) as FailureEventView).message);
   });
 }
 

@@ -23,7 +23,7 @@ export function TaskLog({
   /** Null follows the current attempt and any later ones. */
   readonly attempt: string | null;
 }) {
-  const { log, version, progress } = useTaskLog(taskId, attempt);
+  const { log, version, progress, problem } = useTaskLog(taskId, attempt);
   const search = useSignal('');
   const isWrapped = useSignal(readPreference('log.wrap') === 'yes');
   // Reading `version` subscribes this component to new output.
@@ -64,6 +64,7 @@ export function TaskLog({
         ))}
         <span class="muted" role="status">
           {progressTexts[progress.value]}
+          {progress.value === 'failed' && problem.value !== undefined && `: ${problem.value}`}
         </span>
       </LogView>
     </section>
@@ -80,10 +81,13 @@ function useTaskLog(
   readonly log: LogLines;
   readonly version: Signal<number>;
   readonly progress: Signal<LogProgress>;
+  /** Why loading failed, if the controller has reported it. */
+  readonly problem: Signal<string | undefined>;
 } {
   const transcript = useRef(new Transcript());
   const version = useSignal(0);
   const progress = useSignal<LogProgress>('connecting');
+  const problem = useSignal<string | undefined>(undefined);
   useEffect(() => {
     let frame = 0;
     // Render at most once per animation frame, however fast the output arrives.
@@ -116,7 +120,8 @@ function useTaskLog(
       onConnected: () => {
         progress.value = 'live';
       },
-      onFailed: () => {
+      onFailed: (message) => {
+        problem.value = message;
         progress.value = 'failed';
       },
     });
@@ -125,5 +130,5 @@ function useTaskLog(
       cancelAnimationFrame(frame);
     };
   }, [taskId, attemptNumber]);
-  return { log: transcript.current.lines, version, progress };
+  return { log: transcript.current.lines, version, progress, problem };
 }

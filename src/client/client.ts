@@ -68,7 +68,12 @@ export type { AccessLogEntryView, ServiceView } from '../services/api.ts';
 export type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
 export type { SecretView } from '../services/secrets/api.ts';
 export type { VolumeView } from '../services/volumes/api.ts';
-export type { LogEventView, OutputStreamName, StateEventView } from '../tasks/api/logs.ts';
+export type {
+  FailureEventView,
+  LogEventView,
+  OutputStreamName,
+  StateEventView,
+} from '../tasks/api/logs.ts';
 export type {
   AttemptView,
   ExplanationView,

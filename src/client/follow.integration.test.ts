@@ -66,6 +66,15 @@ test('output, state and end events are decoded and delivered in order', async (t
   );
 });
 
+test('a failure event ends the stream with its error, without a reconnection', async (t) => {
+  const following = follow(t, (connection, response) => {
+    if (connection > 1) sendEvent(response, 'end', end);
+    sendEvent(response, 'failure', { error_code: 'DATA_LOSS', message: 'altered', details: 'why' });
+    response.end();
+  });
+  await assert.rejects(following, { code: 'DATA_LOSS', message: 'altered', details: 'why' });
+});
+
 test('each byte is delivered exactly once, wherever connections break', async (t) => {
   const text = Array.from({ length: 300 }, (_, index) => `${index},`).join('');
   const cuts = fc.array(fc.integer({ min: 0, max: text.length }), { minLength: 1, maxLength: 2 });

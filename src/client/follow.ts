@@ -1,6 +1,12 @@
 /** Follows task output and node logs over server-sent events, resuming after a reconnect. */
+import { MusterError } from '../lib/errors.ts';
 import type { LogLineView } from '../lib/log-line.ts';
-import type { LogEventView, OutputStreamName, StateEventView } from '../tasks/api/logs.ts';
+import type {
+  FailureEventView,
+  LogEventView,
+  OutputStreamName,
+  StateEventView,
+} from '../tasks/api/logs.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
 import { type SseEvent } from './sse.ts';
@@ -55,6 +61,11 @@ function decode({ event, data }: SseEvent): FollowedEvent | undefined {
     case 'end':
       // The API schema defines this payload.
       return { type: 'end', task: JSON.parse(data) as TaskView };
+    case 'failure': {
+      // The API schema defines this payload.
+      const { error_code: code, message, ...extras } = JSON.parse(data) as FailureEventView;
+      throw new MusterError(code, message, extras);
+    }
     default:
       return undefined;
   }

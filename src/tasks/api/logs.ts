@@ -1,4 +1,5 @@
 /** API types for streamed task output. */
+import type { ErrorCode } from '../../lib/errors.ts';
 import type { TaskView } from './tasks.ts';
 
 export type OutputStreamName = 'stdout' | 'stderr';
@@ -13,6 +14,14 @@ export interface LogEventView {
   readonly text?: string;
   /** The chunk, if it is not valid UTF-8. */
   readonly base64?: string;
+}
+
+/** Replaces the `end` event if the rest of the output cannot be sent. The client must not reconnect. */
+export interface FailureEventView {
+  readonly error_code: ErrorCode;
+  readonly message: string;
+  readonly details?: string | undefined;
+  readonly suggestion?: string | undefined;
 }
 
 export type StateEventView = Pick<TaskView, 'state' | 'attempt' | 'node' | 'reason'>;

@@ -65,7 +65,12 @@ export const AttemptOutcome = Type.Object({
 });
 export type AttemptOutcome = Static<typeof AttemptOutcome> & {
   /** The attempt whose result a task with `reuse` has taken over. Only the controller sets this. */
-  reused_from?: { readonly task_id: string; readonly attempt: number };
+  reused_from?: {
+    readonly task_id: string;
+    readonly attempt: number;
+    /** The digest in that attempt's receipt. */
+    readonly stdout_sha256?: string;
+  };
 };
 
 /** The files that a node retains from an ended attempt. The response to `retained_list_request`. */

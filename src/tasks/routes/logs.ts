@@ -19,14 +19,15 @@ import {
   SseStream,
   writeWithBackpressure,
 } from '../../platform/http/streams.ts';
-import { type LogEventView, type StateEventView } from '../api/logs.ts';
+import { type FailureEventView, type LogEventView, type StateEventView } from '../api/logs.ts';
 import type { TaskView } from '../api/tasks.ts';
-import type {
-  LogEvent,
-  LogPosition,
-  LogReadOptions,
-  OutputEvent,
-  OutputStream,
+import {
+  isFinalLogError,
+  type LogEvent,
+  type LogPosition,
+  type LogReadOptions,
+  type OutputEvent,
+  type OutputStream,
 } from '../controller/logs/log-reader.ts';
 import type { LogOperations } from '../controller/logs/logs.ts';
 import { taskLimits } from '../limits.ts';
@@ -59,7 +60,7 @@ export function logRoutes(app: App, logs: LogOperations, stopping: AbortSignal):
           'tasks',
           'Read or follow the output of a task',
           'viewer',
-          'With `Accept: text/event-stream`, returns `log`, `state` and `end` events. ' +
+          'With `Accept: text/event-stream`, returns `log`, `state` and `end` events, or `failure` instead of `end`. ' +
             'Otherwise returns the raw bytes of one stream.',
         ),
         params: IdParams,
@@ -114,8 +115,10 @@ async function sendEvents(
     await events.end(view);
   } catch (error) {
     if (!sse.isStarted) throw error;
+    // Sending fails if the client has disconnected.
+    if (isFinalLogError(error)) await events.fail(error).catch(() => undefined);
   }
-  // If no `end` event was sent, the client knows that there is more output and reconnects.
+  // If no `end` or `failure` event was sent, the client knows that there is more output and reconnects.
   sse.end();
 }
 
@@ -210,7 +213,7 @@ function missingBytes(): MusterError {
   });
 }
 
-/** Converts log events into the API's server-sent events: `log`, `state` and `end`. */
+/** Converts log events into the API's server-sent events: `log`, `state`, `end` and `failure`. */
 class LogStream {
   readonly #sse: SseStream;
   readonly #stateView: (task: TaskRecord) => StateEventView;
@@ -237,6 +240,11 @@ class LogStream {
   async end(task: TaskView): Promise<void> {
     await this.#flush();
     await this.#sse.send('end', task);
+  }
+
+  async fail({ code, message, details, suggestion }: MusterError): Promise<void> {
+    const view: FailureEventView = { error_code: code, message, details, suggestion };
+    await this.#sse.send('failure', view);
   }
 
   async #output({ attempt, stream, offsetBytes, bytes }: OutputEvent): Promise<void> {

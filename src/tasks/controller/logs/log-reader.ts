@@ -7,6 +7,12 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { OutputTail } from '../../model/outcome.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import { isTerminal } from '../../model/states.ts';
+import {
+  type AgreedOutput,
+  agreedOutputOf,
+  incompleteError,
+  readAgreedOutput,
+} from './agreed-output.ts';
 import type { NodeStreams } from './node-streams.ts';
 import type { KnownOutcome, TaskWatch } from './task-watch.ts';
 
@@ -185,6 +191,8 @@ class AttemptOutput {
   readonly #stream: OutputStream;
   /** The offset of the next byte to send. */
   #offset: number;
+  /** Whether only the end was requested, and none of it has been sent yet. */
+  #mayStartLater = false;
 
   constructor(deps: AttemptOutputDeps, attempt: number, stream: OutputStream, offset: number) {
     this.#deps = deps;
@@ -203,6 +211,7 @@ class AttemptOutput {
       () => undefined,
       (error: unknown) => ({ error }),
     );
+    if (isFinalLogError(failure?.error)) throw failure.error;
     // The attempt may have ended during the request, and the node may then have deleted its output.
     // Read the attempt's stored result again, because it contains the end of the output.
     const tail = tailOf(await this.#end(), this.#stream);
@@ -220,7 +229,10 @@ class AttemptOutput {
       const tail = tailOf(end, this.#stream);
       if (end !== undefined && tail === undefined) return;
       if (tail !== undefined && reaches(tail, this.#offset)) return await this.#sendTail(tail);
-      const status = await this.#sendFromNode(end === undefined).catch(() => 'broken');
+      const status = await this.#sendFromNode(end === undefined).catch((error: unknown) => {
+        if (isFinalLogError(error)) throw error;
+        return 'broken';
+      });
       if (status === 'stopped') continue;
       if (status === 'ended' && end === undefined) {
         // The node closed the stream, so the attempt has ended, but its result has not arrived yet.
@@ -240,6 +252,7 @@ class AttemptOutput {
 
   /** Seeks to the last `tailBytes` of the existing output. Rejects with UNAVAILABLE. */
   async skipToTail(tailBytes: number): Promise<void> {
+    this.#mayStartLater = true;
     const end = await this.#end();
     const tail = tailOf(end, this.#stream);
     if (tail !== undefined) this.#offset = Math.max(0, tail.size_bytes - tailBytes);
@@ -248,6 +261,11 @@ class AttemptOutput {
 
   #end(): Promise<KnownOutcome | undefined> {
     return this.#deps.watch.endOf(this.#attempt);
+  }
+
+  #agreed(): AgreedOutput | undefined {
+    const { task } = this.#deps.watch;
+    return this.#stream === 'stdout' ? agreedOutputOf(task, this.#attempt) : undefined;
   }
 
   async #untilEnd(): Promise<void> {
@@ -262,11 +280,13 @@ class AttemptOutput {
   /**
    * Emits the end of the output that is stored in the attempt's result. If it starts after the
    * current offset, the bytes in between are skipped, and the client detects the gap from the
-   * offsets.
+   * offsets. A gap in verified output rejects with DATA_LOSS, because the node may have caused it.
    */
   async #sendTail(tail: OutputTail): Promise<void> {
     const bytes = Buffer.from(tail.tail_base64, 'base64');
     const tailOffset = tail.size_bytes - bytes.length;
+    const agreed = this.#agreed();
+    if (agreed && tailOffset > this.#offset && !this.#mayStartLater) throw incompleteError(agreed);
     const skipped = Math.max(0, this.#offset - tailOffset);
     if (skipped >= bytes.length) return;
     this.#offset = tailOffset + skipped;
@@ -274,7 +294,17 @@ class AttemptOutput {
   }
 
   async #sendFromNode(follow: boolean): Promise<'ended' | 'stopped'> {
-    return await this.#receive({ follow }, (chunk) => this.#send(chunk));
+    const send = (chunk: Buffer) => this.#send(chunk);
+    const agreed = this.#agreed();
+    if (!agreed) return await this.#receive({ follow }, send);
+    await readAgreedOutput(
+      agreed,
+      (offsetBytes, consume) =>
+        this.#request({ offset_bytes: offsetBytes, follow: false }, this.#deps.signal, consume),
+      this.#offset,
+      send,
+    );
+    return 'ended';
   }
 
   /**
@@ -293,13 +323,7 @@ class AttemptOutput {
     { follow, tailBytes }: { readonly follow: boolean; readonly tailBytes?: number },
     onChunk: (chunk: Buffer, offsetBytes: number) => Promise<void>,
   ): Promise<'ended' | 'stopped'> {
-    const { watch, nodeStreams, signal } = this.#deps;
-    const nodeId = await watch.nodeOf(this.#attempt);
-    if (nodeId === null)
-      throw new MusterError('UNAVAILABLE', 'the node that ran this attempt is unknown');
-    const query = {
-      ...(watch.task.outcome?.reused_from ?? { task_id: watch.task.id, attempt: this.#attempt }),
-      stream: this.#stream,
+    const range = {
       offset_bytes: this.#offset,
       ...(tailBytes === undefined ? {} : { tail_bytes: tailBytes }),
       follow,
@@ -312,11 +336,9 @@ class AttemptOutput {
       void this.#stopAfterEnd(stop, finished.signal).catch(() => stop.abort());
     }
     try {
-      const combined = AbortSignal.any([signal, stop.signal]);
-      const buildRequest = (id: string) =>
-        ({ message_type: 'log_request', data: { ...query, stream_id: id } }) as const;
+      const combined = AbortSignal.any([this.#deps.signal, stop.signal]);
       // Update the offset even if no bytes arrived, so that the next request starts there.
-      this.#offset = await nodeStreams.receive(nodeId, buildRequest, combined, onChunk);
+      this.#offset = await this.#request(range, combined, onChunk);
       return 'ended';
     } catch (error) {
       if (stop.signal.aborted) return 'stopped';
@@ -324,6 +346,28 @@ class AttemptOutput {
     } finally {
       finished.abort();
     }
+  }
+
+  /** Requests a range from the attempt's node, and resolves with the offset of its end. */
+  async #request(
+    range: {
+      readonly offset_bytes: number;
+      readonly tail_bytes?: number;
+      readonly follow: boolean;
+    },
+    signal: AbortSignal,
+    onChunk: (chunk: Buffer, offsetBytes: number) => Promise<void>,
+  ): Promise<number> {
+    const { watch, nodeStreams } = this.#deps;
+    const nodeId = await watch.nodeOf(this.#attempt);
+    if (nodeId === null)
+      throw new MusterError('UNAVAILABLE', 'the node that ran this attempt is unknown');
+    const { task_id = watch.task.id, attempt = this.#attempt } =
+      watch.task.outcome?.reused_from ?? {};
+    const query = { task_id, attempt, stream: this.#stream, ...range };
+    const buildRequest = (id: string) =>
+      ({ message_type: 'log_request', data: { ...query, stream_id: id } }) as const;
+    return await nodeStreams.receive(nodeId, buildRequest, signal, onChunk);
   }
 
   /**
@@ -351,6 +395,7 @@ class AttemptOutput {
   async #send(bytes: Buffer): Promise<void> {
     const offsetBytes = this.#offset;
     this.#offset += bytes.length;
+    this.#mayStartLater = false;
     await this.#deps.emit({
       kind: 'output',
       stream: this.#stream,
@@ -359,6 +404,11 @@ class AttemptOutput {
       bytes,
     });
   }
+}
+
+/** Whether a retry of the read would not help. */
+export function isFinalLogError(error: unknown): error is MusterError {
+  return error instanceof MusterError && error.code === 'DATA_LOSS';
 }
 
 function tailOf(end: KnownOutcome | undefined, stream: OutputStream): OutputTail | undefined {

@@ -34,8 +34,8 @@ export class Logs {
   /**
    * Emits the task's output, and its state changes when following. Resolves with the latest task
    * record when the read ends or the signal aborts. Errors from `emit` propagate.
-   * @throws RESOURCE_EXHAUSTED (too many readers), NOT_FOUND (no such attempt), or UNAVAILABLE (the
-   *   output is only on an unreachable node).
+   * @throws RESOURCE_EXHAUSTED (too many readers), NOT_FOUND (no such attempt), UNAVAILABLE (the
+   *   output is only on an unreachable node), or DATA_LOSS (verified output is altered or incomplete).
    */
   async read(
     task: TaskRecord,

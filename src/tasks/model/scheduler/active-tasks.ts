@@ -187,8 +187,12 @@ export class ActiveTasks {
     if (!task.awaitsLookup) return;
     task.awaitsLookup = false;
     if (!earlier?.outcome) return this.#ready.push(task);
-    const { receipt: _receipt, usage: _usage, ...result } = earlier.outcome;
-    const origin = { task_id: earlier.id, attempt: earlier.attempt };
+    const { receipt, usage: _usage, ...result } = earlier.outcome;
+    const origin = {
+      task_id: earlier.id,
+      attempt: earlier.attempt,
+      ...(receipt && { stdout_sha256: receipt.stdout_sha256 }),
+    };
     const { record } = task;
     // Logs and outputs belong to an attempt, so the task gets one that took no time.
     record.attempt = 1;

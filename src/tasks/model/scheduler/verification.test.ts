@@ -1,6 +1,7 @@
 /** Tests of tasks with `verify` and `reuse` in the dispatcher. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { openVotes } from '../../receipts/model/result.ts';
 import { failure, success, TestCluster } from '../../testing/cluster.ts';
 import type { AttemptOutcome } from '../outcome.ts';
 import { features } from '../placement/demand.ts';
@@ -24,6 +25,12 @@ function report(cluster: TestCluster, id: string, ...outcomes: readonly AttemptO
     cluster.end(id, outcome.exit_code === 0 ? 'completed' : 'failed', outcome);
     return nodeId ?? '';
   });
+}
+
+function distrust(cluster: TestCluster, id: string): void {
+  const member = { id, name: `name-${id}`, draining: false, isUntrusted: true };
+  cluster.members.set(id, member);
+  cluster.handle({ type: 'member', member });
 }
 
 test('two nodes that agree complete the task', () => {
@@ -180,6 +187,36 @@ test('votes survive a controller restart', () => {
   assert.equal(cluster.state(id), 'completed');
 });
 
+test('the vote of a node that was removed or is no longer trusted is discarded', () => {
+  for (const change of ['remove', 'distrust', 'distrust and restart']) {
+    const cluster = clusterOf('a', 'b', 'c');
+    const id = cluster.add({ verify: 2 });
+    const [nodeId = ''] = report(cluster, id, producing('1'));
+    if (change === 'remove') cluster.handle({ type: 'remove', nodeId });
+    else distrust(cluster, nodeId);
+    const others = report(cluster, id, producing('1'));
+    if (change === 'distrust and restart') cluster.restart();
+    for (const node of ['a', 'b', 'c']) if (node !== nodeId) cluster.register(node, { features });
+    while (cluster.state(id) === 'assigned') others.push(...report(cluster, id, producing('1')));
+    assert.equal(cluster.state(id), 'completed', change);
+    assert.equal(new Set(others).size, 2, change);
+    assert.doesNotMatch(cluster.task(id).reason ?? '', new RegExp(`name-${nodeId}`));
+  }
+});
+
+test('the vote of an untrusted node counts for a task that allows such nodes', () => {
+  const cluster = clusterOf('a', 'b');
+  const id = cluster.add({ verify: 2, allow_untrusted: true });
+  distrust(cluster, report(cluster, id, success)[0] ?? '');
+  report(cluster, id, success);
+  assert.equal(cluster.state(id), 'completed');
+});
+
+test('a node that votes again after its vote was discarded has one vote after a restart', () => {
+  const attempt = { nodeId: 'a', state: 'completed', outcome: success } as const;
+  assert.equal(openVotes([attempt, attempt], 3).length, 1);
+});
+
 test('a task with reuse waits for its dependencies, then for its lookup, also after a restart', () => {
   const cluster = clusterOf('a');
   const earlier = cluster.add();
@@ -199,6 +236,17 @@ test('a task with reuse waits for its dependencies, then for its lookup, also af
   cluster.commit();
   assert.deepEqual([cluster.state(hit), cluster.state(miss)], ['completed', 'assigned']);
   assert.deepEqual(cluster.task(hit).outcome?.outputs, producing('1').outputs);
+});
+
+test('a reused result keeps the digest of its standard output', () => {
+  const cluster = clusterOf('a');
+  const earlier = cluster.add();
+  const receipt = { started_at: 0, ended_at: 1, stdout_sha256: 'agreed', salt: '', signature: '' };
+  cluster.end(earlier, 'completed', { ...success, receipt });
+  const taskId = cluster.add({ reuse: true });
+  cluster.handle({ type: 'lookup', taskId, earlier: cluster.task(earlier) });
+  cluster.commit();
+  assert.equal(cluster.task(taskId).outcome?.reused_from?.stdout_sha256, 'agreed');
 });
 
 test('a node cannot claim that its result was reused from another task', () => {

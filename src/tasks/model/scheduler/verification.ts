@@ -1,6 +1,7 @@
 /** Decides what happens to a task with `verify` after one of its nodes has reported a result. */
 import { describeDifferences, tally, type Vote } from '../../receipts/model/result.ts';
 import { nodesFor } from '../placement/place.ts';
+import { isTrustedFor } from '../placement/trust.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { Fleet } from './fleet.ts';
 
@@ -28,7 +29,13 @@ export function countVote(
 ): { readonly verdict: Verdict; readonly wrongResults: readonly WrongResult[] } {
   const { spec, owner, cancelReason } = task.record;
   const needed = spec.verify ?? 1;
-  const votes = [...task.votes, vote];
+  // An admin may have removed or distrusted a node because of wrong results. A removed machine could also
+  // join under a new identity and vote again.
+  const stillCounts = ({ nodeId }: Vote) => {
+    const node = fleet.get(nodeId);
+    return node !== undefined && !node.removed && isTrustedFor(node, spec);
+  };
+  const votes = [...task.votes.filter(stillCounts), vote];
   const counted = tally(votes, needed);
   const names = (some: readonly Vote[]) =>
     some.map(({ nodeId }) => fleet.get(nodeId)?.name ?? nodeId).join(', ');

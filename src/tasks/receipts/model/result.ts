@@ -106,7 +106,8 @@ export function openVotes(
   return attempts.reduce<readonly Vote[]>((votes, { nodeId, state, outcome }) => {
     const vote = voteOf(nodeId, state, outcome);
     if (vote === null) return votes;
-    const all = [...votes, vote];
+    // A node runs the task again in the same round only if its first vote was discarded.
+    const all = [...votes.filter((other) => other.nodeId !== nodeId), vote];
     // After an agreed failure, a retry starts a new round.
     return tally(all, needed).verdict === 'open' ? all : [];
   }, []);
