@@ -191,6 +191,16 @@ describe('receipts', () => {
     assert.equal(exitCode, 130);
   });
 
+  test('a long standard output is verified, also when it is reused', async () => {
+    const expected = Array.from({ length: 100_000 }, (_, at) => `${at + 1}\n`).join('');
+    const command = ['run', '--verify', '2', '--reuse', '--no-stdin', '--', 'seq', '100000'];
+    for (const reason of [/verified by/, /reused/]) {
+      const { stdout, stderr } = await expect(...command);
+      assert.ok(stdout === expected, `${stdout.length} of ${expected.length} bytes`);
+      assert.match(stderr, reason);
+    }
+  });
+
   test('a node with wrong results is outvoted, loses reliability and raises an alert', async () => {
     assert.match((await muster('run', '--verify', '4', ...train)).stderr, /too few nodes/);
     // Without the third node at first, the faulty one must be among the first two.
