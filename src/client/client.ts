@@ -44,7 +44,7 @@ export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';
 export type { ExecutableView } from '../install/api.ts';
 export { type ErrorCode, MusterError } from '../lib/errors.ts';
 export type { LogLineView } from '../lib/log-line.ts';
-export type { MemoryAccessView, NodeMemoryView } from '../memory/api.ts';
+export type { MemoryAccessView, MemoryNodeView, NodeMemoryView } from '../memory/api.ts';
 export type {
   AlertChannelView,
   AlertRuleView,
@@ -96,5 +96,6 @@ export type {
   MusterClient,
   SubmitOptions,
 } from './muster-client.ts';
+export type { BatchOperation } from './remote-memory.ts';
 export { TableMirror } from './table-mirror.ts';
 export type { ListPage } from './transport.ts';

@@ -268,7 +268,8 @@ export class MemoryServerError extends MusterError {
   }
 }
 
-function decodeError(payload: Uint8Array): MusterError {
+/** Converts the payload of an ERROR response. */
+export function decodeError(payload: Uint8Array): MusterError {
   const { code, text } = decodeErrorPayload(payload) ?? {
     code: 0,
     text: 'the node gave no reason',

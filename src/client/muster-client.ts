@@ -25,7 +25,7 @@ import {
 import { type FollowedDevices, followDevices } from './follow-devices.ts';
 import type { CallOptions, Functions } from './functions.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
-import { RemoteMemory } from './remote-memory.ts';
+import { ClusterMemory } from './remote-memory.ts';
 import { type AllowUndefined, type Arguments, buildApiRequest } from './request-builder.ts';
 import { TerminalClient } from './terminal-client.ts';
 import { apiPath, type ListPage, type Transport } from './transport.ts';
@@ -72,7 +72,7 @@ export class MusterClient {
   /** Opens terminals in attempts and on nodes. */
   readonly terminals: TerminalClient;
   /** Allocates and accesses remote memory on any node. */
-  readonly memory: RemoteMemory;
+  readonly memory: ClusterMemory;
   #functions: Promise<Functions> | null = null;
 
   constructor(transport: Transport) {
@@ -81,7 +81,9 @@ export class MusterClient {
     this.mcp = new McpClient(transport);
     const find = (body: object) =>
       transport.post<MemoryAccessView>(apiPath('memory', 'access'), body);
-    this.memory = new RemoteMemory(find, transport.responseTimeoutMs);
+    this.memory = new ClusterMemory(find, transport.responseTimeoutMs, () =>
+      this.request('GET /memory/nodes'),
+    );
   }
 
   /** Closes all connections. Requests in progress reject. */

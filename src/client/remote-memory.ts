@@ -3,25 +3,29 @@
  * requests.
  */
 import { MusterError } from '../lib/errors.ts';
-import type { MemoryAccessView } from '../memory/api.ts';
+import type { MemoryAccessView, MemoryNodeView } from '../memory/api.ts';
 import {
   commands,
   decodeAllocation,
   decodeRegionInfo,
   encodeAllocation,
+  encodeFrame,
   encodeGrant,
   encodeRead,
   encodeWords,
   encodeWrite,
   type Handle,
   handleText,
+  headerBytes,
   leases,
   parseHandle,
   type RegionInfo,
+  readHeader,
   rights,
   sameLease,
   viewOf,
 } from '../memory/model/frames.ts';
+import { bufferedBytesMax } from '../memory/model/session-framing.ts';
 import type { MemoryClient, MemoryClientResponse } from './memory-client.ts';
 
 /** Size of one read or write request. Up to `chunksMax` requests are in flight. */
@@ -51,7 +55,7 @@ export interface AllocateOptions {
    */
   readonly replicas?: number;
   readonly label?: string;
-  /** Node to allocate on. Defaults to the node with the most free memory. */
+  /** Node name or selector, such as `cpus>=4`. The matching node with the most free memory is used. */
   readonly node?: string;
   /** Allocate in the memory of an NVIDIA GPU. */
   readonly gpu?: boolean;
@@ -59,12 +63,33 @@ export interface AllocateOptions {
   readonly allowUntrusted?: boolean;
 }
 
+/** The input of `POST /memory/access`. */
+export interface AccessCriteria {
+  readonly handle?: string;
+  readonly size_bytes?: number;
+  readonly node?: string;
+  readonly gpu?: boolean;
+  readonly replicas?: number;
+  readonly allow_untrusted?: boolean;
+  /** Set only for forwarded requests, and replaced with a node and a GPU id before the API is called. */
+  readonly gpuIndex?: number;
+}
+type FindAccess = (criteria: AccessCriteria) => Promise<MemoryAccessView>;
+
+/** One operation of `RemoteMemory.batch`. The fields are the arguments of the method of that name. */
+export type BatchOperation = { readonly offset: number } & (
+  | { readonly kind: 'read'; readonly length: number }
+  | { readonly kind: 'write'; readonly data: string | Uint8Array }
+  | { readonly kind: 'add'; readonly value: bigint }
+  | { readonly kind: 'swap'; readonly expected: bigint; readonly value: bigint }
+);
+
 /**
  * Accesses regions on any node by handle (16 hexadecimal digits). Data goes directly to the node
  * that holds the region. All methods reject with `MusterError`.
  */
 export class RemoteMemory {
-  readonly #find: (criteria: object) => Promise<MemoryAccessView>;
+  readonly #find: FindAccess;
   /** Connections, keyed by `serverKey`. */
   readonly #connections = new Map<string, Promise<MemoryClient>>();
   /** Maps a region's handle to the key of the server that holds it. */
@@ -76,7 +101,7 @@ export class RemoteMemory {
    * @param find Locates a region, or capacity for a new one, as `POST /memory/access` does.
    * @param responseTimeoutMs Response timeout. Defaults to one minute.
    */
-  constructor(find: (criteria: object) => Promise<MemoryAccessView>, responseTimeoutMs?: number) {
+  constructor(find: FindAccess, responseTimeoutMs?: number) {
     this.#find = find;
     this.#responseTimeoutMs = responseTimeoutMs;
   }
@@ -202,6 +227,41 @@ export class RemoteMemory {
     return viewOf((await this.#request(command, handle, words)).payload).getBigUint64(0);
   }
 
+  /**
+   * Runs operations on one region in order, in one round trip and without interleaving other clients.
+   * Resolves with the data of each read, the integer of each add or swap, and null for each write.
+   * A failed operation does not stop or undo the others, and the call rejects with the first error.
+   */
+  async batch(
+    handle: string,
+    operations: readonly BatchOperation[],
+  ): Promise<readonly (Buffer | bigint | null)[]> {
+    const region = parsedHandle(handle);
+    const frames = Buffer.concat(operations.map((each) => encodeOperation(region, each)));
+    if (frames.length > bufferedBytesMax) {
+      throw new MusterError('INVALID_ARGUMENT', 'the batch is too large', {
+        details: `its requests have ${frames.length} bytes, and the limit is ${bufferedBytesMax}`,
+        suggestion: 'split the operations into several batches',
+      });
+    }
+    const { payload } = await this.#request(commands.BATCH, handle, frames);
+    const { decodeError } = await import('./memory-client.ts');
+    const view = viewOf(payload);
+    let end = 0;
+    return operations.map((operation) => {
+      if (end + headerBytes > payload.length) throw lengthMismatch();
+      const { command, size } = readHeader(view, end);
+      const start = end + headerBytes;
+      end = start + size;
+      const result = payload.subarray(start, end);
+      if (command === commands.ERROR) throw decodeError(result);
+      if (operation.kind === 'write') return null;
+      if (result.length !== (operation.kind === 'read' ? operation.length : 8))
+        throw lengthMismatch();
+      return operation.kind === 'read' ? Buffer.from(result) : view.getBigUint64(start);
+    });
+  }
+
   async stat(handle: string): Promise<RegionInfo> {
     const [info] = decodeRegionInfo((await this.#request(commands.STAT, handle)).payload) ?? [];
     if (info) return info;
@@ -233,16 +293,24 @@ export class RemoteMemory {
     handle: Handle,
     payload: Uint8Array,
   ): Promise<MemoryClientResponse> {
-    if (command !== commands.ALLOC)
-      return await this.#request(command, handleText(handle), payload);
-    const { size = 0, isOnGpu = false, allowUntrusted, replicas } = decodeAllocation(payload) ?? {};
+    const allocation = command === commands.ALLOC ? decodeAllocation(payload) : null;
+    if (allocation === null) {
+      const response = await this.#request(command, handleText(handle), payload);
+      if (command === commands.FREE) this.#locations.delete(handleText(handle));
+      return response;
+    }
+    const { size, isOnGpu = false, allowUntrusted, replicas, placement } = allocation;
+    const { selector = '', gpuIndex = null } = placement ?? {};
     const access = await this.#find({
       size_bytes: size,
       gpu: isOnGpu,
+      ...(selector !== '' && { node: selector }),
+      ...(gpuIndex !== null && { gpuIndex }),
       ...(replicas === 2 && { replicas }),
       ...(allowUntrusted && replicas === 1 && { allow_untrusted: true }),
     });
-    const response = await (await this.#open(access)).request(command, undefined, payload);
+    const request = encodeAllocation({ ...allocation, placement: undefined });
+    const response = await (await this.#open(access)).request(command, undefined, request);
     this.#locations.set(handleText(response.handle), serverKey(access));
     return response;
   }
@@ -328,6 +396,31 @@ export class RemoteMemory {
       throw error;
     }
   }
+}
+
+/** Remote memory as `MusterClient` provides it, with the list of nodes from the API. */
+export class ClusterMemory extends RemoteMemory {
+  /** Lists the online nodes that lend memory, with their free memory. */
+  readonly nodes: () => Promise<readonly MemoryNodeView[]>;
+
+  constructor(
+    find: FindAccess,
+    responseTimeoutMs: number | undefined,
+    nodes: () => Promise<readonly MemoryNodeView[]>,
+  ) {
+    super(find, responseTimeoutMs);
+    this.nodes = nodes;
+  }
+}
+
+function encodeOperation(handle: Handle, operation: BatchOperation): Uint8Array {
+  const frame = (command: number, payload: Uint8Array) => encodeFrame({ command, handle }, payload);
+  const { kind, offset } = operation;
+  if (kind === 'read') return frame(commands.READ, encodeRead(offset, operation.length));
+  if (kind === 'write')
+    return frame(commands.WRITE, encodeWrite(offset, Buffer.from(operation.data)));
+  if (kind === 'add') return frame(commands.ADD, encodeWords(offset, operation.value));
+  return frame(commands.CAS, encodeWords(offset, operation.expected, operation.value));
 }
 
 /** Imports the memory client lazily, because it loads TLS and few programs need it. */

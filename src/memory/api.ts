@@ -2,6 +2,7 @@
 
 import { Count, nullable, optional, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
+import { memoryLimits } from './limits.ts';
 import { memoryAccessFields } from './model/link-messages.ts';
 
 const handle = Type.String({ pattern: '^[0-9a-fA-F]{16}$', description: '16 hexadecimal digits' });
@@ -38,6 +39,20 @@ export const NodeMemory = namedObject('NodeMemory', {
 });
 export type NodeMemoryView = Wire<typeof NodeMemory>;
 
+const MemoryNode = namedObject('MemoryNode', {
+  node: Type.String({ description: 'name' }),
+  node_id: Type.String(),
+  host: Type.String({ description: 'address of the memory server' }),
+  port: Type.Integer(),
+  trusted: Type.Boolean(),
+  lent_bytes: Count,
+  free_bytes: Type.Integer({ minimum: 0, description: 'lent memory that no region uses' }),
+  cpus: Type.Number({ description: 'CPUs that the node offers to tasks' }),
+  gpus: Type.Integer({ minimum: 0, description: 'GPUs that the node offers to tasks' }),
+  last_seen_at: Type.String({ description: 'ISO 8601' }),
+});
+export type MemoryNodeView = Wire<typeof MemoryNode>;
+
 export const MemoryAccess = namedObject('MemoryAccess', {
   ...memoryAccessFields,
   warning: Type.Optional(
@@ -55,6 +70,12 @@ export const memory = defineEndpoints('memory', {
     role: 'viewer',
     output: Type.Array(refTo(NodeMemory)),
   }),
+  nodes: endpoint({
+    route: 'GET /memory/nodes',
+    summary: 'List the online nodes that lend main memory, with their free memory',
+    role: 'viewer',
+    output: Type.Array(refTo(MemoryNode)),
+  }),
   open: endpoint({
     route: 'POST /memory/access',
     summary: 'Get access to the node that holds a region, or to one with free memory',
@@ -69,7 +90,10 @@ export const memory = defineEndpoints('memory', {
           maximum: Number.MAX_SAFE_INTEGER,
           description: 'free memory required',
         }),
-        node: Type.String({ maxLength: 64, description: 'consider only this node' }),
+        node: Type.String({
+          maxLength: memoryLimits.memorySelectorLengthMax,
+          description: 'node name or selector, such as `cpus>=4 rack:2`',
+        }),
         replicas: Type.Integer({
           minimum: 1,
           maximum: 2,
@@ -81,6 +105,10 @@ export const memory = defineEndpoints('memory', {
         }),
         gpu: Type.Boolean({
           description: 'allocate in the memory of an NVIDIA GPU that passed its self-test',
+        }),
+        gpu_id: Type.Integer({
+          minimum: 0,
+          description: 'with `gpu`: use only the GPU that has this id on its node',
         }),
       }),
     },

@@ -10,6 +10,7 @@ import type { Queue } from '../tasks/controller/queue.ts';
 import { memory as memoryEndpoints } from './api.ts';
 import { Memory } from './controller/memory.ts';
 import { ReplicaRecords } from './controller/replica-records.ts';
+import { memoryReports } from './controller/usage.ts';
 
 interface MemoryModuleDeps {
   readonly ca: ClusterCa;
@@ -22,7 +23,7 @@ interface MemoryModuleDeps {
 export function memoryModule(
   { store, clock, log }: ControllerContext,
   { ca, controllers, enrolment, identities, queue }: MemoryModuleDeps,
-): ControllerModule {
+) {
   const replicas = new ReplicaRecords(store);
   const memory = new Memory({
     tasks: queue.dispatcher,
@@ -39,11 +40,12 @@ export function memoryModule(
       return others.length === 0 ? (voter?.id ?? null) : null;
     },
   });
-  return {
+  const module: ControllerModule = {
     start: () => replicas.start(),
     addEndpoints: (endpoints) => endpoints.add(memoryEndpoints, memory.operations()),
     linkHandlers: {
       auth_request: async (request, nodeId) => memory.callerOf(request, nodeId),
+      local_memory_request: (request, nodeId) => memory.localAccessFor(request, nodeId),
       memory_route_request: (request) => memory.routeFor(request),
       replica_claim_request: (request, nodeId) => memory.claim(request, nodeId),
       replica_placement_request: (request, nodeId) => memory.backupFor(request, nodeId),
@@ -59,4 +61,6 @@ export function memoryModule(
         });
     },
   };
+  const reports = () => memoryReports({ queue, links: queue.links, clock }, { includesGpus: true });
+  return { ...module, reports };
 }

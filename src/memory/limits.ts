@@ -41,6 +41,8 @@ export const memoryLimits = {
    * with QUOTA.
    */
   memoryOwnerShareMax: 0.9,
+  /** Characters in the node selector of a new region. */
+  memorySelectorLengthMax: 512,
   /** Regions per node shown in a listing. */
   memoryRegionsListedMax: 1000,
   /**
@@ -53,6 +55,13 @@ export const memoryLimits = {
    * region.
    */
   memoryClientRecordsMax: 100_000,
+  /**
+   * Clients of one memory server that have regions on other nodes which end with their connection.
+   * Such allocations by further clients fail with QUOTA.
+   */
+  memoryRelayedClientsMax: 256,
+  /** Regions that those clients have together. Further allocations fail with QUOTA. */
+  memoryRelayedRegionsMax: 65_536,
   /** Access grants per region. Further grants fail with QUOTA. */
   memoryGrantsMax: 256,
   /**

@@ -5,6 +5,8 @@
 import { createHash } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { freemem, totalmem } from 'node:os';
+import { MemoryServerError } from '../client/memory-client.ts';
+import type { AccessCriteria } from '../client/remote-memory.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { RandomSource } from '../lib/ports/random.ts';
@@ -21,6 +23,7 @@ import { serverMemoryBytesMax } from '../lib/system/server-process.ts';
 import { version } from '../lib/version.ts';
 import type { CudaMemory } from './gpu/cuda-memory.ts';
 import { memoryLimits } from './limits.ts';
+import { defaultErrorTexts, localPlacementTexts } from './model/errors.ts';
 import { gpuKeyMin, type Header, handleText, memoryErrors, parseHandle } from './model/frames.ts';
 import { Regions } from './model/regions.ts';
 import type { ReplicaRecord } from './model/replica-record.ts';
@@ -39,11 +42,13 @@ import {
   type MemoryClusterRequest,
   type MemoryListenAddress,
   type MemoryUsage,
+  type RegionAccess,
   type RegionRole,
   type ToMemory,
   ticketPrefix,
 } from './ports.ts';
 import { connectBackup } from './server/backup-connection.ts';
+import { RegionRelays } from './server/region-relays.ts';
 import type { RemoteProcesses } from './server/remote-processes.ts';
 import { MemoryServer } from './server/server.ts';
 
@@ -112,6 +117,7 @@ class RunningMemory {
   #listenAddress: MemoryListenAddress | null = null;
   #requestCount = 0;
   #reportedUsage = '';
+  #reportedCounts = '';
   /** Loaded when a client first starts a remote process. */
   #processes: Promise<RemoteProcesses> | null = null;
   #server = '';
@@ -158,7 +164,10 @@ class RunningMemory {
     });
     readJsonLines<ToMemory>(daemon, (message) => this.#handleMessage(message));
     const port = this.#memoryServer?.port ?? 0;
-    this.#send({ kind: 'here', version, place: this.#listenAddress, port, use: this.#usage() });
+    const { gpuBus = null } = this.#settings ?? {};
+    const place = this.#listenAddress;
+    this.#send({ kind: 'here', version, place, port, use: this.#usage(), gpuBus });
+    this.#reportedCounts = '';
   }
 
   #send(message: FromMemory): void {
@@ -265,6 +274,7 @@ class RunningMemory {
       authFailed: (address) => this.#send({ kind: 'auth_failed', address }),
       forward: (key, head, payload, done) =>
         void this.#handleProcessCommand(key, head, payload).then(done),
+      relays: new RegionRelays((key, criteria) => this.#accessFor(key, criteria)),
     });
     try {
       await this.#store?.open();
@@ -365,15 +375,32 @@ class RunningMemory {
     payload: Uint8Array,
   ): Promise<ForwardedResponse> {
     try {
-      this.#processes ??= import('./server/remote-processes.ts').then(
-        ({ RemoteProcesses: Processes }) => new Processes(),
-      );
-      const processes = await this.#processes;
-      processes.server = this.#server;
-      return await processes.execute(key, command, handle, payload);
+      return await (await this.#remoteProcesses()).execute(key, command, handle, payload);
     } catch {
       return memoryErrors.TIMEOUT;
     }
+  }
+
+  async #remoteProcesses(): Promise<RemoteProcesses> {
+    this.#processes ??= import('./server/remote-processes.ts').then(
+      ({ RemoteProcesses: Processes }) => new Processes(),
+    );
+    const processes = await this.#processes;
+    processes.server = this.#server;
+    return processes;
+  }
+
+  /** Locates or places a region. A client without an API key acts as a local user of this node. */
+  async #accessFor(key: string | null, criteria: AccessCriteria): Promise<RegionAccess> {
+    if (key !== null) return await (await this.#remoteProcesses()).accessFor(key, criteria);
+    const { gpu: _gpu, gpuIndex: _index, replicas: _replicas, ...local } = criteria;
+    const { promise, resolve } = Promise.withResolvers<string | number>();
+    this.#requestCluster({ kind: 'local', criteria: local }, resolve);
+    const answer = await promise;
+    // The daemon passes on the controller's response as JSON.
+    if (typeof answer === 'string') return JSON.parse(answer) as RegionAccess;
+    const text = localPlacementTexts[answer] ?? defaultErrorTexts[answer];
+    throw new MemoryServerError(answer, text ?? '');
   }
 
   /**
@@ -391,6 +418,10 @@ class RunningMemory {
     const text = `${use.lentBytes} ${use.usedBytes} ${use.regions}`;
     if (text !== this.#reportedUsage) this.#send({ kind: 'use', use });
     this.#reportedUsage = text;
+    const counts = this.#memoryServer?.stats.counts;
+    const countsText = JSON.stringify(counts);
+    if (counts && countsText !== this.#reportedCounts) this.#send({ kind: 'counts', counts });
+    this.#reportedCounts = countsText;
     void this.#updateLossMarker();
     // Exit when idle: a CUDA context uses several hundred MiB of GPU memory, and after a GPU reset
     // only a new process can use the device.

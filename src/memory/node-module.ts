@@ -59,11 +59,14 @@ export function memoryModule(
   }
 
   /** Selects the GPU with the most free memory among those that no task uses. */
-  function freeGpu(): { readonly bus: string; readonly lentBytes: number } | null {
+  function freeGpu(
+    buses?: readonly string[],
+  ): { readonly bus: string; readonly lentBytes: number } | null {
     const held = new Set(worker.attempts().flatMap(({ gpus = [] }) => gpus));
     const free = (measuring.latest.gpus ?? [])
       .filter(({ vendor, state = 'ok' }) => vendor === 'nvidia' && state === 'ok')
       .filter((gpu) => !held.has(gpu.uuid ?? '') && gpu.compute_mode === undefined)
+      .filter(({ bus = '' }) => buses?.includes(bus) !== false)
       .toSorted((a, b) => (b.memory_free_bytes ?? 0) - (a.memory_free_bytes ?? 0));
     const [{ bus, memory_total_bytes: total = 0 } = {}] = free;
     return bus === undefined
@@ -82,9 +85,9 @@ export function memoryModule(
       for (const server of servers) server.stop();
     },
     linkHandlers: {
-      async memory_access_request({ principal, is_gpu: isGpu = false, handle }) {
+      async memory_access_request({ principal, is_gpu: isGpu = false, gpu_buses: buses, handle }) {
         const memory = isGpu ? vram : ram;
-        if (isGpu) await memory.ready();
+        if (isGpu) await memory.ready(buses);
         const { port, use } = memory;
         if (port === 0) throw memory.isLending ? notRunning() : notLent();
         const ticket = memory.ticketFor(principal);
@@ -98,6 +101,18 @@ export function memoryModule(
           lent_bytes: use.lentBytes,
           used_bytes: use.usedBytes,
           ...holding,
+        };
+      },
+      async memory_usage_request({ is_gpu: isGpu }) {
+        const { port, use, counts } = isGpu ? vram : ram;
+        const { lentBytes: lent, usedBytes: used, regions } = use;
+        return {
+          port,
+          lent_bytes: lent,
+          used_bytes: used,
+          regions,
+          ...counts,
+          durations: [...counts.durations],
         };
       },
       region_list_request: ({ is_gpu: isGpu = false }) => listRegions(isGpu ? vram : ram),
@@ -155,6 +170,8 @@ async function forwardToController(
     return (await link.request('memory_route_request', { node, size_bytes: size, ...optional }))
       .address;
   }
+  if (request.kind === 'local')
+    return JSON.stringify(await link.request('local_memory_request', request.criteria));
   if (request.kind === 'claim') {
     const claim = { handle: request.handle, ...request.claim };
     return JSON.stringify((await link.request('replica_claim_request', claim)).record);

@@ -8,6 +8,7 @@ import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { memoryLimits } from './limits.ts';
 import { memoryErrors } from './model/frames.ts';
+import { noRequests, type RequestCounts } from './model/request-stats.ts';
 import {
   type FromMemory,
   type MemoryClusterRequest,
@@ -47,8 +48,9 @@ export interface NodeMemoryDeps {
   /**
    * If set, this instance lends GPU memory instead of host memory and starts its process on demand.
    * Returns the GPU to use and how much of its memory to lend, or null if no GPU is free.
+   * @param buses If given, only the GPUs with these PCI bus ids are considered.
    */
-  gpu?(): { readonly bus: string; readonly lentBytes: number } | null;
+  gpu?(buses?: readonly string[]): { readonly bus: string; readonly lentBytes: number } | null;
   /** The URL of this node's API server, `https://HOST:PORT`. */
   readonly server: string;
   credentials(): TlsCredentials;
@@ -76,6 +78,9 @@ export class NodeMemory {
   #current: MemoryProcess | null = null;
   #port = 0;
   #use = unused;
+  #counts = noRequests;
+  /** The PCI bus id of the GPU whose memory the process lends, if it is known. */
+  #gpuBus: string | null = null;
   #starting: Promise<void> | null = null;
   /** Why the process failed to start. */
   #problem = '';
@@ -106,6 +111,11 @@ export class NodeMemory {
     return this.#use;
   }
 
+  /** The request counters of the current process. They are up to a second old. */
+  get counts(): RequestCounts {
+    return this.#counts;
+  }
+
   /**
    * Adopts the process of a previous daemon, or starts a new one for host memory. Never rejects.
    */
@@ -127,6 +137,7 @@ export class NodeMemory {
       }
       this.#current = memory;
       this.#port = hello.port;
+      this.#gpuBus = hello.gpuBus ?? null;
       this.#use = { ...hello.use, lentBytes };
       memory.send({ kind: 'lend', lentBytes, server });
       memory.send({ kind: 'credentials', credentials: credentials() });
@@ -144,16 +155,20 @@ export class NodeMemory {
     if (!gpu) await this.#launch();
   }
 
-  /** Starts the process if it is not running. Rejects with UNAVAILABLE if it cannot start. */
-  async ready(): Promise<void> {
-    if (this.#port > 0) return;
-    this.#starting ??= this.#launch().finally(() => {
-      this.#starting = null;
-    });
-    await this.#starting;
-    if (this.#port > 0) return;
+  /**
+   * Starts the process if it is not running. Rejects with UNAVAILABLE if it cannot start.
+   * @param buses If given, the process must lend one of the GPUs with these PCI bus ids.
+   */
+  async ready(buses?: readonly string[]): Promise<void> {
+    if (this.#port === 0) {
+      this.#starting ??= this.#launch(buses).finally(() => {
+        this.#starting = null;
+      });
+      await this.#starting;
+    }
+    if (this.#port > 0 && buses?.includes(this.#gpuBus ?? '') !== false) return;
     throw new MusterError('UNAVAILABLE', 'this type of memory is not available on the node', {
-      details: this.#problem,
+      details: this.#port > 0 ? 'the node lends the memory of a different GPU' : this.#problem,
     });
   }
 
@@ -235,10 +250,10 @@ export class NodeMemory {
   }
 
   /** Starts the process. For host memory, retries later on failure. Never rejects. */
-  async #launch(): Promise<void> {
+  async #launch(buses?: readonly string[]): Promise<void> {
     const { processes, clock, log, credentials, ...config } = this.#deps;
     const { nodeId, listenAddress: place, server, gpu } = config;
-    const device = gpu?.();
+    const device = gpu?.(buses);
     const lentBytes = device?.lentBytes ?? (gpu ? 0 : config.lentBytes);
     this.#problem = 'no GPU is free, or GPU memory lending is disabled';
     if (lentBytes === 0) return;
@@ -263,6 +278,7 @@ export class NodeMemory {
       const port = await promise.finally(cancel);
       if (this.#endIfStopped(memory)) return;
       this.#port = port;
+      this.#gpuBus = device?.bus ?? null;
       // Set `lentBytes` now. The process reports it shortly, but callers that waited for the start
       // need it immediately.
       this.#use = { ...this.#use, lentBytes };
@@ -327,6 +343,7 @@ export class NodeMemory {
           });
         } else if (message.kind === 'regions' || message.kind === 'holding')
           this.#requests.get(message.id)?.(message);
+        else if (message.kind === 'counts') this.#counts = message.counts;
         else if (message.kind === 'use') {
           this.#use = message.use;
           this.#deps.changed();
@@ -346,6 +363,7 @@ export class NodeMemory {
         this.#current = null;
         this.#port = 0;
         this.#use = unused;
+        this.#counts = noRequests;
         this.#deps.changed();
         if (!isGpu) this.#retryLater(isRetired ? 0 : retryMs);
       },
@@ -379,6 +397,8 @@ export class NodeMemory {
 const codes: Readonly<Partial<Record<string, number>>> = {
   UNAUTHENTICATED: memoryErrors.DENIED,
   PERMISSION_DENIED: memoryErrors.DENIED,
+  INVALID_ARGUMENT: memoryErrors.INVALID,
+  UNSATISFIABLE: memoryErrors.NOMEM,
   NOT_FOUND: memoryErrors.NOTFOUND,
   DATA_LOSS: memoryErrors.CORRUPT,
   RESOURCE_EXHAUSTED: memoryErrors.NOMEM,

@@ -11,6 +11,7 @@ import type {
 } from '../lib/ports/process.ts';
 import type { RegionInfo } from './model/frames.ts';
 import type { ReplicaClaim } from './model/replica-record.ts';
+import type { RequestCounts } from './model/request-stats.ts';
 
 /** The default port of the memory server. */
 export const defaultMemoryPort = 9999;
@@ -61,6 +62,11 @@ export type MemoryClusterRequest =
    * `null`.
    */
   | { readonly kind: 'claim'; readonly handle: string; readonly claim: ReplicaClaim }
+  /**
+   * Locates a region or, without a handle, places one for a local client that has no API key.
+   * Returns a `RegionAccess` as JSON.
+   */
+  | { readonly kind: 'local'; readonly criteria: LocalCriteria }
   /** Finds another node with capacity for a backup. Returns a `RegionAccess` as JSON. */
   | {
       readonly kind: 'backup';
@@ -68,6 +74,14 @@ export type MemoryClusterRequest =
       readonly owner: string;
       readonly size: number;
     };
+
+/** The fields of `local_memory_request`. */
+interface LocalCriteria {
+  readonly handle?: string;
+  readonly size_bytes?: number;
+  readonly node?: string;
+  readonly allow_untrusted?: boolean;
+}
 
 /** A region as shown in listings. */
 export interface MemoryRegion extends Omit<RegionInfo, 'handle' | 'size' | 'rights'> {
@@ -178,6 +192,8 @@ export type FromMemory =
       /** 0 if the process is not listening. */
       readonly port: number;
       readonly use: MemoryUsage;
+      /** As in `listen`. Absent in earlier versions. */
+      readonly gpuBus?: string | null;
     }
   | { readonly kind: 'listening'; readonly port: number }
   /** The process cannot listen and is exiting. */
@@ -188,6 +204,7 @@ export type FromMemory =
   | { readonly kind: 'auth_failed'; readonly address: string }
   | { readonly kind: 'asked'; readonly id: number; readonly question: MemoryClusterRequest }
   | { readonly kind: 'use'; readonly use: MemoryUsage }
+  | { readonly kind: 'counts'; readonly counts: RequestCounts }
   | { readonly kind: 'holding'; readonly id: number; readonly holding: RegionRole }
   | {
       readonly kind: 'regions';

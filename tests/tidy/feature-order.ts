@@ -236,6 +236,7 @@ export const backEdges: readonly BackEdge[] = [
       'client/follow.ts',
       'client/memory-client.ts',
       'client/muster-client.ts',
+      'client/remote-memory.ts',
     ],
   },
   {

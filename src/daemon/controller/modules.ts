@@ -271,6 +271,7 @@ export function createControllerModules(
     services: services.services,
     alerts: alerts.alerts,
     gateways: gateway.gateways,
+    memoryReports: memory.reports,
     live: { devices: inventory.operations.counts, tasks: tasks.operations.liveTasks.counts },
     linkCounts: () => ({ ...link.counters }),
   });

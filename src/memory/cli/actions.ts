@@ -3,7 +3,7 @@ import type { Cli } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { formatSize, parseSize } from '../../lib/size.ts';
-import type { NodeMemoryView } from '../api.ts';
+import type { MemoryNodeView, NodeMemoryView } from '../api.ts';
 import { rights } from '../model/frames.ts';
 
 type Arguments = readonly string[];
@@ -127,6 +127,24 @@ export async function list(cli: Cli): Promise<void> {
   await cli.note(
     `muster: ${used} of ${lent} in use on ${machines} ${machines === 1 ? 'node' : 'nodes'}`,
   );
+}
+
+const nodeView = viewOf<MemoryNodeView>('node', {
+  node: {},
+  free_bytes: { title: 'free', as: formatSize },
+  lent_bytes: { title: 'lent', as: formatSize },
+  cpus: {},
+  gpus: {},
+  trusted: { as: (isTrusted) => (isTrusted ? 'yes' : 'no') },
+  host: { title: 'address' },
+  port: {},
+  node_id: [],
+  last_seen_at: [],
+});
+
+export async function listNodes(cli: Cli): Promise<void> {
+  const empty = "no online node lends memory; set memory.lend in a node's muster.toml";
+  await cli.showList(nodeView, await cli.request('GET /memory/nodes'), empty);
 }
 
 const leaseNames = ['connection', 'time', 'until_freed'];

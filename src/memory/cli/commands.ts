@@ -15,7 +15,8 @@ export function define(program: MusterCommand, run: Run): void {
     [
       ['muster mem alloc 64m', 'keep it until it is freed'],
       ['muster mem alloc 64m --lease 1h', 'free it after an hour'],
-      ['muster mem alloc 4g --node nas --label weights', 'on a specific node, with a label'],
+      ['muster mem alloc 4g --on nas --label weights', 'on a specific node, with a label'],
+      ["muster mem alloc 4g --on 'cpus>=4 rack:2'", 'on a node that matches a selector'],
       ['muster mem alloc 1g --persist', 'survive a reboot of the node'],
       ['muster mem alloc 64m --replicas 2', 'survive the loss of one node'],
       ['muster mem alloc 4g --gpu', 'on the NVIDIA GPU with the most free memory'],
@@ -24,7 +25,7 @@ export function define(program: MusterCommand, run: Run): void {
     .alias('create')
     .duration('--lease <duration>', 'free the region after this time (default: never)')
     .option('--label <text>', 'label shown by `muster mem list`')
-    .option('--node <node>', 'allocate on this node')
+    .option('--on, --node <selector>', "node name or selector, e.g. 'cpus>=4 rack:2'")
     .number('--replicas <count>', 'number of nodes that hold a copy (default: 1)', range)
     .option('--allow-untrusted', 'also use untrusted nodes, unless the region is replicated')
     .option('--gpu', 'allocate in NVIDIA GPU memory')
@@ -49,6 +50,10 @@ export function define(program: MusterCommand, run: Run): void {
   leaf(mem, 'list', 'list regions with their owners and nodes', [
     ['muster mem list', 'handles are visible only to owners and operators'],
   ]).remoteAction(run(async () => (await actions()).list));
+
+  leaf(mem, 'nodes', 'list the nodes that lend memory, with their free memory', [
+    ['muster mem nodes', 'only online nodes are listed'],
+  ]).remoteAction(run(async () => (await actions()).listNodes));
 
   leaf(mem, 'stat <handle>', 'show a region’s size and lease', [
     ['muster mem stat HANDLE', 'includes your permissions'],

@@ -12,6 +12,7 @@ import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
+import { isoTime } from '../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
@@ -19,6 +20,7 @@ import type { DataOf, LinkResponse } from '../../platform/link/model/messages.ts
 import { requiresTrust } from '../../platform/link/model/untrusted.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
+import { parseNodeSelector } from '../../tasks/model/placement/selector.ts';
 import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { memory as endpoints, MemoryAccessView } from '../api.ts';
@@ -26,6 +28,7 @@ import { memoryLimits } from '../limits.ts';
 import { gpuKeyMin, parseHandle } from '../model/frames.ts';
 import { type ReplicaClaim, replicaPrefix } from '../model/replica-record.ts';
 import type { ReplicaRecords } from './replica-records.ts';
+import { memoryReports } from './usage.ts';
 
 /** How long to wait for a failover. The backup normally takes over within a few seconds. */
 const failoverTimeoutMs = 15_000;
@@ -39,7 +42,7 @@ const nodeTimeoutMs = 2000;
 const candidatesMax = 8;
 
 interface MemoryDeps {
-  readonly tasks: Pick<DispatcherView, 'task'>;
+  readonly tasks: Pick<DispatcherView, 'task' | 'node'>;
   readonly queue: Pick<Queue, 'nodes'>;
   readonly links: Pick<Links, 'request'>;
   readonly identities: Pick<Identities, 'findByKey' | 'roleOfOwner'>;
@@ -50,6 +53,16 @@ interface MemoryDeps {
   caPem(): string;
   /** The id of this controller's node, or null if another controller can take over automatically. */
   soleController(): string | null;
+}
+
+type NodeGpu = NodeStatus['gpus'][number];
+
+interface FindOptions {
+  readonly isGpu: boolean;
+  /** Whether a new region may be placed on an untrusted node. */
+  readonly allowUntrusted?: boolean | undefined;
+  /** Restricts the GPUs that may hold a new region. */
+  readonly gpuTest?: ((gpu: NodeGpu) => boolean) | undefined;
 }
 
 interface Found {
@@ -157,6 +170,40 @@ export class Memory {
     );
   }
 
+  /**
+   * Issues a ticket for the clients on a node's loopback interface that have no API key. They share
+   * one owner, which is not the owner of the node's other regions. The node keeps them apart.
+   */
+  async localAccessFor(
+    request: DataOf<'local_memory_request'>,
+    nodeId: string,
+  ): Promise<MemoryAccessView> {
+    const { handle = null, size_bytes: size = 0, node: selector } = request;
+    const { name } = this.callerOf({ node_id: nodeId }, nodeId);
+    const options = { isGpu: false, allowUntrusted: request.allow_untrusted };
+    const only = this.#matching(selector);
+    return this.#accessTo(await this.find(handle, size, only, `${name}/loopback`, options));
+  }
+
+  /** Returns the nodes that match a selector, or null without one. Throws if none match. */
+  #matching(selector: string | undefined): readonly NodeStatus[] | null {
+    if (selector === undefined) return null;
+    const { queue, tasks } = this.#deps;
+    const { problem, missing } = parseNodeSelector(selector);
+    if (problem !== null)
+      throw new MusterError('INVALID_ARGUMENT', 'invalid node selector', { details: problem });
+    const nodes = queue.nodes().filter(({ id, state }) => {
+      const node = tasks.node(id);
+      return state !== 'removed' && node !== undefined && missing(node) === undefined;
+    });
+    if (nodes.length > 0) return nodes;
+    // For a plain name, `findNode` throws an error that suggests similar names.
+    if (/^\w[\w.-]*$/.test(selector)) return [findNode(queue, selector)];
+    throw new MusterError('UNSATISFIABLE', `no node matches the selector '${selector}'`, {
+      suggestion: 'list the nodes that lend memory: muster mem nodes',
+    });
+  }
+
   /** Selects a node for the backup of a region, and grants the region's primary access to it. */
   async backupFor(
     { handle, size_bytes: size, owner: named }: DataOf<'replica_placement_request'>,
@@ -191,7 +238,7 @@ export class Memory {
    */
   async #placeReplicated(
     size: number,
-    only: NodeStatus | null,
+    only: readonly NodeStatus[] | null,
     principal: string,
   ): Promise<MemoryAccessView> {
     const found = await this.#byFreeCapacity(mostFree(this.#nodes(), freeBytes), { principal });
@@ -256,38 +303,38 @@ export class Memory {
   /**
    * Finds the node for a region and obtains a ticket from it.
    * @param handle A handle or its prefix. Null to place a new region of `size` bytes.
+   * @param only The nodes to consider, or null for all.
    * @param principal The account that will access the region.
-   * @param allowUntrusted Whether a new region may be placed on an untrusted node.
    */
   async find(
     handle: string | null,
     size: number,
-    only: NodeStatus | null,
+    only: readonly NodeStatus[] | null,
     principal: string,
-    {
-      isGpu,
-      allowUntrusted = false,
-    }: { readonly isGpu: boolean; readonly allowUntrusted?: boolean | undefined },
+    { isGpu, allowUntrusted = false, gpuTest }: FindOptions,
   ): Promise<Found> {
     if (handle !== null && this.#deps.replicas.get(handle) !== null)
       return await this.#findPrimary(handle, principal);
-    const isCandidate = ({ id }: NodeStatus) => only === null || only.id === id;
+    const ids = only && new Set(only.map(({ id }) => id));
+    const isCandidate = ({ id }: NodeStatus) => ids?.has(id) !== false;
     const query = { principal, ...(isGpu && { is_gpu: true }) };
     if (handle !== null) {
       const named = addressableNodes(this.#deps.queue.nodes()).filter(isCandidate);
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
       return await this.#findAt(home, query);
     }
-    if (only?.isUntrusted && !allowUntrusted) throw untrustedNode(only);
+    if (only?.[0] && !allowUntrusted && only.every((node) => node.isUntrusted))
+      throw untrustedNode(only[0]);
     const nodes = this.#nodes(allowUntrusted).filter(isCandidate);
     const [best] = await this.#byFreeCapacity(
-      mostFree(nodes, isGpu ? freeGpuBytes : freeBytes),
+      mostFree(nodes, isGpu ? (node) => freeGpuBytes(node, gpuTest) : freeBytes),
       query,
+      isGpu ? gpuTest : undefined,
     );
     // Compare the size with the total that the node lends, not with what is free now. The node
     // itself checks its free memory when the client allocates.
     if (best !== undefined && best.access.lent_bytes >= size) return best;
-    throw noCapacity(size, best, isGpu);
+    throw noCapacity(size, best, isGpu, only !== null);
   }
 
   async #findAt(
@@ -378,8 +425,14 @@ export class Memory {
   async #byFreeCapacity(
     nodes: readonly NodeStatus[],
     query: DataOf<'memory_access_request'>,
+    gpuTest?: FindOptions['gpuTest'],
   ): Promise<readonly Found[]> {
-    const responses = await Promise.all(nodes.map((node) => this.#query(node, query)));
+    const responses = await Promise.all(
+      nodes.map((node) => {
+        const buses = gpuTest && node.gpus.filter(gpuTest).flatMap(({ bus }) => bus ?? []);
+        return this.#query(node, { ...query, ...(buses && { gpu_buses: buses }) });
+      }),
+    );
     return responses
       .filter((each) => each !== null)
       .toSorted((a, b) => freeCapacity(b) - freeCapacity(a));
@@ -428,13 +481,31 @@ export class Memory {
         });
         return (await Promise.all(responses)).flat().filter((each) => each.lent_bytes > 0);
       },
+      nodes: async () => {
+        const reports = await memoryReports(this.#deps, { includesGpus: false });
+        return reports.map(({ node, port, lent_bytes: lent, used_bytes: used }) => ({
+          node: node.name,
+          node_id: node.id,
+          host: node.address ?? '',
+          port,
+          trusted: !node.isUntrusted,
+          lent_bytes: lent,
+          free_bytes: Math.max(0, lent - used),
+          cpus: node.capacity.milliCpus / 1000,
+          gpus: node.gpuCount,
+          last_seen_at: isoTime(node.lastSeenAt ?? 0),
+        }));
+      },
       open: async (input, { caller }) => {
-        const { handle, size_bytes: size = 0, node: name, gpu = false } = input;
+        const { handle, size_bytes: size = 0, node: selector, gpu = false } = input;
+        if (input.gpu_id !== undefined && !gpu)
+          throw new MusterError('INVALID_ARGUMENT', 'gpu_id requires gpu to be true');
         const region = handle?.toLowerCase() ?? null;
-        const only = name === undefined ? null : findNode(queue, name);
+        const only = this.#matching(selector);
         const { actor } = caller.principal;
         const isGpu = handle === undefined ? gpu : isOnGpu(handle);
-        const options = { isGpu, allowUntrusted: input.allow_untrusted };
+        const gpuTest = gpuTestOf(selector, input.gpu_id);
+        const options = { isGpu, allowUntrusted: input.allow_untrusted, gpuTest };
         const access =
           region === null && input.replicas === 2 && !isGpu
             ? await this.#placeReplicated(size, only, actor)
@@ -472,11 +543,21 @@ function freeBytes({ capacity, metrics }: NodeStatus): number {
 }
 
 /** Returns the most free memory on any NVIDIA GPU of the node, or -1 if it has none. */
-function freeGpuBytes({ gpus }: NodeStatus): number {
-  return Math.max(-1, ...gpus.filter(isNvidia).map((gpu) => gpu.memory_free_bytes ?? 0));
+function freeGpuBytes({ gpus }: NodeStatus, gpuTest: FindOptions['gpuTest']): number {
+  const usable = gpus.filter((gpu) => isNvidia(gpu) && gpuTest?.(gpu) !== false);
+  return Math.max(-1, ...usable.map((gpu) => gpu.memory_free_bytes ?? 0));
 }
 
-function isNvidia({ vendor, state = 'ok' }: NodeStatus['gpus'][number]): boolean {
+/** Combines the GPU terms of a selector with a GPU id. Returns undefined if any GPU may be used. */
+function gpuTestOf(selector: string | undefined, id: number | undefined): FindOptions['gpuTest'] {
+  const matches = selector === undefined ? null : parseNodeSelector(selector).gpu;
+  if (matches === null && id === undefined) return undefined;
+  return (gpu) =>
+    (id ?? gpu.id) === gpu.id &&
+    matches?.({ model: gpu.model, memoryBytes: gpu.memory_total_bytes ?? 0 }) !== false;
+}
+
+function isNvidia({ vendor, state = 'ok' }: NodeGpu): boolean {
   return vendor === 'nvidia' && state === 'ok';
 }
 
@@ -562,13 +643,20 @@ function nodeUnresponsive({ name, state }: NodeStatus): MusterError {
   });
 }
 
-function noCapacity(size: number, best: Found | undefined, isGpu: boolean): MusterError {
+function noCapacity(
+  size: number,
+  best: Found | undefined,
+  isGpu: boolean,
+  isSelected = false,
+): MusterError {
   const most = best && `${best.node.name} lends ${formatSize(best.access.lent_bytes)} in total`;
   const [what, setting] = isGpu ? ['GPU memory', 'memory.lend_gpu'] : ['memory', 'memory.lend'];
+  const nodes = isSelected ? 'selected node that is online' : 'online node';
+  const note = isGpu && isSelected ? '; a node lends the memory of one GPU at a time' : '';
   return new MusterError('RESOURCE_EXHAUSTED', `no node lends ${formatSize(size)} of ${what}`, {
     details:
       most ??
-      `no online node lends ${what}, apart from any untrusted nodes (see --allow-untrusted)`,
+      `no ${nodes} lends ${what}, apart from any untrusted nodes (see --allow-untrusted)${note}`,
     suggestion: `free regions (see muster mem list), or raise ${setting} in a node's muster.toml`,
   });
 }

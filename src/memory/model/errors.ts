@@ -24,6 +24,20 @@ export const processTexts: Readonly<Partial<Record<number, string>>> = {
     "process commands require an API key and apply only to that key's processes",
 };
 
+/** The texts for errors of NODE_LIST. */
+export const nodeListTexts: Readonly<Partial<Record<number, string>>> = {
+  [memoryErrors.DENIED]: 'listing nodes requires AUTH with an API key',
+};
+
+/** The texts for a region that the cluster cannot place for a local client without an API key. */
+export const localPlacementTexts: Readonly<Partial<Record<number, string>>> = {
+  [memoryErrors.NOMEM]:
+    'no node that matches the selector lends enough memory: see muster mem nodes',
+  [memoryErrors.INVALID]: 'invalid size or node selector',
+  [memoryErrors.DENIED]:
+    "this node's local users need the submitter role to use other nodes: see muster nodes local-role",
+};
+
 /** Returns the text for a failed ALLOC or REALLOC, or undefined if the default text applies. */
 export function allocationErrorText(
   code: number,
@@ -51,8 +65,10 @@ export const persistentAndReplicatedText =
   'a region cannot be both persistent and replicated: choose one';
 export const gpuNotDurableText = 'a region in GPU memory cannot be persistent or replicated';
 export const gpuRequirementsText =
-  'GPU memory requires AUTH with an API key and lease 1 or 2, and cannot be allocated in a BATCH';
-const anonymousLeaseText =
+  'GPU memory requires AUTH with an API key, and cannot be allocated in a BATCH';
+export const placementRequirementsText =
+  'placement by the cluster requires an API key or a local connection, and is not allowed in a BATCH';
+export const anonymousLeaseText =
   'send AUTH first: without authentication, a region cannot outlive its connection';
 export const forwardTooLargeText =
   'the region is on another node: forwarded reads and writes are limited to 1 MiB';

@@ -17,6 +17,7 @@ import {
   encodeGpu,
   encodeGrant,
   encodeMemoryStats,
+  encodeNodeInfo,
   encodeOutput,
   encodeProcessState,
   encodeRead,
@@ -94,6 +95,18 @@ const frames: Readonly<Record<string, Uint8Array>> = {
   'ALLOC 7: 2048 bytes, 2 replicas': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },
     encodeAllocation({ ...untilFreed, replicas: 2 }),
+  ),
+  'ALLOC 7: 2048 bytes, placed on a node that matches cpus>=4': encodeFrame(
+    { command: commands.ALLOC, requestId: 7 },
+    encodeAllocation({ ...untilFreed, placement: { selector: 'cpus>=4', gpuIndex: null } }),
+  ),
+  'NODE_LIST 7': encodeFrame({ command: commands.NODE_LIST, requestId: 7 }),
+  'OK 7 to NODE_LIST: nas': encodeFrame(
+    { command: commands.OK, requestId: 7 },
+    encodeNodeInfo({
+      ...{ id: '0102', name: 'nas', host: '10.0.0.2', port: 9999, isTrusted: true },
+      ...{ lentBytes: 2048, freeBytes: 1024, cpus: 4, gpus: 1, lastSeenSeconds: 7 },
+    }),
   ),
   'ALLOC 7: 2048 bytes, GPU memory': encodeFrame(
     { command: commands.ALLOC, requestId: 7 },

@@ -32,6 +32,7 @@ export const commands = {
   PROC_STDOUT: 0x33,
   PROC_STDERR: 0x34,
   PROC_WAIT: 0x35,
+  NODE_LIST: 0x43,
   ROUTE_REQUEST: 0x44,
   GPU_COUNT: 0x50,
   GPU_INFO: 0x51,
@@ -196,24 +197,42 @@ export interface Allocation {
   readonly isOnGpu?: boolean;
   /** ALLOC only: whether the request may be forwarded to an untrusted node. */
   readonly allowUntrusted?: boolean;
+  /** ALLOC only: if set, the cluster selects the node. Otherwise the receiving node holds the region. */
+  readonly placement?: Placement | undefined;
+}
+
+/** Restricts where the cluster places a region. */
+export interface Placement {
+  /** A node selector, or empty for any node. */
+  readonly selector: string;
+  /** The index of a GPU as in GPU_INFO, or null for any. */
+  readonly gpuIndex: number | null;
 }
 /** The bits of the flags byte in ALLOC. SPAWN uses the same bit for untrusted nodes. */
 const gpuFlag = 1;
 const untrustedFlag = 2;
+const placementFlag = 4;
+const anyGpu = 0xffff;
 export const allocationBytes = 16;
 export const replicasMax = 2;
 
 export function encodeAllocation(allocation: Allocation): Uint8Array {
   const { size, lease, seconds, label } = allocation;
-  const { isPersistent = false, replicas = 1, isOnGpu = false } = allocation;
-  return withTail(allocationBytes, label, (view) => {
+  const { isPersistent = false, replicas = 1, isOnGpu = false, placement } = allocation;
+  const tail = placement ? `${placement.selector}\0${label}` : label;
+  const flags =
+    (isOnGpu ? gpuFlag : 0) |
+    (allocation.allowUntrusted ? untrustedFlag : 0) |
+    (placement ? placementFlag : 0);
+  return withTail(allocationBytes + (placement ? 2 : 0), tail, (view) => {
     writeUint64(view, 0, size);
     view.setUint32(8, seconds);
     view.setUint8(12, lease);
     view.setUint8(13, isPersistent ? 1 : 0);
     // A single replica is encoded as 0, as it was before replication existed.
     view.setUint8(14, replicas === 1 ? 0 : replicas);
-    view.setUint8(15, (isOnGpu ? gpuFlag : 0) | (allocation.allowUntrusted ? untrustedFlag : 0));
+    view.setUint8(15, flags);
+    if (placement) view.setUint16(allocationBytes, placement.gpuIndex ?? anyGpu);
   });
 }
 
@@ -223,17 +242,29 @@ export function decodeAllocation(payload: Uint8Array): Allocation | null {
   const view = viewOf(payload);
   const replicas = Math.max(1, view.getUint8(14));
   const flags = view.getUint8(15);
-  if (view.getUint8(13) > 1 || replicas > replicasMax || flags > (gpuFlag | untrustedFlag))
-    return null;
+  const allFlags = gpuFlag | untrustedFlag | placementFlag;
+  if (view.getUint8(13) > 1 || replicas > replicasMax || flags > allFlags) return null;
+  let labelAt = allocationBytes;
+  let placement: Placement | undefined;
+  if ((flags & placementFlag) !== 0) {
+    const selectorAt = allocationBytes + 2;
+    labelAt = payload.indexOf(0, selectorAt) + 1;
+    if (labelAt === 0) return null;
+    const gpu = view.getUint16(allocationBytes);
+    if (gpu !== anyGpu && (flags & gpuFlag) === 0) return null;
+    const selector = decodeText(payload.subarray(selectorAt, labelAt - 1));
+    placement = { selector, gpuIndex: gpu === anyGpu ? null : gpu };
+  }
   return {
     size: readUint64(view, 0),
     seconds: view.getUint32(8),
     lease: view.getUint8(12),
-    label: decodeText(payload.subarray(allocationBytes)),
+    label: decodeText(payload.subarray(labelAt)),
     isPersistent: view.getUint8(13) === 1,
     replicas,
     isOnGpu: (flags & gpuFlag) !== 0,
     ...((flags & untrustedFlag) !== 0 && { allowUntrusted: true }),
+    ...(placement && { placement }),
   };
 }
 
@@ -466,6 +497,33 @@ export function encodeGpu(gpu: GpuInfoPayload): Uint8Array {
     view.setInt32(at + 16, gpu.capability);
     view.setFloat32(at + 20, gpu.utilization);
     view.setFloat32(at + 24, gpu.temperature);
+  });
+}
+
+/** One entry of the response to NODE_LIST. The fields follow Ether's `ether_node_info_t`. */
+export interface NodeInfoPayload {
+  readonly id: string;
+  readonly name: string;
+  readonly host: string;
+  readonly port: number;
+  readonly isTrusted: boolean;
+  readonly lentBytes: number;
+  readonly freeBytes: number;
+  readonly cpus: number;
+  readonly gpus: number;
+  /** Seconds since 1970. */
+  readonly lastSeenSeconds: number;
+}
+
+export function encodeNodeInfo(node: NodeInfoPayload): Uint8Array {
+  return withTail(35, `${node.id}\0${node.name}\0${node.host}\0`, (view) => {
+    writeUint64(view, 0, node.lentBytes);
+    writeUint64(view, 8, node.freeBytes);
+    writeUint64(view, 16, node.lastSeenSeconds);
+    view.setUint32(24, node.cpus);
+    view.setUint32(28, node.gpus);
+    view.setUint16(32, node.port);
+    view.setUint8(34, node.isTrusted ? 1 : 0);
   });
 }
 

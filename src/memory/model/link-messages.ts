@@ -2,6 +2,7 @@
 import { Count, Type } from '../../lib/schema.ts';
 import { AttemptRef, defineMessages, Id, text } from '../../platform/link/model/define-messages.ts';
 import { memoryLimits } from '../limits.ts';
+import { requestDurationBounds } from './request-stats.ts';
 
 /** The address of a memory server and a ticket for it. The REST API returns the same fields. */
 export const memoryAccessFields = {
@@ -19,6 +20,7 @@ export const memoryAccessFields = {
   ),
 };
 const MemoryAccessResponse = Type.Object(memoryAccessFields);
+const CountsByName = Type.Record(Type.String(), Count, { maxProperties: 64 });
 
 /** The control link messages for remote memory, by message type. */
 export const memoryMessages = defineMessages({
@@ -31,6 +33,8 @@ export const memoryMessages = defineMessages({
       principal: text(512),
       /** Selects GPU memory. Absent means main memory. */
       is_gpu: Type.Optional(Type.Boolean()),
+      /** If set, the GPU must have one of these PCI bus ids. */
+      gpu_buses: Type.Optional(Type.Array(text(32), { maxItems: 256 })),
       /** If set, the response also reports whether the node is this region's primary or backup. */
       handle: Type.Optional(text(16)),
     },
@@ -98,6 +102,37 @@ export const memoryMessages = defineMessages({
       size_bytes: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
     },
     response: MemoryAccessResponse,
+  },
+
+  /**
+   * Requests access to a region, or to free memory for a new one, for a client on the sender's
+   * loopback interface that has no API key. The sender's local role must be at least `submitter`.
+   */
+  local_memory_request: {
+    data: {
+      handle: Type.Optional(text(16)),
+      size_bytes: Type.Optional(Type.Number({ minimum: 0 })),
+      /** A node selector. */
+      node: Type.Optional(text(memoryLimits.memorySelectorLengthMax)),
+      allow_untrusted: Type.Optional(Type.Boolean()),
+    },
+    response: MemoryAccessResponse,
+  },
+
+  /** Requests the usage and the request counters of a memory server. See `RequestCounts`. */
+  memory_usage_request: {
+    data: { is_gpu: Type.Boolean() },
+    response: Type.Object({
+      /** 0 if the server is not running. */
+      port: Type.Integer({ minimum: 0, maximum: 65_535 }),
+      lent_bytes: Count,
+      used_bytes: Count,
+      regions: Count,
+      requests: CountsByName,
+      errors: CountsByName,
+      durations: Type.Array(Count, { maxItems: requestDurationBounds.length + 1 }),
+      seconds: Type.Number({ minimum: 0 }),
+    }),
   },
 
   /** Requests the list of regions on a node. */

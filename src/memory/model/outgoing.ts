@@ -11,6 +11,7 @@ import {
   writeHeader,
 } from './frames.ts';
 import { copyBytes, joined } from './incoming.ts';
+import type { RequestStats } from './request-stats.ts';
 
 /**
  * Responses are coalesced up to this size. It is also the size limit for the response to a BATCH.
@@ -65,12 +66,18 @@ export class Outgoing {
   readonly responses: ResponseBuffer;
   /** See `MemoryTransport`. */
   readonly #wire: { write(bytes: Uint8Array, length: number): number };
+  readonly #stats: RequestStats | undefined;
   #unsent = empty;
   /** Whether responses are being collected into the response to a BATCH. */
   isInBatch = false;
 
-  constructor(answers: ResponseBuffer, wire: { write(bytes: Uint8Array, length: number): number }) {
+  constructor(
+    answers: ResponseBuffer,
+    wire: { write(bytes: Uint8Array, length: number): number },
+    stats?: RequestStats,
+  ) {
     this.responses = answers;
+    this.#stats = stats;
     this.#wire = wire;
   }
 
@@ -127,6 +134,7 @@ export class Outgoing {
 
   /** Sends an ERROR response. Version 1 cannot carry the code or the text. */
   respondError(head: Header, code: number, text = defaultErrorTexts[code] ?? ''): void {
+    this.#stats?.countError(code);
     const payload = head.version === 1 ? empty : encodeErrorPayload({ code, text });
     this.reserve(headerBytes + payload.length);
     this.responses.putHeader(head, commands.ERROR, payload.length);

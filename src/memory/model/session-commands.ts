@@ -3,6 +3,7 @@ import { copyOf } from '../../lib/bytes.ts';
 import { memoryLimits } from '../limits.ts';
 import {
   allocationErrorText,
+  anonymousLeaseText,
   batchResizeText,
   defaultErrorTexts,
   forwardTooLargeText,
@@ -10,15 +11,18 @@ import {
   gpuRequirementsText,
   invalidGrantText,
   invalidKeyText,
+  nodeListTexts,
   persistentAndReplicatedText,
+  placementRequirementsText,
   processTexts,
 } from './errors.ts';
 import {
-  allocationBytes,
+  type Allocation,
   commands,
   decodeAllocation,
   decodeGrant,
   decodeText,
+  encodeAllocation,
   encodeMemoryStats,
   encodeRegionInfo,
   gpuKeyMin,
@@ -29,10 +33,18 @@ import {
   payloadBytesMax,
   readUint64,
   rights,
+  sameLease,
   viewOf,
 } from './frames.ts';
+import { responseBufferBytesMax } from './outgoing.ts';
 import { replicaPrefix } from './replica-record.ts';
-import { empty, forwardedBytesMax, offsetBytes, splitBatch } from './session-framing.ts';
+import {
+  empty,
+  forwardedBytesMax,
+  isMutation,
+  offsetBytes,
+  splitBatch,
+} from './session-framing.ts';
 import type { ForwardedResponse, SessionState } from './session-state.ts';
 import { read, sendRange, storeRange, updateAtomically, write } from './session-transfers.ts';
 
@@ -71,6 +83,11 @@ const handlers: Readonly<Partial<Record<number, Handler>>> = {
   [commands.STAT]: { size: 0, run: stat },
   [commands.BATCH]: { isUnbatchable: true, run: batch },
   [commands.COPY]: { allowsUnauthenticated: true, isUnbatchable: true, run: applyCopy },
+  [commands.NODE_LIST]: {
+    size: 0,
+    isUnbatchable: true,
+    run: (session, head) => forward(session, head, nodeListTexts),
+  },
   [commands.ROUTE_REQUEST]: { isUnbatchable: true, run: route },
   [commands.SPAWN]: clusterCommand(),
   [commands.PROC_STATUS]: clusterCommand(0),
@@ -94,15 +111,27 @@ export function execute(session: SessionState, head: Header): void {
     executeV1(session, head);
     return;
   }
-  if (session.isRemote) {
-    const isRead = head.command === commands.READ && head.size === 12;
-    const length = isRead ? session.input.view.getUint32(session.input.start + offsetBytes) : 0;
-    if (length > forwardedBytesMax)
-      session.output.respondError(head, memoryErrors.INVALID, forwardTooLargeText);
-    else forward(session, head, defaultErrorTexts, length);
-    return;
+  if (session.isRemote) executeRemotely(session, head);
+  else executeV2(session, head);
+}
+
+function executeRemotely(session: SessionState, head: Header): void {
+  const { command, handle } = head;
+  const isRead = command === commands.READ && head.size === 12;
+  const length = isRead ? session.input.view.getUint32(session.input.start + offsetBytes) : 0;
+  if (length > forwardedBytesMax)
+    return session.output.respondError(head, memoryErrors.INVALID, forwardTooLargeText);
+  const isBatch = command === commands.BATCH;
+  if (isBatch && framesOfBatch(session, head) === null) return;
+  // The region's node cannot tell that the client is anonymous, so check the lease here.
+  if (command === commands.REALLOC && session.user.owner.name === null) {
+    const { lease = sameLease } = decodeAllocation(session.payload(head)) ?? {};
+    if (lease !== sameLease && lease !== leases.connection)
+      return session.output.respondError(head, memoryErrors.DENIED, anonymousLeaseText);
   }
-  executeV2(session, head);
+  const responseBytes = isBatch ? responseBufferBytesMax : length;
+  if (session.isRelayed(handle)) relay(session, head, copyOf(session.payload(head)), responseBytes);
+  else forward(session, head, defaultErrorTexts, responseBytes);
 }
 
 function executeV2(session: SessionState, head: Header): void {
@@ -122,6 +151,7 @@ export function executeV1(session: SessionState, head: Header): void {
   if (command === commands.PING) session.output.respond(head, empty, commands.PONG);
   else if (!session.requireClient(head)) return;
   else if (command === commands.ALLOC) allocateV1(session, head);
+  else if (session.isRemote) relayV1(session, head);
   else if (command === commands.FREE) free(session, head);
   else if (command === commands.READ) {
     const slot = session.findRegion(head, rights.read);
@@ -147,8 +177,49 @@ function allocateV1(session: SessionState, head: Header): void {
   if (wait !== null) return session.waitFor<void>(wait, () => allocateV1(session, head));
   const allocation = { size: head.size, lease: leases.connection, seconds: 0 };
   const slot = regions.allocate(session.user, allocation, '', session.now);
-  if (slot < 0) session.output.respondError(head, slot);
+  const isFull = slot === memoryErrors.NOMEM || slot === memoryErrors.QUOTA;
+  if (isFull && mayPlace(session) && !session.memory.isDeviceMemory) {
+    const placement = { selector: '', gpuIndex: null };
+    relay(session, head, encodeAllocation({ ...allocation, label: '', placement }));
+  } else if (slot < 0) session.output.respondError(head, slot);
   else session.output.respond({ ...head, handle: regions.handleOf(slot) }, empty);
+}
+
+/** Handles a version 1 FREE, READ or WRITE of a region on another node. */
+function relayV1(session: SessionState, head: Header): void {
+  const regionBytes = session.clusterClient.relay?.sizeOf(head.handle) ?? 0;
+  if (head.command === commands.READ) {
+    const size = Math.min(head.size, regionBytes, payloadBytesMax);
+    relay(session, { ...head, size }, empty, size);
+  } else if (head.command === commands.FREE) relay(session, head, empty);
+  else if (head.size > regionBytes) session.output.respondError(head, memoryErrors.OVERFLOW);
+  else relay(session, head, copyOf(session.payload(head)));
+}
+
+/**
+ * Returns true if the cluster may place regions for this client. A client with a ticket or a node
+ * certificate is excluded, because the relay would act with a different identity.
+ */
+function mayPlace({ clusterClient, user, output }: SessionState): boolean {
+  const isEligible = clusterClient.canForward || user.owner.name === null;
+  return isEligible && clusterClient.relay !== undefined && !output.isInBatch;
+}
+
+/** Handles an ALLOC for which the cluster selects the node. */
+function place(session: SessionState, head: Header, allocation: Allocation): void {
+  const { output, clusterClient } = session;
+  const { lease, isOnGpu, placement } = allocation;
+  const lengthMax = memoryLimits.memorySelectorLengthMax;
+  if ((placement?.selector.length ?? 0) > lengthMax) {
+    const text = `a node selector may have at most ${lengthMax} characters`;
+    output.respondError(head, memoryErrors.INVALID, text);
+  } else if (isOnGpu && (!clusterClient.canForward || output.isInBatch))
+    output.respondError(head, memoryErrors.INVALID, gpuRequirementsText);
+  else if (!mayPlace(session))
+    output.respondError(head, memoryErrors.INVALID, placementRequirementsText);
+  else if (lease === leases.connection) relay(session, head, copyOf(session.payload(head)));
+  else if (clusterClient.canForward) forward(session, head, defaultErrorTexts);
+  else output.respondError(head, memoryErrors.DENIED, anonymousLeaseText);
 }
 
 /** Handles COPY, which a region's primary sends to its backup. */
@@ -169,9 +240,10 @@ function applyCopy(session: SessionState, head: Header): void {
 function allocate(session: SessionState, head: Header): void {
   const isNew = head.command === commands.ALLOC;
   const allocation = decodeAllocation(session.payload(head));
-  const labelBytes = head.size - allocationBytes;
-  const { isPersistent = false, replicas = 1, isOnGpu = false } = allocation ?? {};
-  const hasMore = labelBytes > 0 || isPersistent || replicas > 1 || isOnGpu;
+  const { isPersistent = false, replicas = 1, isOnGpu = false, label = '' } = allocation ?? {};
+  const labelBytes = label === '' ? 0 : new TextEncoder().encode(label).length;
+  const isPlaced = allocation?.placement !== undefined;
+  const hasMore = labelBytes > 0 || isPersistent || replicas > 1 || isOnGpu || isPlaced;
   if (allocation === null || (hasMore && !isNew)) {
     session.output.respondError(head, memoryErrors.INVALID, 'invalid ALLOC or REALLOC payload');
     return;
@@ -188,15 +260,8 @@ function allocate(session: SessionState, head: Header): void {
   if (isReplicated && isPersistent)
     return session.output.respondError(head, memoryErrors.INVALID, persistentAndReplicatedText);
   const regions = session.regions;
-  if (isOnGpu && !session.memory.isDeviceMemory) {
-    const canForward =
-      session.clusterClient.canForward &&
-      !session.output.isInBatch &&
-      allocation.lease !== leases.connection;
-    if (canForward) forward(session, head, defaultErrorTexts);
-    else session.output.respondError(head, memoryErrors.INVALID, gpuRequirementsText);
-    return;
-  }
+  if (isPlaced || (isOnGpu && !session.memory.isDeviceMemory))
+    return place(session, head, allocation);
   // A session that authenticated with a task's ticket records every handle that it allocates in
   // `scope`, so limit the number of allocations.
   if (isNew && (session.scope?.size ?? 0) > memoryLimits.memoryFilesPerTaskMax)
@@ -284,7 +349,8 @@ function list(session: SessionState, head: Header): void {
 }
 
 function authenticate(session: SessionState, head: Header): void {
-  if (session.user.keys.length > 0 || head.size > namesBytesMax) {
+  const { relay: relayed } = session.clusterClient;
+  if (session.user.keys.length > 0 || relayed?.isEmpty === false || head.size > namesBytesMax) {
     session.output.respondError(
       head,
       memoryErrors.INVALID,
@@ -292,6 +358,8 @@ function authenticate(session: SessionState, head: Header): void {
     );
     return;
   }
+  // The relay's connections have the previous identity.
+  relayed?.close();
   const key = decodeText(session.payload(head));
   session.waitFor<string | number>(
     (done) => session.clusterClient.identify(key, done),
@@ -336,14 +404,29 @@ function forward(
   session.forwardedBytes = payload.length + responseBytes;
   session.waitFor<ForwardedResponse>(
     (done) => session.clusterClient.forward(head, payload, done),
-    (response) => {
-      session.forwardedBytes = 0;
-      if (typeof response === 'number')
-        session.output.respondError(head, response, texts[response]);
-      else if ('code' in response) session.output.respondError(head, response.code, response.text);
-      else session.output.respond({ ...head, handle: response.handle }, response.payload);
-    },
+    (response) => respondWithForwarded(session, head, response, texts),
   );
+}
+
+/** Like `forward`, for a region that ends with this connection. */
+function relay(session: SessionState, head: Header, payload: Uint8Array, responseBytes = 0): void {
+  session.forwardedBytes = payload.length + responseBytes;
+  session.waitFor<ForwardedResponse>(
+    (done) => session.clusterClient.relay?.forward(head, payload, done),
+    (response) => respondWithForwarded(session, head, response, defaultErrorTexts),
+  );
+}
+
+function respondWithForwarded(
+  session: SessionState,
+  head: Header,
+  response: ForwardedResponse,
+  texts: typeof defaultErrorTexts,
+): void {
+  session.forwardedBytes = 0;
+  if (typeof response === 'number') session.output.respondError(head, response, texts[response]);
+  else if ('code' in response) session.output.respondError(head, response.code, response.text);
+  else session.output.respond({ ...head, handle: response.handle }, response.payload);
 }
 
 /** Responds with the text, or with an error if `response` is a number, which is an error code. */
@@ -355,22 +438,33 @@ function respondWithText(session: SessionState, head: Header, response: string |
 /** Executes the frames of a BATCH without interleaving other clients, and responds with one frame. */
 function batch(session: SessionState, head: Header): void {
   const { input, output } = session;
-  const { bytes, view, start } = input;
-  const frames = splitBatch(view, start, start + head.size);
-  if (frames === null || frames.some((frame) => handlers[frame.head.command]?.isUnbatchable)) {
-    output.respondError(
-      head,
-      memoryErrors.INVALID,
-      'a batch must consist of complete frames of non-blocking commands',
-    );
-    return;
-  }
+  const { bytes, view } = input;
+  const frames = framesOfBatch(session, head);
+  if (frames === null) return;
   output.batch(head, () => {
     for (const frame of frames) {
       [input.bytes, input.view, input.start] = [bytes, view, frame.payloadAt];
       executeV2(session, frame.head);
     }
   });
+}
+
+/** Returns the frames of a valid BATCH. Otherwise sends an error response and returns null. */
+function framesOfBatch({ input, output }: SessionState, head: Header) {
+  const frames = splitBatch(input.view, input.start, input.start + head.size);
+  const isAllowed = ({ command, handle }: Header) => {
+    if (head.handle.key === 0) return handlers[command]?.isUnbatchable !== true;
+    // Such a batch may be forwarded, so it must not reach beyond the region that its header names.
+    const isSameRegion = handle.node === head.handle.node && handle.key === head.handle.key;
+    return isSameRegion && (command === commands.READ || isMutation(command));
+  };
+  if (frames?.every((frame) => isAllowed(frame.head))) return frames;
+  const text =
+    head.handle.key === 0
+      ? 'a batch must consist of complete frames of non-blocking commands'
+      : 'a batch with a handle must consist of complete READ, WRITE, CAS and ADD frames for that region';
+  output.respondError(head, memoryErrors.INVALID, text);
+  return null;
 }
 
 const sizeText = (size: number) => `the payload must have ${size} bytes`;

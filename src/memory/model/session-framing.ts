@@ -43,8 +43,11 @@ export function isMutation(command: number): boolean {
 
 /** Returns true if the request addresses an existing region. */
 export function addressesRegion({ version, command, handle }: Header): boolean {
-  const isAbout = command >= commands.FREE && command <= commands.STAT && command !== commands.LIST;
-  return version === 2 && isAbout && handle.key !== 0;
+  const isAbout =
+    command >= commands.FREE && command <= commands.BATCH && command !== commands.LIST;
+  const isInVersion1 =
+    command === commands.FREE || command === commands.READ || command === commands.WRITE;
+  return (version === 1 ? isInVersion1 : isAbout) && handle.key !== 0;
 }
 
 /** Returns the headers of consecutive, complete frames. */

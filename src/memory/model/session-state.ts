@@ -17,6 +17,7 @@ import type { RegionMemory } from './region-memory.ts';
 import type { RegionUser } from './region-owners.ts';
 import type { Regions } from './regions.ts';
 import type { CopyGrant } from './replica-record.ts';
+import type { RequestStats } from './request-stats.ts';
 
 /** The connection to the client. */
 export interface MemoryTransport {
@@ -45,6 +46,19 @@ export interface MemoryClusterClient {
   readonly canForward: boolean;
   /** Forwards a process or GPU request, or a request for a region on another node. */
   forward(head: Header, payload: Uint8Array, done: (result: ForwardedResponse) => void): void;
+  /** Absent if the server cannot reach other nodes. */
+  readonly relay?: RegionRelay | undefined;
+}
+
+/** The regions that the cluster placed for one client, and that end with the client's connection. */
+export interface RegionRelay {
+  readonly isEmpty: boolean;
+  /** Returns the size of a region, or undefined if this relay did not allocate it. */
+  sizeOf(handle: Handle): number | undefined;
+  /** Forwards a request for one of the regions, or an ALLOC with a version 2 payload. */
+  forward(head: Header, payload: Uint8Array, done: (result: ForwardedResponse) => void): void;
+  /** Frees the regions. The relay can be used again afterwards. */
+  close(): void;
 }
 
 export type ForwardedResponse =
@@ -66,6 +80,7 @@ export interface SessionDeps {
   readonly clusterClient: MemoryClusterClient;
   readonly responses: ResponseBuffer;
   readonly wire: MemoryTransport;
+  readonly stats?: RequestStats;
 }
 
 /** The progress of a streamed read or write. */
@@ -128,7 +143,7 @@ export class SessionState {
     this.memory = deps.regions.memory;
     this.clusterClient = deps.clusterClient;
     this.wire = deps.wire;
-    this.output = new Outgoing(deps.responses, deps.wire);
+    this.output = new Outgoing(deps.responses, deps.wire, deps.stats);
     this.allowsAnonymous = allowsAnonymous;
     this.user = deps.regions.owners.newUser(name);
     this.#resume = resume;
@@ -173,6 +188,11 @@ export class SessionState {
    */
   untilLoaded(handle: Handle): (done: () => void) => void {
     return (done) => this.regions.whenLoaded(handle, done);
+  }
+
+  /** Returns true if the cluster placed the region for this connection. */
+  isRelayed(handle: Handle): boolean {
+    return this.clusterClient.relay?.sizeOf(handle) !== undefined;
   }
 
   /** Returns the payload of the current request, without copying it. */

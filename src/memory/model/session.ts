@@ -46,6 +46,7 @@ import {
   viewOf,
 } from './frames.ts';
 import { notPrimaryCode, requestedSizeIn } from './replication.ts';
+import { RequestTimer } from './request-stats.ts';
 import { execute, executeV1 } from './session-commands.ts';
 import {
   addressesRegion,
@@ -63,6 +64,7 @@ import { beginWrite, continueRead, continueWrite } from './session-transfers.ts'
 
 export class MemorySession {
   readonly #state: SessionState;
+  readonly #timer: RequestTimer | null;
   /** The header of the request whose payload is still being received. */
   #head: Header | null = null;
   #postponed: { readonly head: Header; readonly payload: Uint8Array } | null = null;
@@ -78,6 +80,7 @@ export class MemorySession {
     this.#state = new SessionState(deps, name, allowsAnonymous, () =>
       this.#process(this.#state.now),
     );
+    this.#timer = deps.stats ? new RequestTimer(deps.stats) : null;
   }
 
   /** True while a request is partly received or a response is partly sent. */
@@ -122,6 +125,7 @@ export class MemorySession {
     this.#state.isEnded = true;
     if (primary !== null && backedUp !== null) regions.replicas?.closed(primary, backedUp);
     regions.closed(user);
+    this.#state.clusterClient.relay?.close();
   }
 
   /** Holds the responses from offset `from` until their changes are on disk or on the backup. */
@@ -189,6 +193,7 @@ export class MemorySession {
     state.output.flush();
     if (state.isEnded) return;
     const isPaused = state.isBlocked || state.isWaiting;
+    this.#timer?.endTurn(isPaused || this.#head !== null || state.streamedWrite !== null);
     if (isPaused === this.#isPaused) return;
     this.#isPaused = isPaused;
     if (isPaused) state.wire.pause();
@@ -287,16 +292,19 @@ export class MemorySession {
       state.end();
       return false;
     }
-    const { size } = head;
+    const { size, handle } = head;
+    const isVersion2 = head.version === 2;
+    this.#timer?.begin(head.command);
+    state.isRemote =
+      addressesRegion(head) &&
+      (state.isRelayed(handle) ||
+        (isVersion2 && state.clusterClient.canForward && state.regions.mayBeRemote(handle)));
     if (isSizeFieldArgument(head)) {
       this.#strayBytes = size;
       executeV1(state, head);
     } else {
-      state.isRemote =
-        addressesRegion(head) &&
-        state.clusterClient.canForward &&
-        state.regions.mayBeRemote(head.handle);
-      if (state.isRemote && size > offsetBytes + forwardedBytesMax) {
+      // A version 1 client cannot split a write, because its writes have no offset.
+      if (state.isRemote && isVersion2 && size > offsetBytes + forwardedBytesMax) {
         state.output.respondError(head, memoryErrors.INVALID, forwardTooLargeText);
         state.input.skipped = size;
         return true;
@@ -321,7 +329,7 @@ export class MemorySession {
       const allocation = decodeAllocation(payload);
       const isNew = command === commands.ALLOC;
       const slot = isNew ? -1 : regions.find(handle, state.user, rights.own);
-      return allocation === null || (!isNew && slot < 0)
+      return allocation === null || allocation.placement || (!isNew && slot < 0)
         ? null
         : regions.prepareAllocation(slot, allocation.size);
     }

@@ -1,18 +1,19 @@
 /**
  * Implements the forwarded commands of the memory protocol through the cluster's API: processes,
- * GPUs, and regions on other nodes.
+ * GPUs, the node list, and regions on other nodes.
  */
 import { setTimeout as delay } from 'node:timers/promises';
 import { connect } from '../../client/connect.ts';
 import type { FollowedEvent } from '../../client/follow.ts';
-import { MemoryServerError } from '../../client/memory-client.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import { type ErrorCode, toMusterError } from '../../lib/errors.ts';
+import { type AccessCriteria, RemoteMemory } from '../../client/remote-memory.ts';
+import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import {
   commands,
   decodeSpawn,
   encodeGpu,
+  encodeNodeInfo,
   encodeOutput,
   encodeProcessState,
   type Handle,
@@ -20,6 +21,8 @@ import {
   processStates,
 } from '../model/frames.ts';
 import type { ForwardedResponse } from '../model/session-state.ts';
+import type { RegionAccess } from '../ports.ts';
+import { regionError } from './region-relays.ts';
 
 /** Maximum number of cached API clients. There is one per API key. */
 const clientsMax = 64;
@@ -33,6 +36,12 @@ const soonMs = 5;
 
 type Stream = 'stdout' | 'stderr';
 
+/** The connections that all clients with the same API key share. */
+interface KeyClients {
+  readonly client: MusterClient;
+  readonly memory: RemoteMemory;
+}
+
 /**
  * Executes the commands that need the cluster, as described in docs/guides/remote-memory.md. A
  * process is an ordinary task. Its handle is a prefix of the task id, so no mapping has to be
@@ -41,7 +50,7 @@ type Stream = 'stdout' | 'stderr';
 export class RemoteProcesses {
   /** The URL of this node's API server, such as `https://127.0.0.1:7443`. */
   server = '';
-  readonly #clients = new Map<string, Promise<MusterClient>>();
+  readonly #clients = new Map<string, Promise<KeyClients>>();
   readonly #readers = new Map<string, OutputReader>();
 
   /**
@@ -55,9 +64,10 @@ export class RemoteProcesses {
     payload: Uint8Array,
   ): Promise<ForwardedResponse> {
     try {
-      const client = await this.#client(apiKey);
-      if (command <= commands.STAT)
-        return await client.memory.forwardRequest(command, handle, payload);
+      const { client, memory } = await this.#client(apiKey);
+      if (command <= commands.BATCH)
+        return await memory.forwardRequest(command, handle, payload).catch(regionError);
+      if (command === commands.NODE_LIST) return { handle, payload: await listNodes(client) };
       if (command === commands.SPAWN) return await spawn(client, payload);
       if (command === commands.GPU_COUNT || command === commands.GPU_INFO)
         return await describeGpu(client, handle, payload);
@@ -66,9 +76,22 @@ export class RemoteProcesses {
         payload: await this.#executeOnTask(client, apiKey, command, handle, payload),
       };
     } catch (error) {
-      if (error instanceof MemoryServerError) return { code: error.number, text: error.message };
       return codes[toMusterError(error).code] ?? memoryErrors.TIMEOUT;
     }
+  }
+
+  /** Locates or places a region on behalf of an API key. Rejects with `MusterError`. */
+  async accessFor(
+    apiKey: string,
+    { gpuIndex, ...criteria }: AccessCriteria,
+  ): Promise<RegionAccess> {
+    const { client } = await this.#client(apiKey);
+    if (gpuIndex === undefined) return await client.request('POST /memory/access', criteria);
+    const gpu = (await workingGpus(client))[gpuIndex];
+    if (gpu === undefined)
+      throw new MusterError('NOT_FOUND', `the cluster has no GPU with index ${gpuIndex}`);
+    const node = `${gpu.node_id} ${criteria.node ?? ''}`.trim();
+    return await client.request('POST /memory/access', { ...criteria, node, gpu_id: gpu.id });
   }
 
   async #executeOnTask(
@@ -96,17 +119,23 @@ export class RemoteProcesses {
     }
   }
 
-  async #client(apiKey: string): Promise<MusterClient> {
+  async #client(apiKey: string): Promise<KeyClients> {
     const cached = this.#clients.get(apiKey);
     if (cached) return await cached;
-    const client = connect({ server: this.server, apiKey });
+    const client = connect({ server: this.server, apiKey }).then((connected) => ({
+      client: connected,
+      memory: new RemoteMemory((criteria) => this.accessFor(apiKey, criteria)),
+    }));
     this.#clients.set(apiKey, client);
     // Do not cache a failed connection.
     client.catch(() => this.#clients.delete(apiKey));
     const [oldest] = this.#clients;
     if (this.#clients.size > clientsMax && oldest !== undefined) {
       this.#clients.delete(oldest[0]);
-      void oldest[1].then((it) => it.close());
+      void oldest[1].then(async (it) => {
+        it.memory.close();
+        await it.client.close();
+      });
     }
     return await client;
   }
@@ -145,6 +174,31 @@ async function spawn(client: MusterClient, payload: Uint8Array): Promise<Forward
   return { handle: handleOfTask(task.id), payload: new TextEncoder().encode(task.id) };
 }
 
+async function listNodes(client: MusterClient): Promise<Uint8Array> {
+  const nodes = await client.memory.nodes();
+  return Buffer.concat(
+    nodes.map((node) =>
+      encodeNodeInfo({
+        id: node.node_id,
+        name: node.node,
+        host: node.host,
+        port: node.port,
+        isTrusted: node.trusted,
+        lentBytes: node.lent_bytes,
+        freeBytes: node.free_bytes,
+        cpus: node.cpus,
+        gpus: node.gpus,
+        lastSeenSeconds: Math.floor(Date.parse(node.last_seen_at) / 1000),
+      }),
+    ),
+  );
+}
+
+/** Returns the GPUs of the cluster in the order that defines their indices in the protocol. */
+async function workingGpus(client: MusterClient) {
+  return (await client.all('GET /gpus')).filter(({ state = 'ok' }) => state === 'ok');
+}
+
 /**
  * Handles GPU_INFO, or GPU_COUNT if the payload is empty. Both report the GPUs of the whole
  * cluster, because a spawned process may run on any node.
@@ -154,7 +208,7 @@ async function describeGpu(
   handle: Handle,
   payload: Uint8Array,
 ): Promise<ForwardedResponse> {
-  const gpus = (await client.all('GET /gpus')).filter(({ state = 'ok' }) => state === 'ok');
+  const gpus = await workingGpus(client);
   const countView = new DataView(new ArrayBuffer(4));
   countView.setUint32(0, gpus.length);
   if (payload.length === 0) return { handle, payload: new Uint8Array(countView.buffer) };

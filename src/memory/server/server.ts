@@ -9,9 +9,11 @@ import { memoryLimits } from '../limits.ts';
 import { memoryErrors } from '../model/frames.ts';
 import { ResponseBuffer, responseBufferBytesMax } from '../model/outgoing.ts';
 import type { Regions } from '../model/regions.ts';
+import { RequestStats } from '../model/request-stats.ts';
 import { MemorySession } from '../model/session.ts';
 import type { MemoryClusterClient } from '../model/session-state.ts';
 import { type MemoryClusterRequest, ticketPrefix } from '../ports.ts';
+import type { RegionRelays } from './region-relays.ts';
 import { TlsConnection } from './tls-connection.ts';
 
 /** The first byte of a TLS handshake record. No memory frame starts with it. */
@@ -41,6 +43,7 @@ export interface MemoryServerDeps {
   requestCluster(question: MemoryClusterRequest, done: (result: string | number) => void): void;
   /** Forwards a request to the cluster on behalf of the client with this API key. */
   forward(key: string, ...args: Parameters<MemoryClusterClient['forward']>): void;
+  readonly relays?: RegionRelays;
   /** Called when the credential of the client at this address is rejected. */
   authFailed(address: string): void;
   /** Maximum number of sockets that this process can open. */
@@ -52,6 +55,7 @@ export interface MemoryServerDeps {
  * both plain and TLS clients.
  */
 export class MemoryServer {
+  readonly stats: RequestStats;
   readonly #deps: MemoryServerDeps;
   readonly #responses = new ResponseBuffer();
   /** Open sockets, by client address. */
@@ -86,6 +90,7 @@ export class MemoryServer {
 
   constructor(deps: MemoryServerDeps) {
     this.#deps = deps;
+    this.stats = new RequestStats(() => deps.clock.now());
     this.#handshakes = new Handshakes(deps.clock, (socket) => socket.terminate());
     this.#authThrottle = new AuthThrottle(deps.clock);
     this.#connections = new FairShare(Math.min(memoryLimits.memoryConnectionsMax, deps.socketsMax));
@@ -233,7 +238,7 @@ export class MemoryServer {
       end: () => output.end(),
     };
     const clusterClient = this.#clusterClientFor(socket, tls);
-    const deps = { regions, clusterClient, responses: this.#responses, wire };
+    const deps = { regions, clusterClient, responses: this.#responses, wire, stats: this.stats };
     const session = new MemorySession(deps, null, tls === null);
     /** Updates the buffer quota and the stall timeout of this connection. */
     const account = () => {
@@ -293,6 +298,7 @@ export class MemoryServer {
       else done(memoryErrors.DENIED);
     };
     return {
+      relay: this.#deps.relays?.open(() => apiKey),
       get canForward() {
         return apiKey !== null;
       },

@@ -8,6 +8,9 @@ import type { GatewayMetrics, Gateways } from '../../gateway/controller/reports.
 import { durationBounds, responseClasses } from '../../gateway/model/access-log.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ProcessMonitor, ProcessUsage } from '../../lib/ports/process.ts';
+import type { MemoryReport } from '../../memory/controller/usage.ts';
+import { commands, memoryErrors } from '../../memory/model/frames.ts';
+import { requestDurationBounds } from '../../memory/model/request-stats.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
 import { type Services, serviceCounts } from '../../services/controller/services.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
@@ -33,6 +36,7 @@ export interface PrometheusOperationsDeps {
   /** This node's gossip statistics. Empty while gossip is not running. */
   gossipCounts(): Counts;
   readonly gateways: Gateways;
+  memoryReports(): Promise<readonly MemoryReport[]>;
   /** The number of rejected control link messages, by reason. */
   linkCounts(): Counts;
   readonly ownProcess: ProcessMonitor;
@@ -49,7 +53,10 @@ export class PrometheusOperations {
   async samples(): Promise<readonly Sample[]> {
     const { queue, services, events, alerts, live } = this.#deps;
     const { gossipCounts, linkCounts, ownProcess, clock } = this.#deps;
-    const gateways = await this.#deps.gateways.metrics();
+    const [gateways, memories] = await Promise.all([
+      this.#deps.gateways.metrics(),
+      this.#deps.memoryReports(),
+    ]);
     const status = await this.#deps.status();
     const members = queue.nodes().filter(({ state }) => state !== 'removed');
     return [
@@ -73,6 +80,7 @@ export class PrometheusOperations {
       ...countSamples('muster_link_refused_total', 'reason', linkCounts()),
       ...gossipSamples(gossipCounts()),
       ...gatewaySamples(gateways),
+      ...memories.flatMap(memorySamples),
       ...processSamples(ownProcess.read()),
     ];
   }
@@ -207,6 +215,30 @@ function gatewaySamples({ connections, services }: GatewayMetrics): readonly Sam
     sample('muster_gateway_connections', count, { node }),
   );
   return [...connectionSamples, ...serviceSamples];
+}
+
+function memorySamples(report: MemoryReport): readonly Sample[] {
+  const { requests, errors, durations, seconds } = report;
+  const labels = { node: report.node.name, device: report.isGpu ? 'gpu' : 'ram' };
+  const countUpTo = (end: number) => durations.slice(0, end).reduce((sum, each) => sum + each, 0);
+  const buckets = requestDurationBounds.map((bound, at) => ({ bound, count: countUpTo(at + 1) }));
+  const duration = { buckets, count: countUpTo(durations.length), sum: seconds };
+  return [
+    sample('muster_memory_lent_bytes', report.lent_bytes, labels),
+    sample('muster_memory_used_bytes', report.used_bytes, labels),
+    sample('muster_memory_regions', report.regions, labels),
+    // Only known names become labels, so that a node cannot inflate their cardinality.
+    ...Object.entries(requests)
+      .filter(([command]) => Object.hasOwn(commands, command))
+      .map(([command, count]) =>
+        sample('muster_memory_requests_total', count, { ...labels, command }),
+      ),
+    // Export zeros too, because `rate` does not see the first error of a new series.
+    ...Object.keys(memoryErrors).map((code) =>
+      sample('muster_memory_errors_total', errors[code] ?? 0, { ...labels, code }),
+    ),
+    sample('muster_memory_request_duration_seconds', duration, labels),
+  ];
 }
 
 function gossipSamples(counts: Counts): readonly Sample[] {

@@ -123,6 +123,7 @@ const histogram = (help: string, ...labels: readonly string[]): MetricDefinition
 });
 
 const gpu = ['node', 'gpu', 'model'] as const;
+const memory = ['node', 'device'] as const;
 
 /**
  * All metrics that a controller exports, in output order. `docs/reference/metrics.md` is generated
@@ -207,6 +208,27 @@ export const exportedMetrics = {
   muster_gpu_utilization_ratio: gauge('Fraction of time that the GPU was busy.', ...gpu),
   muster_gpu_temperature_celsius: gauge('GPU temperature.', ...gpu),
   muster_gpu_power_watts: gauge('GPU power draw.', ...gpu),
+
+  muster_memory_lent_bytes: gauge(
+    'Memory that the node offers for remote memory regions. The device is ram or gpu.',
+    ...memory,
+  ),
+  muster_memory_used_bytes: gauge('Memory that regions use, including overhead.', ...memory),
+  muster_memory_regions: gauge('Regions on the node, including backup copies.', ...memory),
+  muster_memory_requests_total: counter(
+    'Requests to the memory server since it started. A forwarded request counts on both nodes.',
+    ...memory,
+    'command',
+  ),
+  muster_memory_errors_total: counter(
+    'Error responses of the memory server since it started.',
+    ...memory,
+    'code',
+  ),
+  muster_memory_request_duration_seconds: histogram(
+    'Time from the header of a request for a region until its response was sent.',
+    ...memory,
+  ),
 
   muster_link_refused_total: counter(
     'Control link connections and messages that the controller rejected.',

@@ -150,6 +150,7 @@ test('__proto__ in a message does not pollute prototypes', () => {
 test('every message type with required fields rejects empty data', () => {
   const withoutRequiredFields = [
     'region_list_request',
+    'local_memory_request',
     'auth_request',
     'attempt_list_request',
     'upgrade_request',

@@ -25,7 +25,7 @@ export interface NodeSelector {
   /** Whether the selector requires this node by its name or id, so that no other node matches. */
   names(node: Pick<Candidate, 'id' | 'name'>): boolean;
   /** Filters the GPUs that the task may use. Null allows any GPU. */
-  readonly gpu: ((gpu: LentGpu) => boolean) | null;
+  readonly gpu: ((gpu: SelectableGpu) => boolean) | null;
 }
 
 /** The node properties that a selector can test. Both the scheduler and node lists provide them. */
@@ -150,9 +150,9 @@ interface Test {
 
 function parseWhere(text: string): NodeSelector {
   const tests: Test[] = [];
-  const gpuTests: ((gpu: LentGpu | null) => boolean)[] = [];
+  const gpuTests: ((gpu: SelectableGpu | null) => boolean)[] = [];
   let problem: string | null = null;
-  const fits = (gpu: LentGpu | null) => gpuTests.every((test) => test(gpu));
+  const fits = (gpu: SelectableGpu | null) => gpuTests.every((test) => test(gpu));
   for (const term of parseTerms(text)) {
     const { field } = term;
     if (field !== null && Object.hasOwn(gpuFields, field)) {
