@@ -33,7 +33,7 @@ const (
 
 	cmdAuth, cmdAlloc, cmdFree, cmdRealloc, cmdGrant = 0x0f, 0x10, 0x11, 0x12, 0x13
 	cmdWrite, cmdRead, cmdCAS, cmdAdd, cmdStat       = 0x20, 0x21, 0x22, 0x23, 0x24
-	cmdError                                         = 0xff
+	cmdBatch, cmdError                               = 0x25, 0xff
 )
 
 // idempotent lists the commands that are safe to retry.

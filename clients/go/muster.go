@@ -72,7 +72,7 @@ type Region struct {
 	// Replicas is the number of nodes that hold the region: 1 (the default) or 2, which requires Lease or Keep.
 	Replicas int
 	Label    string
-	// Node is the node to allocate on. The default is the node with the most free memory.
+	// Node is a node name or a selector, such as "cpus>=4". The matching node with the most free memory is used.
 	Node string
 	// Size is the size in bytes. It is set by Stat.
 	Size uint64
@@ -125,6 +125,24 @@ func (c *Cluster) Alloc(size uint64, region Region) (Handle, error) {
 		c.memory.remember(handle, address)
 	}
 	return handle, err
+}
+
+// MemoryNode is an online node that lends memory. CPUs and GPUs are what it offers to tasks.
+type MemoryNode struct {
+	Name      string  `json:"node"`
+	ID        string  `json:"node_id"`
+	LentBytes uint64  `json:"lent_bytes"`
+	FreeBytes uint64  `json:"free_bytes"`
+	CPUs      float64 `json:"cpus"`
+	GPUs      int     `json:"gpus"`
+	Trusted   bool    `json:"trusted"`
+}
+
+// MemoryNodes lists the online nodes that lend memory, with their free memory.
+func (c *Cluster) MemoryNodes() ([]MemoryNode, error) {
+	var nodes []MemoryNode
+	err := c.api.json("GET", "/memory/nodes", nil, &nodes)
+	return nodes, err
 }
 
 // Resize changes a region's size and keeps its lease. Added bytes are zero.

@@ -69,6 +69,8 @@ const tour = `b'hello' b'\\x00\\x00\\x00'
 OVERFLOW
 True 20971520 time tour
 NOTFOUND NOTFOUND
+['first', 'nas'] True [None, 7, 7, b'batch']
+OVERFLOW
 3 b'yes\\n' b'no\\n' 3
 -15 True
 49995000 32
@@ -114,6 +116,7 @@ const tourInC = `0 0 hello
 -4
 0 20
 0 -7
+2 first 1 -4 -4 7 batch
 3 yes
 GeForce RTX 3090 86 24 45
 GeForce GTX 1070 61 8 45
@@ -127,6 +130,7 @@ OVERFLOW
 <nil> <nil> <nil>
 true 20971520 tour
 <nil> NOTFOUND
+2 first true OVERFLOW 7 batch
 3 yes
 `;
 
@@ -190,6 +194,7 @@ const tourInRust = `hello
 Err(Overflow)
 true 20
 Ok(()) Err(NotFound)
+2 first true [Ok(Written), Ok(Value(7)), Ok(Value(7)), Err(Overflow), Ok(Data([104, 105]))]
 Some(3) yes
 `;
 

@@ -36,6 +36,12 @@ with muster.connect() as cluster:
     cluster.rfree(p)
     print(error_code(lambda: cluster.rread(p, 1)), error_code(lambda: cluster.rfree(p)))
 
+    nodes = cluster.memory_nodes()
+    p = cluster.rmalloc(64, node=f"cpus>=1 -{nodes[0].name}")
+    results = cluster.rbatch(p, [("write", 8, b"batch"), ("add", 0, 7), ("cas", 0, 7, 1), ("read", 8, 5)])
+    print([node.name for node in nodes if node.free_bytes > 0], f"{p:016x}"[:4] == nodes[1].id[:4], results)
+    print(error_code(lambda: cluster.rbatch(p, [("add", 64, 1)])))
+
     job = cluster.rspawn(["sh", "-c", "echo $WORD; echo no >&2; exit 3"], env={"WORD": "yes"}, memory_mb=64)
     print(job.wait(), job.stdout(), job.stderr(), cluster.job(job.id).poll())
     sleeper = cluster.rspawn(["sh", "-c", "echo ready; sleep 600"], name="sleeper")

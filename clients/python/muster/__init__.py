@@ -18,6 +18,6 @@ from ._api import MusterError
 from ._client import Client, connect
 from ._functions import RemoteError
 from ._jobs import Job
-from ._memory import Region, RemoteMemoryError
+from ._memory import MemoryNode, Region, RemoteMemoryError
 
-__all__ = ["Client", "Job", "MusterError", "Region", "RemoteError", "RemoteMemoryError", "connect"]
+__all__ = ["Client", "Job", "MemoryNode", "MusterError", "Region", "RemoteError", "RemoteMemoryError", "connect"]

@@ -10,7 +10,7 @@ from typing import Any, Callable, Iterable, Iterator, Mapping, Optional, Sequenc
 from ._api import Api, MusterError, segment
 from ._functions import Calls, Functions
 from ._jobs import Job
-from ._memory import Memory, Region
+from ._memory import Memory, MemoryNode, Region
 
 _RIGHTS = {"": 0, "r": 1, "w": 2, "rw": 3}
 
@@ -68,8 +68,9 @@ class Client:
     ) -> int:
         """Allocates a zero-filled region of ``size`` bytes and returns its handle.
 
-        The region is placed on ``node``, or by default on the node with the most free memory. ``gpu`` allocates
-        it on an NVIDIA GPU. ``allow_untrusted`` also uses untrusted nodes, unless the region is replicated.
+        The region is placed on the node with the most free memory among those that match ``node``, which is a name
+        or a selector such as ``"cpus>=4"``. ``gpu`` allocates it on an NVIDIA GPU. ``allow_untrusted`` also uses
+        untrusted nodes, unless the region is replicated.
 
         By default the region is freed when this client closes. With ``seconds`` it is freed after that time, and
         with ``keep`` only by ``rfree``. ``persist`` makes it survive a reboot of its node, and ``replicas=2`` the
@@ -104,6 +105,19 @@ class Client:
     def radd(self, handle: int, offset: int, number: int = 1) -> int:
         """Atomically adds to the big-endian 64-bit integer at ``offset`` and returns the new value."""
         return self._memory.add(handle, offset, number)
+
+    def rbatch(self, handle: int, operations: Iterable[Sequence[Any]]) -> list[Union[bytes, int, None]]:
+        """Runs operations on one region in order, in one round trip and without interleaving other clients.
+
+        Each operation is ``("read", offset, length)``, ``("write", offset, data)``, ``("add", offset, number)`` or
+        ``("cas", offset, expected, new)``. Returns what ``rread``, ``rwrite``, ``radd`` and ``rcas`` would return.
+        A failed operation does not stop or undo the others, and the first error is raised.
+        """
+        return self._memory.batch(handle, operations)
+
+    def memory_nodes(self) -> list[MemoryNode]:
+        """Lists the online nodes that lend memory, with their free memory."""
+        return self._memory.nodes()
 
     def rgrant(self, handle: int, grantee: str, rights: str = "r") -> None:
         """Gives ``grantee`` (``key:ci``, ``user:ann``) ``r``, ``w`` or ``rw`` access. ``""`` revokes access."""

@@ -10,7 +10,7 @@ import ssl
 import struct
 import time
 from dataclasses import dataclass
-from typing import Any, Iterator, Optional, Union
+from typing import Any, Iterable, Iterator, Optional, Sequence, Union
 
 from ._api import Api, MusterError, is_readable, tls_context_for
 
@@ -20,9 +20,10 @@ _VERSION = 2
 _PAYLOAD_BYTES_MAX = 16 << 20
 #: A write's payload starts with an 8-byte offset.
 _CHUNK_BYTES = _PAYLOAD_BYTES_MAX - 8
+_BATCH_BYTES_MAX = 64 << 10
 
 _AUTH, _ALLOC, _FREE, _REALLOC, _GRANT, _LIST = 0x0F, 0x10, 0x11, 0x12, 0x13, 0x14
-_WRITE, _READ, _CAS, _ADD, _STAT = 0x20, 0x21, 0x22, 0x23, 0x24
+_WRITE, _READ, _CAS, _ADD, _STAT, _BATCH = 0x20, 0x21, 0x22, 0x23, 0x24, 0x25
 _OK, _ERROR = 0xF0, 0xFF
 #: Commands that are safe to retry.
 _IDEMPOTENT = frozenset({_FREE, _REALLOC, _GRANT, _LIST, _WRITE, _READ, _STAT})
@@ -77,6 +78,19 @@ class Region:
     replicas_in_sync: int = 1
 
 
+@dataclass(frozen=True)
+class MemoryNode:
+    """An online node that lends memory. ``cpus`` and ``gpus`` are what it offers to tasks."""
+
+    name: str
+    id: str
+    lent_bytes: int
+    free_bytes: int
+    cpus: float
+    gpus: int
+    trusted: bool
+
+
 class _Server:
     """One memory server's idle connections and circuit breaker."""
 
@@ -119,21 +133,12 @@ def _start_tls(plain: socket.socket, access: dict[str, Any]) -> ssl.SSLSocket:
     return secure
 
 
-class _Connection:
-    """A connection to a memory server. Not thread-safe."""
+class Channel:
+    """Exchanges frames over a connected socket. Not thread-safe."""
 
-    def __init__(self, server: _Server, access: dict[str, Any], timeout: float) -> None:
-        self.server = server
+    def __init__(self, connected: socket.socket) -> None:
+        self._socket = connected
         self._count = 0
-        plain = socket.create_connection(server.address, min(timeout, _CONNECT_SECONDS))
-        try:
-            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
-            self._socket = _start_tls(plain, access)
-            self._socket.settimeout(timeout)
-            self.request(_AUTH, 0, access["ticket"].encode())
-        except BaseException:
-            plain.close()
-            raise
 
     def request(self, command: int, handle: int, *parts: Union[bytes, memoryview]) -> tuple[int, bytearray]:
         """Sends a request and returns the handle and payload of the response."""
@@ -150,8 +155,7 @@ class _Connection:
             raise ConnectionError("malformed response")
         payload = self._read(length)
         if response == _ERROR:
-            code, text_bytes = struct.unpack_from(">iH", payload)
-            raise RemoteMemoryError(code, payload[6 : 6 + text_bytes].decode("utf-8", "replace"))
+            raise _decode_error(payload)
         return response_handle, payload
 
     def _read(self, length: int) -> bytearray:
@@ -170,6 +174,22 @@ class _Connection:
     @property
     def is_closed(self) -> bool:
         return is_readable(self._socket)
+
+
+class _Connection(Channel):
+    """An authenticated TLS connection to a memory server."""
+
+    def __init__(self, server: _Server, access: dict[str, Any], timeout: float) -> None:
+        self.server = server
+        plain = socket.create_connection(server.address, min(timeout, _CONNECT_SECONDS))
+        try:
+            plain.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
+            super().__init__(_start_tls(plain, access))
+            self._socket.settimeout(timeout)
+            self.request(_AUTH, 0, access["ticket"].encode())
+        except BaseException:
+            plain.close()
+            raise
 
 
 class Memory:
@@ -235,6 +255,31 @@ class Memory:
 
     def add(self, handle: int, offset: int, number: int) -> int:
         return int.from_bytes(self._request(_ADD, handle, _pack(">QQ", offset, number % (1 << 64))), "big")
+
+    def batch(self, handle: int, operations: Iterable[Sequence[Any]]) -> list[Union[bytes, int, None]]:
+        requests = [_encode_operation(*operation) for operation in operations]
+        frames = b"".join(
+            _pack(_HEADER.format, _MAGIC, _VERSION, command, 0, handle, len(payload), 0) + payload
+            for command, payload in requests
+        )
+        if len(frames) > _BATCH_BYTES_MAX:
+            details = f"its requests have {len(frames)} bytes, and the limit is {_BATCH_BYTES_MAX}"
+            raise MusterError("INVALID_ARGUMENT", "the batch is too large", details, "split it into several batches")
+        responses = bytes(self._request(_BATCH, handle, frames))
+        results: list[Union[bytes, int, None]] = []
+        end = 0
+        for command, _ in requests:
+            _, _, response, _, _, length, _ = _HEADER.unpack_from(responses, end)
+            end += _HEADER.size + length
+            payload = responses[end - length : end]
+            if response == _ERROR:
+                raise _decode_error(payload)
+            results.append(None if command == _WRITE else payload if command == _READ else int.from_bytes(payload, "big"))
+        return results
+
+    def nodes(self) -> list[MemoryNode]:
+        fields = ("node", "node_id", "lent_bytes", "free_bytes", "cpus", "gpus", "trusted")
+        return [MemoryNode(*(node[name] for name in fields)) for node in self._api.json("GET", "/memory/nodes")]
 
     def grant(self, handle: int, grantee: str, rights: int) -> None:
         self._request(_GRANT, handle, bytes((rights,)), grantee.encode())
@@ -343,6 +388,25 @@ def _pack(form: str, *numbers: int) -> bytes:
     except struct.error as error:
         suggestion = "sizes, offsets and values must be non-negative integers"
         raise MusterError("INVALID_ARGUMENT", "invalid numeric argument", str(error), suggestion) from None
+
+
+def _encode_operation(kind: str, *arguments: Any) -> tuple[int, bytes]:
+    """Returns the command and the payload for one operation of a batch."""
+    if kind == "write" and len(arguments) == 2:
+        return _WRITE, _pack(">Q", arguments[0]) + memoryview(arguments[1]).tobytes()
+    if kind == "read":
+        return _READ, _pack(">QI", *arguments)
+    if kind == "add" and len(arguments) == 2:
+        return _ADD, _pack(">QQ", arguments[0], arguments[1] % (1 << 64))
+    if kind == "cas":
+        return _CAS, _pack(">QQQ", *arguments)
+    suggestion = 'use ("read", offset, length), ("write", offset, data), ("add", offset, n) or ("cas", offset, old, new)'
+    raise MusterError("INVALID_ARGUMENT", "invalid batch operation", repr(kind), suggestion)
+
+
+def _decode_error(payload: Union[bytes, bytearray]) -> RemoteMemoryError:
+    code, text_bytes = struct.unpack_from(">iH", payload)
+    return RemoteMemoryError(code, payload[6 : 6 + text_bytes].decode("utf-8", "replace"))
 
 
 def _lease(seconds: Optional[float], keep: bool) -> tuple[int, int]:

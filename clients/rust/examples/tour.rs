@@ -1,6 +1,6 @@
 //! A tour of the Rust client. The end-to-end tests run it against a real cluster and check its output.
 
-use muster::{connect, Lease, Output, Resources, Result};
+use muster::{connect, Lease, Op, Output, Resources, Result};
 
 fn main() -> Result<()> {
     let mut machine = connect("127.0.0.1:9999")?;
@@ -21,6 +21,18 @@ fn main() -> Result<()> {
     machine.read(p, 0, &mut read)?;
     println!("{} {}", read == large, machine.size(p)? >> 20);
     println!("{:?} {:?}", machine.free(p), machine.free(p).map_err(|error| error.code));
+
+    let nodes = machine.memory_nodes()?;
+    let p = machine.alloc_on(&nodes[0].name, 64, Lease::Connection)?;
+    let ops = [
+        Op::Write { offset: 8, data: b"hi" },
+        Op::Add { offset: 0, delta: 7 },
+        Op::Swap { offset: 0, expected: 7, new: 1 },
+        Op::Add { offset: 64, delta: 1 },
+        Op::Read { offset: 8, length: 2 },
+    ];
+    let replies: Vec<_> = machine.batch(p, &ops)?.into_iter().map(|it| it.map_err(|error| error.code)).collect();
+    println!("{} {} {} {:?}", nodes.len(), nodes[0].name, nodes[0].free_bytes > 0, replies);
 
     let process = machine.spawn(&["sh", "-c", "echo yes; exit 3"], Resources::default())?;
     let code = machine.wait(process)?;

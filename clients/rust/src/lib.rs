@@ -33,18 +33,22 @@ mod command {
     pub const CAS: u8 = 0x22;
     pub const ADD: u8 = 0x23;
     pub const STAT: u8 = 0x24;
+    pub const BATCH: u8 = 0x25;
     pub const SPAWN: u8 = 0x30;
     pub const PROC_STATUS: u8 = 0x31;
     pub const PROC_KILL: u8 = 0x32;
     pub const PROC_STDOUT: u8 = 0x33;
     pub const PROC_STDERR: u8 = 0x34;
     pub const PROC_WAIT: u8 = 0x35;
+    pub const NODE_LIST: u8 = 0x43;
 }
 /// All other commands are idempotent and may be retried.
-const NON_IDEMPOTENT: [u8; 4] = [command::ALLOC, command::CAS, command::ADD, command::SPAWN];
+const NON_IDEMPOTENT: [u8; 5] = [command::ALLOC, command::CAS, command::ADD, command::BATCH, command::SPAWN];
 
 /// The most that a node forwards in one request for a region on another node.
 const CHUNK_BYTES: usize = 1 << 20;
+const BATCH_BYTES_MAX: usize = 64 << 10;
+const SELECTOR_BYTES_MAX: usize = 512;
 const TIMEOUT: Duration = Duration::from_secs(60);
 /// Circuit breaker: after this many consecutive failures, calls fail fast for 1 s, doubling each time.
 const FAILURES_MAX: u32 = 3;
@@ -138,7 +142,7 @@ pub struct Region {
     pub persist: bool,
     /// With 2 replicas, the region survives the loss of a node. Not allowed with `Lease::Connection`.
     pub replicas: u8,
-    /// Allocates on the NVIDIA GPU with the most free memory. Not allowed with `Lease::Connection`.
+    /// Allocates on the NVIDIA GPU with the most free memory. Requires an API key.
     pub gpu: bool,
     /// Also uses untrusted nodes, which can read and change the region. Has no effect with 2 replicas.
     pub allow_untrusted: bool,
@@ -148,6 +152,38 @@ impl From<Lease> for Region {
     fn from(lease: Lease) -> Region {
         Region { lease, persist: false, replicas: 1, gpu: false, allow_untrusted: false }
     }
+}
+
+/// One operation of a batch. The fields are the arguments of the `Machine` method of that name.
+#[derive(Clone, Copy, Debug)]
+pub enum Op<'a> {
+    Read { offset: u64, length: u32 },
+    Write { offset: u64, data: &'a [u8] },
+    Add { offset: u64, delta: i64 },
+    Swap { offset: u64, expected: u64, new: u64 },
+}
+
+/// The result of a successful `Op`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Reply {
+    Data(Vec<u8>),
+    Written,
+    /// The new value after `Add`, or the previous value after `Swap`.
+    Value(u64),
+}
+
+/// An online node that lends memory. `cpus` and `gpus` are what it offers to tasks.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MemoryNode {
+    pub id: String,
+    pub name: String,
+    pub host: String,
+    pub port: u16,
+    pub lent_bytes: u64,
+    pub free_bytes: u64,
+    pub cpus: u32,
+    pub gpus: u32,
+    pub trusted: bool,
 }
 
 /// Resource requests and time limit of a process. 0 selects the default.
@@ -232,10 +268,27 @@ impl Machine {
         self.request(command::PING, 0, &[]).map(drop)
     }
 
-    /// Allocates a zero-filled region of `size` bytes.
+    /// Allocates a zero-filled region of `size` bytes on the connected node.
     pub fn alloc(&mut self, size: u64, options: impl Into<Region>) -> Result<Handle> {
-        let Region { lease, persist, replicas, gpu, allow_untrusted } = options.into();
-        let flags = u8::from(gpu) | (u8::from(allow_untrusted) << 1);
+        self.allocate(size, options.into(), &[])
+    }
+
+    /// Allocates on the node with the most free memory among those that match a node selector, such as `cpus>=4`
+    /// or `nas`. An empty selector matches every node.
+    pub fn alloc_on(&mut self, selector: &str, size: u64, options: impl Into<Region>) -> Result<Handle> {
+        if selector.len() > SELECTOR_BYTES_MAX || selector.contains('\0') {
+            return Err(Error {
+                code: Code::Invalid,
+                text: "a node selector may have at most 512 bytes and no NUL".into(),
+            });
+        }
+        let any_gpu = [0xff; 2];
+        self.allocate(size, options.into(), &[&any_gpu, selector.as_bytes(), &[0]].concat())
+    }
+
+    fn allocate(&mut self, size: u64, options: Region, placement: &[u8]) -> Result<Handle> {
+        let Region { lease, persist, replicas, gpu, allow_untrusted } = options;
+        let flags = u8::from(gpu) | (u8::from(allow_untrusted) << 1) | (u8::from(!placement.is_empty()) << 2);
         let (seconds, kind) = match lease {
             Lease::Connection => (0, 0),
             Lease::Time(time) => (time.as_secs().clamp(1, u32::MAX.into()) as u32, 1),
@@ -245,6 +298,7 @@ impl Machine {
             &size.to_be_bytes()[..],
             &seconds.to_be_bytes(),
             &[kind, persist.into(), if replicas > 1 { replicas } else { 0 }, flags],
+            placement,
         ];
         Ok(Handle(self.request(command::ALLOC, 0, &payload)?.0))
     }
@@ -306,6 +360,48 @@ impl Machine {
     pub fn add(&mut self, region: Handle, offset: u64, delta: i64) -> Result<u64> {
         let words = [offset.to_be_bytes(), delta.to_be_bytes()];
         number(Some(&self.request(command::ADD, region.0, &[&words.concat()])?.1))
+    }
+
+    /// Runs operations on one region in order, in one round trip and without interleaving other clients. Returns
+    /// one result for each. A failed operation does not stop or undo the others.
+    pub fn batch(&mut self, region: Handle, ops: &[Op]) -> Result<Vec<Result<Reply>>> {
+        let frame =
+            |command, offset: u64, rest: &[u8]| link::frame(command, region.0, 0, &[&offset.to_be_bytes(), rest]);
+        let encode = |op: &Op| match *op {
+            Op::Read { offset, length } => frame(command::READ, offset, &length.to_be_bytes()),
+            Op::Write { offset, data } => frame(command::WRITE, offset, data),
+            Op::Add { offset, delta } => frame(command::ADD, offset, &delta.to_be_bytes()),
+            Op::Swap { offset, expected, new } => {
+                frame(command::CAS, offset, &[expected.to_be_bytes(), new.to_be_bytes()].concat())
+            }
+        };
+        let frames: Vec<u8> = ops.iter().flat_map(encode).collect();
+        if frames.len() > BATCH_BYTES_MAX {
+            let text = format!("the batch has {} bytes of requests, and the limit is {BATCH_BYTES_MAX}", frames.len());
+            return Err(Error { code: Code::Invalid, text });
+        }
+        let (_, responses) = self.request(command::BATCH, region.0, &[&frames])?;
+        let mut rest = &responses[..];
+        let decode = |op: &Op| {
+            let response = link::take_response(&mut rest).ok_or_else(malformed_response)?;
+            Ok(response.and_then(|payload| match op {
+                Op::Read { .. } => Ok(Reply::Data(payload.to_vec())),
+                Op::Write { .. } => Ok(Reply::Written),
+                Op::Add { .. } | Op::Swap { .. } => number(Some(payload)).map(Reply::Value),
+            }))
+        };
+        ops.iter().map(decode).collect()
+    }
+
+    /// Lists the online nodes that lend memory, with their free memory. Requires an API key.
+    pub fn memory_nodes(&mut self) -> Result<Vec<MemoryNode>> {
+        let (_, response) = self.request(command::NODE_LIST, 0, &[])?;
+        let mut rest = &response[..];
+        let mut nodes = Vec::new();
+        while !rest.is_empty() {
+            nodes.push(take_node(&mut rest).ok_or_else(malformed_response)?);
+        }
+        Ok(nodes)
     }
 
     /// Starts a process on a node with enough free resources. The process outlives the connection.
@@ -446,6 +542,27 @@ fn malformed_response() -> Error {
 fn number(bytes: Option<&[u8]>) -> Result<u64> {
     let word = bytes.and_then(|it| it.try_into().ok()).ok_or_else(malformed_response)?;
     Ok(u64::from_be_bytes(word))
+}
+
+/// Removes the first entry of a node list. Returns `None` if it is truncated.
+fn take_node(entries: &mut &[u8]) -> Option<MemoryNode> {
+    let fixed = entries.get(..35)?;
+    let field = |at: usize, length| fixed[at..at + length].iter().fold(0, |sum, byte| sum << 8 | u64::from(*byte));
+    let mut parts = entries[35..].splitn(4, |byte| *byte == 0);
+    let mut text = || parts.next().map(|part| String::from_utf8_lossy(part).into_owned());
+    let node = MemoryNode {
+        id: text()?,
+        name: text()?,
+        host: text()?,
+        port: field(32, 2) as u16,
+        lent_bytes: field(0, 8),
+        free_bytes: field(8, 8),
+        cpus: field(24, 4) as u32,
+        gpus: field(28, 4) as u32,
+        trusted: fixed[34] != 0,
+    };
+    *entries = parts.next()?;
+    Some(node)
 }
 
 fn state(response: &[u8]) -> Result<State> {

@@ -57,18 +57,8 @@ impl Link {
 
     /// Returns the response's handle and payload. The outer error is an I/O failure, the inner one a server error.
     pub fn exchange(&mut self, command: u8, handle: u64, parts: &[&[u8]]) -> io::Result<Result<(u64, Vec<u8>)>> {
-        let size: usize = parts.iter().map(|part| part.len()).sum();
         self.request = self.request.wrapping_add(1);
-        let mut frame = Vec::with_capacity(HEADER_BYTES + size);
-        frame.extend(MAGIC.to_be_bytes());
-        frame.extend([2, command, 0, 0]);
-        frame.extend(handle.to_be_bytes());
-        frame.extend((size as u32).to_be_bytes());
-        frame.extend(self.request.to_be_bytes());
-        for part in parts {
-            frame.extend_from_slice(part);
-        }
-        self.stream.write_all(&frame)?;
+        self.stream.write_all(&frame(command, handle, self.request, parts))?;
         self.stream.flush()?;
 
         let mut head = [0; HEADER_BYTES];
@@ -86,8 +76,35 @@ impl Link {
         if head[5] != ERROR {
             return Ok(Ok(((word(8) as u64) << 32 | word(12) as u64, payload)));
         }
-        let code = payload.get(..4).map_or(0, |it| i32::from_be_bytes([it[0], it[1], it[2], it[3]]));
-        let text = String::from_utf8_lossy(payload.get(6..).unwrap_or_default()).into_owned();
-        Ok(Err(Error { code: Code::of(code), text }))
+        Ok(Err(decode_error(&payload)))
     }
+}
+
+pub fn frame(command: u8, handle: u64, request: u32, parts: &[&[u8]]) -> Vec<u8> {
+    let size: usize = parts.iter().map(|part| part.len()).sum();
+    let mut frame = Vec::with_capacity(HEADER_BYTES + size);
+    frame.extend(MAGIC.to_be_bytes());
+    frame.extend([2, command, 0, 0]);
+    frame.extend(handle.to_be_bytes());
+    frame.extend((size as u32).to_be_bytes());
+    frame.extend(request.to_be_bytes());
+    for part in parts {
+        frame.extend_from_slice(part);
+    }
+    frame
+}
+
+/// Removes the first of several responses, and returns its payload or its error. Returns `None` if it is truncated.
+pub fn take_response<'a>(responses: &mut &'a [u8]) -> Option<Result<&'a [u8]>> {
+    let size = u32::from_be_bytes(responses.get(16..20)?.try_into().ok()?) as usize;
+    let payload = responses.get(HEADER_BYTES..)?.get(..size)?;
+    let is_error = responses[5] == ERROR;
+    *responses = &responses[HEADER_BYTES + size..];
+    Some(if is_error { Err(decode_error(payload)) } else { Ok(payload) })
+}
+
+fn decode_error(payload: &[u8]) -> Error {
+    let code = payload.get(..4).map_or(0, |it| i32::from_be_bytes([it[0], it[1], it[2], it[3]]));
+    let text = String::from_utf8_lossy(payload.get(6..).unwrap_or_default()).into_owned();
+    Error { code: Code::of(code), text }
 }

@@ -16,8 +16,16 @@ fn main() -> muster::Result<()> {
         gpu: false,
         allow_untrusted: false,
     };
-    let twice = Region { persist: false, replicas: 2, ..persistent };
-    let on_gpu = Region { persist: false, gpu: true, ..persistent };
+    let twice = Region {
+        persist: false,
+        replicas: 2,
+        ..persistent
+    };
+    let on_gpu = Region {
+        persist: false,
+        gpu: true,
+        ..persistent
+    };
     for line in std::io::stdin().lines().map_while(Result::ok) {
         let result = match line.split_once(' ').unwrap_or((&line, "")) {
             (word @ ("alloc" | "twice" | "gpu"), _) => {

@@ -42,6 +42,12 @@ func main() {
 	fmt.Println(bytes.Equal(large, read), region.Size, region.Label)
 	fmt.Println(code(cluster.Free(p)), code(cluster.Free(p)))
 
+	nodes := must(cluster.MemoryNodes())
+	p = must(cluster.Alloc(64, muster.Region{Node: "cpus>=1 " + nodes[0].Name}))
+	results, err := cluster.Batch(p,
+		muster.WriteOp(8, []byte("batch")), muster.AddOp(0, 7), muster.SwapOp(0, 7, 1), muster.AddOp(64, 1), muster.ReadOp(8, 5))
+	fmt.Println(len(nodes), nodes[0].Name, nodes[0].FreeBytes > 0, code(err), results[2].Value, string(results[4].Data))
+
 	job := must(cluster.Spawn(muster.Task{"command": []string{"sh", "-c", "echo yes; exit 3"}}))
 	fmt.Println(must(job.Wait()), string(must(job.Output("stdout"))))
 }
