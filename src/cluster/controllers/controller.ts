@@ -26,8 +26,7 @@ const leaderDocument = { collection: 'settings', id: 'leader' } as const;
 /** The id of the controller to which an admin has requested a transfer. */
 const successorDocument = { collection: 'settings', id: 'successor' } as const;
 const addressCheckMs = 2000;
-/** How long a request waits for a change of the controllers to complete. */
-// Stay below the 60 seconds after which clients give up on a response.
+/** How long a request waits for a change of the controllers. Clients time out after 60 seconds. */
 const settleMsMax = 45_000;
 const settleCheckMs = 200;
 

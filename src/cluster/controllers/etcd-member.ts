@@ -270,6 +270,9 @@ export class EtcdMember {
       'heartbeat-interval': Math.floor(electionMs / 5),
       // A member that returns from a partition must not force an election.
       'pre-vote': true,
+      // This check can reject changes forever: etcd marks a peer as inactive when a request fails, even
+      // one from before its streams connected. `keepsMajority` in model/voters.ts replaces the check.
+      'strict-reconfig-check': false,
       // etcd keeps the Raft log since its last snapshot in memory. The default is 100,000 entries.
       'snapshot-count': 2000,
       logger: 'zap',

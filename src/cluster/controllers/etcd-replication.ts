@@ -11,7 +11,13 @@ import { JournalReplica } from '../../platform/store/journal/journal-replica.ts'
 import type { Replica } from '../../platform/store/sqlite/store.ts';
 import { EtcdMember, type EtcdMemberDeps, memberNameOf, peerUrlOf } from './etcd-member.ts';
 import type { ControllerSet } from './model/controller-set.ts';
-import { appliedByMajority, nextVoterChange, type Participant, trimPoint } from './model/voters.ts';
+import {
+  appliedByMajority,
+  keepsMajority,
+  nextVoterChange,
+  type Participant,
+  trimPoint,
+} from './model/voters.ts';
 import type { JournalUpdate, Report } from './peer-operations.ts';
 
 const memberCallMs = 3000;
@@ -213,13 +219,16 @@ export class EtcdReplication {
   async adjustVoters(followers: readonly Follower[], successorId: string | null): Promise<void> {
     const leader = memberNameOf(this.#deps.nodeId);
     const successor = successorId === null ? null : memberNameOf(successorId);
-    const change = nextVoterChange(this.#participants(followers), leader, successor);
-    if (change) await this.#changeMember(change.action, change.id);
+    const participants = this.#participants(followers);
+    const change = nextVoterChange(participants, leader, successor);
+    if (change?.action === 'remove') await this.#remove(change.id, participants);
+    else if (change) await this.#changeMember(change.action, change.id);
   }
 
   /** Rejects with UNAVAILABLE if etcd would lose its majority. */
-  async removeMember(nodeId: string): Promise<void> {
-    if (this.#memberOf(nodeId)) await this.#changeMember('remove', memberNameOf(nodeId));
+  async removeMember(nodeId: string, followers: readonly Follower[]): Promise<void> {
+    if (this.#memberOf(nodeId))
+      await this.#remove(memberNameOf(nodeId), this.#participants(followers));
   }
 
   /**
@@ -266,6 +275,13 @@ export class EtcdReplication {
         hasLostData: member !== undefined && this.#lostMembers.has(member.ID),
         hasMemberData: follower?.report?.hasEtcdMember === true,
       };
+    });
+  }
+
+  async #remove(name: string, participants: readonly Participant[]): Promise<void> {
+    if (keepsMajority(participants, name)) return await this.#changeMember('remove', name);
+    throw new MusterError('UNAVAILABLE', 'etcd would lose its majority', {
+      details: 'too few of the remaining voters are responding',
     });
   }
 

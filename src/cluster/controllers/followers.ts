@@ -49,11 +49,13 @@ export class Followers {
     };
   }
 
-  follower(id: string): Follower {
+  /** @param ageMsMax The follower counts as healthy only if its report is younger than this. */
+  follower(id: string, ageMsMax = onlineMs): Follower {
     const { report = null } = this.#latest.get(id) ?? {};
     const ageMs = this.#ageMs(id);
     const hasReplica = this.#etcd?.lagOf(report) !== null;
-    const isHealthy = ageMs < onlineMs && hasReplica && report?.problem === null;
+    const isHealthy =
+      ageMs < Math.min(onlineMs, ageMsMax) && hasReplica && report?.problem === null;
     return { id, report, isHealthy, isPresent: ageMs < presentMs };
   }
 

@@ -16,8 +16,9 @@ import type { LeaderUpdate, Report } from './peer-operations.ts';
 
 const maintenanceMs = 500;
 const checkMs = 100;
-/** etcd changes its members only after they have been connected for five seconds. */
 const memberChangeMsMax = 15_000;
+/** Maintenance that has failed for this long is logged as a warning. */
+const maintenanceWarningMs = 30_000;
 const transferMsMax = 30_000;
 const keysMsMax = 10_000;
 /** A successor with at most this many missing entries catches up at once when it takes over. */
@@ -58,11 +59,18 @@ export class Leader {
   start(): void {
     const { clock, log, etcd } = this.#deps;
     if (etcd === null) return;
+    let warnAtMs = clock.now() + maintenanceWarningMs;
     this.#maintenance = repeat(
       clock,
-      () => this.#exclusive.run(() => this.#maintain(etcd)),
+      async () => {
+        const delayMs = await this.#exclusive.run(() => this.#maintain(etcd));
+        warnAtMs = clock.now() + maintenanceWarningMs;
+        return delayMs;
+      },
       (error) => {
-        log.debug('etcd maintenance failed', { problem: toMusterError(error).details });
+        const level = clock.now() < warnAtMs ? 'debug' : 'warn';
+        if (level === 'warn') warnAtMs = Number.POSITIVE_INFINITY;
+        log[level]('etcd maintenance failed', { problem: toMusterError(error).details });
         return maintenanceMs;
       },
     );
@@ -135,14 +143,18 @@ export class Leader {
   }
 
   /**
-   * Removes the controller's etcd member before `commit` tells the controller to stop it, so that
-   * etcd can reject a removal that would cost it its majority.
+   * Removes the controller's etcd member before `commit` makes the controller stop it. Rejects with
+   * UNAVAILABLE if etcd would lose its majority.
    */
   async shrink(nodeId: string, commit: () => Promise<void>): Promise<void> {
-    const { etcd } = this.#deps;
+    const { etcd, followers, clock } = this.#deps;
+    const startMs = clock.now();
+    // A voter may have failed a moment ago, so only reports since this request count.
+    const reported = () =>
+      this.#followerIds().map((id) => followers.follower(id, clock.now() - startMs));
     let details: string | undefined;
     const remove = () =>
-      (etcd?.removeMember(nodeId) ?? Promise.resolve()).then(
+      (etcd?.removeMember(nodeId, reported()) ?? Promise.resolve()).then(
         () => true,
         (error: unknown) => {
           details = toMusterError(error).details;

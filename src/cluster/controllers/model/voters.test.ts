@@ -1,7 +1,7 @@
 /** Tests of the choice of voters and of the point up to which the journal is trimmed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { nextVoterChange, type Participant, trimPoint } from './voters.ts';
+import { keepsMajority, nextVoterChange, type Participant, trimPoint } from './voters.ts';
 
 const healthy = { isController: true, isHealthy: true, hasLostData: false };
 const voter = (id: string, more: Partial<Participant> = {}): Participant => ({
@@ -34,6 +34,12 @@ test('a voter that is down keeps its vote, but one that has lost its data is rem
     action: 'remove',
     id: 'c',
   });
+});
+
+test('while a voter is down, only that voter can be removed', () => {
+  const participants = [voter('a'), voter('b'), voter('c', { isHealthy: false }), standby('d')];
+  assert.equal(keepsMajority(participants, 'b'), false);
+  assert.equal(keepsMajority(participants, 'c'), true);
 });
 
 test('a successor votes during a transfer, although the number of voters is then even', () => {

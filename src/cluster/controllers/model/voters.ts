@@ -59,6 +59,13 @@ export function nextVoterChange(
   return members.length > wanted && surplus ? { action: 'remove', id: surplus.id } : null;
 }
 
+/** Returns whether a majority of the remaining voters is healthy once this participant is removed. */
+export function keepsMajority(participants: readonly Participant[], removedId: string): boolean {
+  const remaining = participants.filter(({ id, role }) => role === 'voter' && id !== removedId);
+  const healthy = remaining.filter(({ isHealthy, hasLostData }) => isHealthy && !hasLostData);
+  return healthy.length >= majorityOf(remaining.length);
+}
+
 /** Returns how many of this many controllers should vote. */
 export function voterCountFor(controllerCount: number): number {
   return Math.min(votersMax, controllerCount % 2 === 1 ? controllerCount : controllerCount - 1);
