@@ -9,7 +9,7 @@ declare namespace Bun {
     /** Returns each row as an array of its columns. */
     values(): PromiseLike<readonly (readonly unknown[])[]>;
     /** Uses the simple query protocol, which allows several statements but no parameters. */
-    simple(): PromiseLike<unknown>;
+    simple(): Promise<unknown>;
   }
   interface Queries {
     unsafe(sql: string, values?: readonly (string | null)[]): SqlQuery;
@@ -27,6 +27,8 @@ declare namespace Bun {
       readonly prepare?: boolean;
       /** Run-time parameters to send at startup. */
       readonly connection?: Readonly<Record<string, string>>;
+      /** Called after each attempt to connect. */
+      readonly onconnect?: (error: Error | null) => void;
     });
     unsafe(sql: string, values?: readonly (string | null)[]): SqlQuery;
     /** Takes one connection out of the pool. */

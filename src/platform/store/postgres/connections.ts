@@ -138,10 +138,19 @@ export async function inTransaction<Result>(
   }
 }
 
+/**
+ * Makes the server close a session about 25 seconds after its machine has disappeared. By default that
+ * takes two hours, so repeated power cuts would use up `max_connections`. PgBouncer rejects these
+ * settings as startup parameters.
+ */
+const enableKeepalives = `select set_config('tcp_keepalives_idle', '10', false),
+  set_config('tcp_keepalives_interval', '5', false), set_config('tcp_keepalives_count', '3', false),
+  set_config('tcp_user_timeout', '25000', false)`;
+
 function connect({ host, port, database, user, password, sslMode, caPem }: Server): Bun.SQL {
   const isVerified = sslMode.startsWith('verify');
   // The client falls back to the PG* environment variables for every option that is not set.
-  return new Bun.SQL({
+  const client: Bun.SQL = new Bun.SQL({
     url: `postgres://${host.includes(':') ? `[${host}]` : host}:${port}/?sslmode=${sslMode}`,
     database,
     username: user,
@@ -150,7 +159,16 @@ function connect({ host, port, database, user, password, sslMode, caPem }: Serve
     max: 1,
     prepare: false,
     connection: { application_name: 'muster', client_encoding: 'UTF8' },
+    // The client reconnects by itself. If this statement fails, the caller's statement fails too.
+    onconnect: (error) => {
+      if (!error)
+        client
+          .unsafe(enableKeepalives)
+          .simple()
+          .catch(() => {});
+    },
   });
+  return client;
 }
 
 function discard(client: Bun.SQL | null): void {

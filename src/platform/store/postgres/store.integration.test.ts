@@ -30,7 +30,7 @@ import {
   update,
 } from '../testing/records.ts';
 import { afterTest, storeAt, temporaryDirectory } from '../testing/sqlite-store.ts';
-import { inTransaction, loadServer } from './connections.ts';
+import { Connections, inTransaction, loadServer } from './connections.ts';
 import { createPostgresStore, type PostgresStoreOptions } from './store.ts';
 
 const longMs = 3_600_000;
@@ -84,6 +84,20 @@ describe('the PostgreSQL store', { skip: postgresSkipReason }, () => {
     assert.ok(await store.lease.acquire('leader', longMs));
     return store;
   }
+
+  test('the server probes idle sessions, also after the client has reconnected', async (context) => {
+    const connections = new Connections(
+      await loadServer(await newDatabase(), createSystemClock()),
+      1,
+    );
+    afterTest(context, async () => connections.close());
+    const value = (expression: string) => connections.value(expression, [], timeoutMs);
+    const hasKeepalives = async () =>
+      (await value("current_setting('tcp_keepalives_idle')")) === '10';
+    await until('the first session has keepalives', hasKeepalives);
+    await value('pg_terminate_backend(pg_backend_pid())').catch(() => {});
+    await until('the second session has keepalives', hasKeepalives);
+  });
 
   test('a wrong login, database or port gives a clear error without the password', async (context) => {
     const address = await newDatabase();
