@@ -263,12 +263,12 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
     await controller.expect('services', 'update', 'lazy', '--idle', '5s');
     await until('the service sleeps', async () => (await show('lazy')).state === 'sleeping');
     const resolve = ['--resolve', 'lazy.local:443:127.0.0.1'];
-    const { stdout } = await controller.machine.execute('curl', [
-      '-sk',
+    const { stdout, stderr } = await controller.machine.execute('curl', [
+      '-sSik',
       ...resolve,
       'https://lazy.local',
     ]);
-    assert.match(stdout, /Directory listing/);
+    assert.match(stdout, /Directory listing/, JSON.stringify(stdout + stderr));
     await controller.expect('projects', 'remove', 'lazy', '--yes');
   });
 

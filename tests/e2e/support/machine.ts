@@ -16,10 +16,11 @@ const firstProcess = `
   while :; do sleep 1000 & wait; done`;
 
 /**
- * Replaces the boot ID. A sandbox can mount /proc only while one proc file system is fully visible,
- * so this first mounts a second one.
+ * Replaces the state that a reboot discards: /dev/shm and the boot ID. A sandbox can mount /proc only
+ * while one proc file system is fully visible, so this first mounts a second one.
  */
-const setBootId = `
+const resetVolatileState = `
+  mount -t tmpfs -o mode=1777 tmpfs /dev/shm &&
   mkdir -p "$1/proc" && mount -t proc proc "$1/proc" && echo "$2" >"$1/boot-id" &&
   mount --bind "$1/boot-id" /proc/sys/kernel/random/boot_id`;
 
@@ -34,7 +35,7 @@ interface Process {
  * and cgroups with the host. Its namespaces are anonymous, and it always dies with the test
  * process.
  *
- * A machine with its own disk also gets a new boot ID whenever it is powered on.
+ * A machine with its own disk also gets a new boot ID and an empty /dev/shm whenever it is powered on.
  */
 export class Machine {
   readonly name: string;
@@ -92,7 +93,7 @@ export class Machine {
     this.#firstPid = childOf(unshareProcess);
     if (!this.disk) return;
     await this.disk.mount(this.#firstPid);
-    await this.expect('sh', '-c', setBootId, 'sh', this.directory, randomUUID());
+    await this.expect('sh', '-c', resetVolatileState, 'sh', this.directory, randomUUID());
   }
 
   /**
