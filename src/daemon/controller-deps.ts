@@ -94,7 +94,7 @@ export async function openControllerDeps(
     archiver: createArchiver({
       home,
       clock,
-      store: 'lease' in store ? null : store,
+      store,
       filesBytesMax: sizeSetting(config, 'backups.files_max'),
     }),
     backupSettings: backupSettings(home, config, membership().cluster.id),

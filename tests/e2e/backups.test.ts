@@ -4,10 +4,11 @@ import { execFileSync, spawnSync } from 'node:child_process';
 import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { chown, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { describe, test } from 'node:test';
+import { after, describe, test } from 'node:test';
 import type { BackupsView } from '../../src/cluster/backups/api.ts';
 import { membershipPath } from '../../src/lib/data-directory.ts';
 import type { AlertMessage } from '../../src/observability/alerts/model/alert.ts';
+import { postgresSkipReason, startPostgres, type TestPostgres } from '../support/postgres.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
@@ -303,5 +304,35 @@ describe('a single controller that is lost', () => {
     assert.ok((restored.controllers_version?.generation ?? 0) > generation);
     await spare.up({ args: ['--moved'] });
     assert.equal(await spare.expect('run', '--on', 'old', ...echoSecret.slice(1)), 'swordfish\n');
+  });
+});
+
+describe('a single controller on PostgreSQL', { skip: postgresSkipReason }, () => {
+  let bed: TestBed;
+  let postgres: TestPostgres;
+  after(() => postgres.stop());
+  useTestBed(async (testBed) => {
+    bed = testBed;
+    const machine = await bed.machine('database');
+    const wrapper = ['nsenter', `--target=${machine.firstPid}`, '--net', '--'];
+    postgres = await startPostgres({ host: bed.lan.addressOf(machine), wrapper });
+  });
+
+  test('its keys and its store survive the loss of its machine', async () => {
+    const [controller, worker] = [await bed.node('controller'), await bed.node('worker')];
+    const env = {
+      MUSTER_STORE: postgres.url(await postgres.createDatabase()),
+      MUSTER_STORE_PASSWORD_FILE: postgres.passwordFile,
+    };
+    await controller.up({ env });
+    await worker.up({ join: await invite(controller) });
+    await untilOnline(controller, 2);
+    await controller.muster(['secrets', 'set', 'WORD'], { stdin: 'swordfish' });
+    const stdin = await controller.expect('recovery-key', 'show');
+    await controller.expect('auto-backup', 'run');
+    await controller.powerOff();
+    const { exitCode, stderr } = await worker.muster(['promote', '--yes'], { stdin });
+    assert.equal(exitCode, 0, stderr);
+    assert.equal(await worker.expect(...echoSecret), 'swordfish\n');
   });
 });

@@ -34,8 +34,8 @@ export async function openStaging(home: string): Promise<AsyncDisposable & { pat
 
 interface ArchiverDeps {
   readonly home: string;
-  /** Null if the store is in PostgreSQL, which needs no automatic backups. */
-  readonly store: Replica | null;
+  /** `path` is absent if the store is on a server. */
+  readonly store: Pick<Replica, 'backup' | 'onCommit'> & { readonly path?: string };
   readonly clock: Clock;
   readonly filesBytesMax: number;
 }
@@ -46,10 +46,9 @@ export function createArchiver({ home, store, clock, filesBytesMax }: ArchiverDe
       await using helper = startBackupHelper(clock);
       return await helper.call('createKey', {});
     },
-    onCommit: (listener) => store?.onCommit(listener) ?? (() => {}),
+    onCommit: (listener) => store.onCommit(listener),
     async create({ name, recoveryKey, blobs, signal }) {
-      if (store === null) throw new Error('only a SQLite store is backed up automatically');
-      await assertFreeSpace(home, (await stat(store.path)).size);
+      await assertFreeSpace(home, store.path ? (await stat(store.path)).size : 0);
       const staging = await openStaging(home);
       const [storeCopy, target] = [join(staging.path, storeFileName), join(staging.path, name)];
       try {

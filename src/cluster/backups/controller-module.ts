@@ -17,7 +17,7 @@ export function backupsModule(
   const backups = new Backups({
     ...context,
     ...deps,
-    isNeeded: () => leadership.engine() === 'sqlite',
+    isNeeded: () => leadership.knownSet().controllers.length === 1,
   });
   const module: ControllerModule = {
     start: () => backups.start(),

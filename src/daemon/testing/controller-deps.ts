@@ -86,7 +86,12 @@ export async function testControllerDeps(
     stdinDirectory: join(home, 'stdin'),
     alertChannels: [],
     alertWatcher: null,
-    archiver: createArchiver({ home, clock, store: null, filesBytesMax: 0 }),
+    archiver: createArchiver({
+      home,
+      clock,
+      store: { backup: (path) => store.backup(path), onCommit: () => () => {} },
+      filesBytesMax: 0,
+    }),
     backupSettings: { isEnabled: false, intervalMs: 900_000, node: null, directory: null },
     imageByDigest: async () => null,
     openAuthority: async () => ({

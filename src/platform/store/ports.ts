@@ -191,7 +191,7 @@ export interface LeaderLease {
  * determined, the instance gives up the lease: that commit and all later ones reject with
  * UNAVAILABLE, and `renew` resolves with false. The next leader then loads whatever was stored.
  */
-export interface SharedStore extends Store {
+export interface SharedStore extends Store, ObservableCommits {
   readonly lease: LeaderLease;
 }
 
@@ -201,4 +201,11 @@ export interface JournalPosition {
   readonly journalId: string;
   /** The sequence number of an entry. The first entry has the number 1. */
   readonly seq: number;
+}
+
+export type CommitListener = (writes: readonly Write[]) => void;
+
+export interface ObservableCommits {
+  /** Reports each call of `commit` that has succeeded. Returns the function that unsubscribes. */
+  onCommit(listener: CommitListener): () => void;
 }

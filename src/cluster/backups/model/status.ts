@@ -5,7 +5,7 @@ export const BackupState = Type.Enum(
   ['ok', 'pending', 'stale', 'missing', 'no_destination', 'not_needed', 'off'],
   {
     description:
-      'pending: the first backup is not due yet; no_destination: there is neither a trusted worker nor a configured directory; not_needed: the cluster has several controllers or uses PostgreSQL',
+      'pending: the first backup is not due yet; no_destination: there is neither a trusted worker nor a configured directory; not_needed: the cluster has several controllers',
   },
 );
 export type BackupState = Wire<typeof BackupState>;
@@ -67,7 +67,7 @@ export function backupSummary({ state, problem, newest }: Described): string {
     missing: `there is no backup: ${problem}`,
     no_destination: 'no automatic backups; add a trusted worker, or set backups.directory',
     not_needed:
-      'no automatic backups with several controllers or PostgreSQL; to save the CA and secrets keys, run: muster backup DIRECTORY',
+      'no automatic backups with several controllers; to save the CA and secrets keys, run: muster backup DIRECTORY',
     off: 'automatic backups are turned off',
   };
   return summaries[state];

@@ -5,6 +5,7 @@ import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/mode
 import type { TaskState } from '../../../tasks/model/states.ts';
 import { describeAddress, type PostgresAddress } from '../model/postgres-url.ts';
 import type {
+  CommitListener,
   ElementsQuery,
   LeaderLease,
   Page,
@@ -63,6 +64,7 @@ interface Running {
 
 class PostgresStore implements SharedStore {
   readonly #options: PostgresStoreOptions;
+  readonly #listeners = new Set<CommitListener>();
   #running: Running | undefined;
   #opening: Promise<void> | undefined;
   #closing: Promise<void> | undefined;
@@ -95,6 +97,12 @@ class PostgresStore implements SharedStore {
 
   async commit(writes: readonly Write[]): Promise<void> {
     await this.#open().leadership.commit(writes.map(encodeWrite));
+    for (const listener of this.#listeners) listener(writes);
+  }
+
+  onCommit(listener: CommitListener): () => void {
+    this.#listeners.add(listener);
+    return () => void this.#listeners.delete(listener);
   }
 
   async task(id: string): Promise<TaskRecord | undefined> {

@@ -3,7 +3,17 @@ import { fromErrorData, MusterError } from '../../../lib/errors.ts';
 import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
 import type { TaskState } from '../../../tasks/model/states.ts';
 import { type Call, type CommitGroup, type FailedCall, GroupCommit } from '../group-commit.ts';
-import type { ElementsQuery, Page, Paged, Retention, Store, TaskFilter, Write } from '../ports.ts';
+import type {
+  CommitListener,
+  ElementsQuery,
+  ObservableCommits,
+  Page,
+  Paged,
+  Retention,
+  Store,
+  TaskFilter,
+  Write,
+} from '../ports.ts';
 import {
   decodeAttempt,
   decodeAudit,
@@ -27,7 +37,7 @@ export interface SqliteStoreOptions {
 }
 
 /** A SQLite store that can also serve as a replica of a journal. See `../journal/`. */
-export interface Replica extends Store {
+export interface Replica extends Store, ObservableCommits {
   readonly path: string;
   /** From now on, passes all commits and pruning to `replicate` instead of writing them. */
   writeThrough(replicate: CommitGroup): void;
@@ -38,11 +48,7 @@ export interface Replica extends Store {
   apply(calls: readonly Call[]): Promise<readonly FailedCall[]>;
   /** Whether the disk has enough free space for new tasks. */
   hasFreeSpace(): Promise<boolean>;
-  /** Reports each call of `commit` that has succeeded. Returns the function that unsubscribes. */
-  onCommit(listener: CommitListener): () => void;
 }
-
-type CommitListener = (writes: readonly Write[]) => void;
 
 /**
  * Creates a store in one SQLite file. SQLite runs in its own thread, and concurrent commits share
