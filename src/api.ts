@@ -21,6 +21,7 @@ import { programs, upgrades } from './install/api.ts';
 import { memory } from './memory/api.ts';
 import { alerts } from './observability/alerts/api.ts';
 import { events } from './observability/events/api.ts';
+import { requests } from './observability/requests/api.ts';
 import type { Input, Output } from './platform/http/api/endpoint.ts';
 import { policies } from './policy/api.ts';
 import { services } from './services/api.ts';
@@ -66,6 +67,7 @@ export const apiResources = {
   usage,
   failurePlans,
   recoveryKey,
+  requests,
   schedules,
   secrets,
   services,

@@ -134,7 +134,8 @@ function chooseStages() {
     return 2;
   }
   return stages.filter(
-    ({ name, quick, soak }) => names?.includes(name) ?? (options.quick ? quick : !soak),
+    ({ name, quick, soak, isOptIn }) =>
+      names?.includes(name) ?? (options.quick ? quick : !soak && !isOptIn),
   );
 }
 

@@ -43,6 +43,7 @@ export function Events() {
             </button>
           ))}
         </nav>
+        <a href="/requests">Find a request</a>
       </div>
       <ErrorMessage error={error.value} />
       {events.value === null && error.value === null ? <Loading /> : null}

@@ -157,6 +157,10 @@ const columns: readonly PlainColumn<AuditView>[] = [
   { title: 'Target', cell: ({ subject }) => sanitise(subject) },
   { title: 'Source', cell: ({ source }) => sanitise(source) },
   {
+    title: 'Request',
+    cell: ({ request_id: id }) => (id === null ? '–' : <a href={`/requests/${id}`}>{id}</a>),
+  },
+  {
     title: 'Result',
     cell: ({ result, details }) => (
       // Use a single element, because on a phone the cell is a flex row that would spread its

@@ -42,6 +42,7 @@ const Members = lazy(async () => (await import('./members.tsx')).Members);
 const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
 const Policies = lazy(async () => (await import('./policies.tsx')).Policies);
 const Projects = lazy(async () => (await import('./projects/projects.tsx')).Projects);
+const RequestPage = lazy(async () => (await import('./request.tsx')).RequestPage);
 const Usage = lazy(async () => (await import('./usage.tsx')).Usage);
 const Services = lazy(async () => (await import('./services.tsx')).Services);
 const Settings = lazy(async () => (await import('./settings.tsx')).Settings);
@@ -52,6 +53,7 @@ const TrustPage = lazy(async () => (await import('./trust/trust-guide.tsx')).Tru
 /** Pages without a navigation entry: their title, and the entry that is highlighted for them. */
 const secondaryPages: Readonly<Record<string, readonly [title: string, parent: string]>> = {
   members: ['Members', 'nodes'],
+  requests: ['Request logs', 'events'],
   trust: ['Trust this cluster', 'settings'],
 };
 
@@ -130,6 +132,8 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
       return <Tasks taskId={id} />;
     case 'events':
       return <Events />;
+    case 'requests':
+      return <RequestPage id={id} />;
     case 'alerts':
       return <Alerts />;
     case 'services':

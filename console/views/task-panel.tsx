@@ -211,6 +211,11 @@ function TaskDetails({ task }: { readonly task: TaskView }) {
         facts={[
           ['ID', <code>{task.id}</code>],
           ['Owner', sanitise(task.owner)],
+          [
+            'Request',
+            task.request_id ? <a href={`/requests/${task.request_id}`}>{task.request_id}</a> : '–',
+          ],
+          ['Trace', task.trace_id ? <code>{task.trace_id}</code> : '–'],
           ['Priority', task.priority],
           ['Submitted', new Date(task.created_at).toLocaleString()],
           ['Isolation', task.isolation_level === null ? '–' : `level ${task.isolation_level}`],

@@ -53,6 +53,7 @@ export type {
 } from '../observability/alerts/api.ts';
 export type { AlertView } from '../observability/alerts/model/alert.ts';
 export type { EventView } from '../observability/events/api.ts';
+export type { RequestEntryView, RequestRecordsView } from '../observability/requests/api.ts';
 export type {
   ErrorEnvelope,
   PaginationView,

@@ -2,6 +2,7 @@
  * Creates a client for the local node or a remote cluster, and resolves the default connection
  * settings.
  */
+
 import { accessSync, constants, existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
 import { parseApiKey } from '../accounts/model/api-key.ts';
@@ -13,6 +14,7 @@ import {
   nodeSocketPath,
 } from '../lib/data-directory.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { parseTraceContext } from '../lib/request-context.ts';
 import { findLogin, readLogins, saveControllers } from './logins.ts';
 import { MusterClient } from './muster-client.ts';
 import { firstToRespond } from './servers.ts';
@@ -22,6 +24,9 @@ import { type Endpoint, Transport } from './transport.ts';
 export type ConnectOptions = {
   /** Response timeout. Defaults to one minute. */
   readonly timeoutMs?: number;
+  /** The W3C trace context to send with every request. Submitted tasks become part of that trace. */
+  readonly traceparent?: string;
+  readonly tracestate?: string;
 } & (
   | { readonly socketPath: string }
   | {
@@ -112,10 +117,23 @@ function loginOptions(
 /**
  * Resolves the connection settings that the CLI uses, in order of precedence: the named cluster,
  * `MUSTER_SERVER` with `MUSTER_API_KEY`, the local node, and the current cluster from `muster
- * login`.
+ * login`. The trace context comes from `TRACEPARENT` and `TRACESTATE`.
  * @throws UNAUTHENTICATED if there is no API key, NOT_FOUND or INVALID_CONFIG.
  */
 export function defaultConnectOptions(
+  env: Readonly<Record<string, string | undefined>>,
+  uid?: number,
+  cluster?: string,
+): ConnectOptions {
+  const { TRACEPARENT: traceparent, TRACESTATE: tracestate } = env;
+  return {
+    ...defaultTarget(env, uid, cluster),
+    ...(traceparent && { traceparent }),
+    ...(tracestate && { tracestate }),
+  };
+}
+
+function defaultTarget(
   env: Readonly<Record<string, string | undefined>>,
   uid?: number,
   cluster?: string,
@@ -167,10 +185,13 @@ export async function connect(
   // oxlint-disable-next-line eslint/no-restricted-properties -- defaults come from the environment
   options: ConnectOptions = defaultConnectOptions(process.env, process.getuid?.()),
 ): Promise<MusterClient> {
-  const timeout = options.timeoutMs === undefined ? {} : { responseTimeoutMs: options.timeoutMs };
+  const common = {
+    trace: parseTraceContext(options.traceparent, options.tracestate),
+    ...(options.timeoutMs !== undefined && { responseTimeoutMs: options.timeoutMs }),
+  };
   if ('socketPath' in options) {
     const { socketPath } = options;
-    return new MusterClient(new Transport({ origin: 'http://localhost', socketPath, ...timeout }));
+    return new MusterClient(new Transport({ origin: 'http://localhost', socketPath, ...common }));
   }
   const { apiKey, onControllers } = options;
   const preferred = serverOrigin(options.server);
@@ -180,6 +201,6 @@ export async function connect(
     origin,
     tls: await trust(origin, options, signal),
   }));
-  const endpoint: Endpoint = { ...server, ...timeout, apiKey, alternatives, onControllers };
+  const endpoint: Endpoint = { ...server, ...common, apiKey, alternatives, onControllers };
   return new MusterClient(new Transport(endpoint));
 }

@@ -1,8 +1,10 @@
 /** Converts network, HTTP and file system failures in the client to `MusterError`. */
+
 import { existsSync } from 'node:fs';
 import { groupSocketPath, rootHome } from '../lib/data-directory.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
+import { isRequestId } from '../lib/request-context.ts';
 import { tlsError } from '../lib/tls-errors.ts';
 
 type ErrorMapping = readonly [code: ErrorCode, message: string, suggestion: string];
@@ -144,7 +146,13 @@ export function errorFromResponse(httpStatus: number, body: string, target: stri
   const details = isEnvelope
     ? textOr(envelope['details'], '')
     : `${target} returned HTTP ${httpStatus}: ${printable(body.slice(0, 200))}`;
-  const suggestion = textOr(envelope['suggestion'], isEnvelope ? '' : 'is this a Muster node?');
+  const requestId = envelope['request_id'];
+  const suggestion = [
+    textOr(envelope['suggestion'], isEnvelope ? '' : 'is this a Muster node?'),
+    code === 'INTERNAL' && isRequestId(requestId) && `see: muster logs --request ${requestId}`,
+  ]
+    .filter(Boolean)
+    .join('; ');
   return new MusterError(code, textOr(envelope['message'], 'the request was rejected'), {
     ...(details ? { details } : {}),
     ...(suggestion ? { suggestion } : {}),

@@ -2,12 +2,14 @@
  * The client's HTTP layer: authentication, response envelopes, pagination, event streams and
  * WebSockets.
  */
+
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Readable } from 'node:stream';
 import type { ConnectionOptions } from 'node:tls';
 import type { WebSocket } from 'ws';
 import { MusterError, reworded } from '../lib/errors.ts';
 import { limits } from '../lib/limits.ts';
+import { type TraceContext, traceHeaders } from '../lib/request-context.ts';
 import type { PaginationView, SuccessEnvelope } from '../platform/http/api/envelope.ts';
 import { controllersHeader, shouldRetryHeader } from '../platform/http/model/failover.ts';
 import {
@@ -302,8 +304,8 @@ export class Transport {
     send: (via: HttpConnections, call: HttpCall) => Promise<Result>,
   ): Promise<Result> {
     const server = this.#servers.current;
-    const { apiKey } = this.#endpoint;
-    const headers: Record<string, string> = { ...call.headers };
+    const { apiKey, trace } = this.#endpoint;
+    const headers: Record<string, string> = { ...(trace && traceHeaders(trace)), ...call.headers };
     if (apiKey !== undefined) headers['authorization'] = `Bearer ${apiKey}`;
     if (call.json !== undefined) headers['content-type'] = 'application/json';
     if (call.stream !== undefined) headers['content-type'] = 'application/octet-stream';
@@ -365,6 +367,8 @@ function tlsOptions({ tls }: Endpoint): ConnectionOptions {
 /** The server's address and the credentials to use. */
 export interface Endpoint extends Omit<HttpTarget, 'tls'> {
   readonly apiKey?: string;
+  /** The span on whose behalf all requests are sent. */
+  readonly trace?: TraceContext | undefined;
   /** The origins to which the client may switch if its server fails. */
   readonly alternatives?: readonly string[];
   /** Called with the origins of the cluster's controllers, if it has several. */

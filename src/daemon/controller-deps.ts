@@ -75,6 +75,7 @@ export async function openControllerDeps(
     log,
     boot,
     nodeLog,
+    telemetry: context.telemetry,
     blobs: s3Blobs ?? ownBlobs,
     programs,
     ownProcess,

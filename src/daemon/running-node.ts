@@ -127,6 +127,7 @@ export class RunningNode {
       controller: () => this.#local.stop(),
       gossip: () => gossip.stop?.(),
       membership: () => (this.#node.hasLeft ? forgetMembership(home) : undefined),
+      telemetry: () => context.telemetry.stop(),
       lock: unlock,
     };
     await runShutdownSteps(steps, context);
@@ -141,6 +142,7 @@ export class RunningNode {
     const options = {
       clock,
       log,
+      logsReads: textOf(config, 'log.level') === 'debug',
       credentials,
       authorities: membership,
       host: textOf(config, 'bind'),

@@ -2,10 +2,10 @@
  * The daemon's startup: locks the data directory, loads the identity, creates or joins a cluster,
  * and starts the node.
  */
+
 import { mkdir } from 'node:fs/promises';
 import { assertNoInterruptedRestore } from '../cluster/backup.ts';
 import type { JoinAnswer } from '../cluster/enrolment/model/join-messages.ts';
-import { rpcLimits } from '../cluster/gossip/model/agent-rpc/messages.ts';
 import {
   assertNoClusterCa,
   assertNoRunningClone,
@@ -19,6 +19,8 @@ import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
+import { openTelemetry } from '../observability/export/telemetry.ts';
+import { observabilityLimits } from '../observability/limits.ts';
 import { createRateLimitedLog, createTappedLog, LocalLog } from '../observability/logs/node-log.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { NodeContext, NodeDeps } from '../platform/node/context.ts';
@@ -91,7 +93,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     // One of several controllers opens its store later, and keeps working as a node if that fails.
     const store = isController && (stored?.controllers.length ?? 1) === 1 ? await open() : null;
     const membership = stored ?? (await becomeMember(options, machine, identity, store));
-    const context = contextOf(options, machine, identity, membership);
+    const context = await contextOf(options, machine, identity, membership);
     const { https, gossip, link } = context.ports;
     // Port 0 means any free port.
     const ports = [https, gossip, ...(isController ? [link] : [])].filter((port) => port > 0);
@@ -180,23 +182,36 @@ function portsOf(config: Config): NodeContext['ports'] {
   return { https: port('https'), link: port('link'), gossip: port('gossip') };
 }
 
-function contextOf(
-  { home, config, log, logPath }: StartOptions,
+async function contextOf(
+  { home, config, host, log, logPath }: StartOptions,
   machine: NodeDeps,
   identity: NodeIdentity,
   joined: JoinAnswer,
-): NodeContext {
+): Promise<NodeContext> {
   const { clock } = machine;
-  const tapped = createTappedLog(log, clock, rpcLimits.logLinesMax);
+  const tapped = createTappedLog(log, clock, observabilityLimits.logLinesRetainedMax);
   const bounded = { ...tapped, ...createRateLimitedLog(tapped, clock) };
+  const state = createMembershipState(
+    identity,
+    joined,
+    (next) => saveMembership(home, identity, next),
+    bounded,
+  );
+  const telemetry = await openTelemetry({
+    config,
+    clock,
+    env: process.env,
+    log: bounded,
+    sender: () => ({
+      node: state.membership().node.name,
+      cluster: state.membership().cluster.name,
+    }),
+    readHeadersFile: () => host.readSecretSetting('otlp.headers_file'),
+  });
   return {
     ...machine,
-    ...createMembershipState(
-      identity,
-      joined,
-      (next) => saveMembership(home, identity, next),
-      bounded,
-    ),
+    ...state,
+    telemetry,
     identity,
     log: bounded,
     nodeLog: new LocalLog({ tap: tapped, path: logPath, clock }),

@@ -26,6 +26,8 @@ export interface LogLinesQuery {
   readonly lines: number;
   /** Whether to stream new lines afterwards. */
   readonly follow: boolean;
+  /** Selects only the lines of this API request. */
+  readonly requestId?: string;
 }
 
 /** Fields with these names are redacted as a precaution. They are never logged deliberately. */
@@ -64,16 +66,17 @@ export function logLineJson({ time, level, message, fields }: LogLineView): stri
 }
 
 export function matchesLogQuery(
-  { time, level }: LogLineView,
-  { level: minLevel, sinceMs }: Pick<LogLinesQuery, 'level' | 'sinceMs'>,
+  { time, level, fields }: LogLineView,
+  { level: minLevel, sinceMs, requestId }: Pick<LogLinesQuery, 'level' | 'sinceMs' | 'requestId'>,
   wallMs: number,
 ): boolean {
+  if (requestId !== undefined && fields['requestId'] !== requestId) return false;
   if (logLevels.indexOf(level) < logLevels.indexOf(minLevel)) return false;
   return sinceMs === null || Date.parse(time) >= wallMs - sinceMs;
 }
 
 /** Formats the fields as `name=value name="with spaces"`, escaping unprintable characters. */
-export function logFieldsText({ fields }: LogLineView): string {
+export function logFieldsText({ fields }: Pick<LogLineView, 'fields'>): string {
   return Object.entries(fields)
     .filter(([, value]) => value !== undefined)
     .map(([name, value]) => `${printable(name)}=${valueText(value)}`)

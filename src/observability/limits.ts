@@ -53,6 +53,25 @@ export const observabilityLimits = {
    * seconds, with a count of the suppressed lines.
    */
   logRepeatsMax: 200,
+  /**
+   * Recent log lines that a daemon keeps in memory. If a service manager keeps the log, `muster logs`
+   * finds only these.
+   */
+  logLinesRetainedMax: 2000,
+  /**
+   * Entries that `muster logs --request` returns from each node's log, from the audit log and from the
+   * events. The oldest are omitted, with a warning.
+   */
+  requestEntriesMax: 500,
+  /**
+   * Data waiting for export, separately for spans, the daemon's log and the output of services. The
+   * oldest records are dropped first, and counted in `muster_export_dropped_total`.
+   */
+  exportQueueBytesMax: 4 << 20,
+  /** Size of one forwarded line of a service's output. A longer line is split. */
+  forwardedLineBytesMax: 7000,
+  /** Size of one syslog message. A longer message is truncated. */
+  syslogMessageBytesMax: 8000,
   /** Rotated log files retained. The oldest are deleted first. */
   rotatedLogFilesMax: 3,
 } as const;

@@ -28,7 +28,7 @@ import { LiveTaskOperations } from './controller/live-tasks.ts';
 import { LogOperations, Logs } from './controller/logs/logs.ts';
 import { browserChannel, TaskNotifications } from './controller/notifications.ts';
 import { orphanOperations } from './controller/orphans.ts';
-import { Queue } from './controller/queue.ts';
+import { Queue, type TaskObserver } from './controller/queue.ts';
 import type { Reconciler } from './controller/reconciler.ts';
 import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
 import { StdinSpool } from './controller/stdin-spool.ts';
@@ -70,6 +70,7 @@ export function notificationsModule(context: Context, { events }: { readonly eve
 }
 
 interface QueueDeps {
+  readonly observer: TaskObserver;
   /** Run in this order in every turn of the commit loop. */
   readonly reconcilers: readonly Reconciler[];
   readonly volumes: Volumes;
@@ -92,6 +93,7 @@ export function queueModule(context: Context, deps: QueueDeps) {
     reconcilers,
     volumes,
     ownerOf,
+    observer: deps.observer,
     results: {
       lookUp: (tasks) => later().reuse.lookUp(tasks),
       entriesFor: (tasks) => later().reuse.entriesFor(tasks),

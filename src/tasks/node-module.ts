@@ -34,7 +34,7 @@ interface TasksDeps {
 }
 
 export function tasksModule(
-  { config, clock, log, identity, membership }: NodeContext,
+  { config, clock, log, identity, membership, telemetry }: NodeContext,
   adapters: NodeWorkerDeps,
   { link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
@@ -51,6 +51,7 @@ export function tasksModule(
     clock,
     log,
     identity,
+    forwardOutput: telemetry.forwardOutput,
     nodeName: () => membership().node.name,
     baseEnv: adapters.baseEnv,
     regionFiles: adapters.regionFiles,

@@ -192,6 +192,16 @@ test('the Events page shows new events live', async () => {
   await page.locator('li', { hasText: 'task true # unnamed' }).getByText('completed').waitFor();
 });
 
+test('the logs of a request are found by its id', async () => {
+  const id = (await muster.muster('run', '--detach', '--', 'true')).trim();
+  const task = JSON.parse(await muster.muster('tasks', 'show', id, '--format', 'json'));
+  await page.goto(`${muster.origin}/requests/unknown`);
+  await page.getByText('No records of this request').waitFor();
+  await page.getByLabel('Request ID').fill(task.request_id);
+  await page.getByRole('button', { name: 'Search' }).click();
+  await page.getByRole('cell', { name: 'handled an API request' }).waitFor();
+});
+
 test('a viewer gets a permission error when submitting a task', async () => {
   const createLink = `fetch('/api/v1/signin-links', {
     method: 'POST',

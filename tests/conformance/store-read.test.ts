@@ -293,6 +293,21 @@ storeTest('NUL and lone surrogates become U+FFFD in human-readable text', async 
   assert.deepEqual([task?.reason, task?.owner], [clean, clean]);
 });
 
+storeTest('request ids are stored, and select audit entries', async (store) => {
+  const task = newTask(1, { origin: { requestId: 'a' } });
+  const entries = [newAudit(1, { requestId: 'a' }), newAudit(2), newAudit(3, { requestId: 'b' })];
+  await store.commit([
+    insert(task),
+    ...entries.map((audit) => ({ kind: 'audit.append', audit }) as const),
+  ]);
+  await store.commit([{ kind: 'task.update', task }]);
+  assert.deepEqual(await store.task(task.id), task);
+  assert.deepEqual(await store.audit({ offset: 0, limit: 10, requestId: 'a' }), {
+    items: [entries[0]],
+    total: 1,
+  });
+});
+
 storeTest('a history of 100,000 tasks is listed, counted and pruned', async (store) => {
   const count = 100_000;
   for (let n = 0; n < count; n += 1000) {

@@ -11,6 +11,7 @@
  * @property {readonly string[]} [tests] directories of *.test.ts files, or single files, for `bun test`
  * @property {(file: string) => boolean} [filter] selects among the files in `tests`; default: all
  * @property {boolean} [quick] included in `npm run test:quick`
+ * @property {boolean} [isOptIn] runs only if `--only` names it
  * @property {readonly string[]} [soak] restricts the stage to `npm run test:soak`, and adds the randomised
  *   test files in these directories with many more iterations; see tests/support/soak.ts
  * @property {string} [alone] files in this directory run last and one at a time, because they compare a
@@ -217,7 +218,10 @@ export const stages = [
       'pebble',
       'pgbouncer',
       'postgresql',
+      'prometheus',
       'python3',
+      'rsyslog',
+      'rsyslog-gnutls',
       'util-linux',
       'zsh',
     ],
@@ -228,6 +232,14 @@ export const stages = [
     tests: ['tests/peers'],
     startsMuster: true,
     wants: ['docker-compose', 'jupyterlab', 'llama.cpp=*=cpu*'],
+  },
+  {
+    name: 'receivers',
+    about: 'the traces of tasks in MLflow, which is a large download; not part of `npm test`',
+    tests: ['tests/receivers'],
+    isOptIn: true,
+    startsMuster: true,
+    needs: ['mlflow'],
   },
   {
     name: 'package',

@@ -43,6 +43,7 @@ export const systemPackages = /** @type {const} */ ({
   // See `testKernel`.
   'linux-image-amd64': 'vmlinuz',
   'llama.cpp=*=cpu*': 'llama-server',
+  mlflow: 'mlflow',
   nftables: 'nft',
   'nghttp2-client': 'h2load',
   nginx: 'nginx',
@@ -52,11 +53,15 @@ export const systemPackages = /** @type {const} */ ({
   pgbouncer: 'pgbouncer',
   podman: 'podman',
   postgresql: 'pg_ctlcluster',
+  prometheus: 'promtool',
   python3: 'python3',
   'python3-distributed': 'dask-scheduler',
   'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
   restic: 'restic',
+  rsyslog: 'rsyslogd',
+  // See `hasRsyslogTls`.
+  'rsyslog-gnutls': 'lmnsd_gtls.so',
   runc: 'runc',
   serf: 'serf',
   slirp4netns: 'slirp4netns',
@@ -75,6 +80,7 @@ const condaPackages = new Set([
   'garage',
   'jupyterlab',
   'llama.cpp=*=cpu*',
+  'mlflow',
 ]);
 export const condaPrefix = fileURLToPath(
   new URL('../../node_modules/.cache/conda', import.meta.url),
@@ -111,8 +117,17 @@ export function systemPath() {
 
 /** @param {readonly PackageName[]} names */
 export function missingPackages(names) {
-  return names.filter((name) =>
-    name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]),
+  return names.filter((name) => {
+    if (name === 'rsyslog-gnutls') return !hasRsyslogTls();
+    return name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]);
+  });
+}
+
+/** The package contains no program, only a module in an architecture's library directory. */
+function hasRsyslogTls() {
+  const directories = ['.', '../lib64', ...(existsSync('/usr/lib') ? readdirSync('/usr/lib') : [])];
+  return directories.some((name) =>
+    existsSync(join('/usr/lib', name, 'rsyslog', systemPackages['rsyslog-gnutls'])),
   );
 }
 

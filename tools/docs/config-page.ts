@@ -27,6 +27,7 @@ const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   store: 'text; only the environment variable may contain a password',
   's3-url': 'URL',
   endpoint: 'URL without credentials',
+  'log-target': '`off`, `otlp` or a URL',
   emails: 'list of email addresses; comma-separated in the environment variable',
   command: 'list of program and arguments; JSON in the environment variable',
 };

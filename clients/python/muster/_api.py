@@ -59,6 +59,11 @@ class Api:
     def __init__(self, server: Optional[str], api_key: Optional[str], home: Optional[str], timeout: float) -> None:
         self._timeout = timeout
         self._headers: dict[str, str] = {}
+        # Tasks join the W3C trace of this process. The server validates the values.
+        for name in ("traceparent", "tracestate"):
+            value = os.environ.get(name.upper(), "")
+            if value and value.isascii() and value.isprintable():
+                self._headers[name] = value
         self._context: Optional[ssl.SSLContext] = None
         self._idle: list[http.client.HTTPConnection] = []
         self._pid = os.getpid()

@@ -15,6 +15,7 @@ export const AuditRow = namedObject('AuditEntry', {
   source: Type.String({ description: 'source address of the request, or local' }),
   result: Type.Enum(['ok', 'denied', 'failed']),
   details: nullable(Type.String()),
+  request_id: nullable(Type.String({ description: 'the API request that caused the entry' })),
 });
 export type AuditView = Wire<typeof AuditRow>;
 

@@ -72,6 +72,7 @@ const auditView = viewOf<AuditView>('at', {
   source: {},
   result: { tone: (line) => (line.result === 'ok' ? 'plain' : 'danger') },
   details: { mayShrink: true },
+  request_id: { title: 'request' },
 });
 
 export const listKeys = listing(

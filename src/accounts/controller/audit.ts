@@ -154,6 +154,7 @@ export class Audit {
         source: caller.source,
         result,
         details: change.details ?? null,
+        ...(caller.request && { requestId: caller.request.id }),
       },
     };
   }
@@ -227,8 +228,8 @@ export function auditOperations(store: Store): Operations<typeof endpoints, unkn
 }
 
 /** Converts an audit record to its API representation. */
-export function auditView(line: AuditRecord): AuditView {
-  return { ...line, at: isoTime(line.at) };
+export function auditView({ requestId, ...line }: AuditRecord): AuditView {
+  return { ...line, at: isoTime(line.at), request_id: requestId ?? null };
 }
 
 /** The context that a controller operation receives in addition to its input. */

@@ -109,9 +109,14 @@ function defineLogs(program: MusterCommand, run: Run): void {
     ['muster logs', 'the local daemon log, even if the daemon is down'],
     ['muster logs --node nas --level warn --since 2h', 'recent warnings from another node'],
     ['muster logs --follow --level debug', 'stream all messages until Ctrl-C'],
+    ['muster logs --request 5f0c1e7a9b42-1c', 'everything that one API request caused'],
   ])
     .option('-f, --follow', 'stream new lines')
     .option('--node <node>', 'show this node’s daemon log (default: the local node)')
+    .option(
+      '--request <id>',
+      'search all daemon logs, the audit log and events for this request id',
+    )
     .choice('--level <level>', 'minimum log level (default: info)', logLevels)
     .duration('--since <duration>', 'show only lines newer than this')
     .addOption(linesOption('number of past lines (default: 100, or all for a task)'))

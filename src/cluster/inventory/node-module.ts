@@ -37,7 +37,7 @@ interface InventoryDeps {
  * tasks.
  */
 export function inventoryModule(
-  { config, clock, log, identity }: NodeContext,
+  { config, clock, log, identity, telemetry }: NodeContext,
   adapters: NodeWorkerDeps,
   { link, later }: InventoryDeps,
 ) {
@@ -55,6 +55,7 @@ export function inventoryModule(
     log,
     heartbeatMs: defaultTiming.heartbeatMs,
     clockDrift: () => drift.seconds,
+    droppedRecords: telemetry.dropped,
     canWrite: () => directories.isWritable,
     running: () => later().worker.running(),
     send: (message) => link.send(message),

@@ -24,6 +24,7 @@ class TestNode {
 
   constructor() {
     this.measuring = new MetricsSampler({
+      droppedRecords: () => ({}),
       probe: {
         start: async () => {},
         stop() {},

@@ -26,6 +26,7 @@ import {
   watchersModule,
 } from '../../observability/alerts/controller-module.ts';
 import { eventsModule } from '../../observability/events/controller-module.ts';
+import { TaskTelemetry } from '../../observability/export/controller.ts';
 import {
   type NodeLogsAdapters,
   nodeLogsModule,
@@ -34,6 +35,7 @@ import {
   type MetricsAdapters,
   metricsModule,
 } from '../../observability/metrics/controller-module.ts';
+import { requestsModule } from '../../observability/requests/controller-module.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { policyModule } from '../../policy/controller-module.ts';
@@ -157,7 +159,14 @@ export function createControllerModules(
     groups: arrays.groups,
     schedules: schedules.schedules,
   };
+  const taskTelemetry: TaskTelemetry = new TaskTelemetry({
+    exportSpans: context.telemetry.exportSpans,
+    log: context.log,
+    attemptsOf: (task) => queue.attempts(task),
+    nodeNameOf: (nodeId) => enrolment.node(nodeId)?.name ?? nodeId,
+  });
   const scheduler = queueModule(context, {
+    observer: taskTelemetry,
     reconcilers: [services.services, arrays.groups, schedules.schedules, notifications],
     volumes: volumes.volumes,
     users: accounts.users,
@@ -266,6 +275,7 @@ export function createControllerModules(
   const metrics = metricsModule(context, {
     queue,
     events,
+    taskTelemetry,
     status: cluster.status,
     controllerStates,
     services: services.services,
@@ -320,6 +330,7 @@ export function createControllerModules(
     inventory,
     cluster,
     nodeLogs,
+    requests: requestsModule(context, { queue, events, logs: tasks.logs, quota: tasks.logQuota }),
     metrics,
     web: webModule(context),
     // `controllerSet` starts before `link`, because nodes receive the set when they register.

@@ -33,6 +33,7 @@ import {
   caCertificateRoutes,
   healthRoutes,
 } from '../../platform/http/public-routes.ts';
+import { forwardedIdHeader } from '../../platform/http/request-ids.ts';
 import { requestAbortSignal, streamingRoutes } from '../../platform/http/streams.ts';
 import { isUpgrade, upgradeOf } from '../../platform/http/upgrade.ts';
 import { consoleRoutes } from '../../web/routes/console.ts';
@@ -109,7 +110,7 @@ async function forward(
   rejectOtherNodes(request);
   const { source } = request.caller;
   const signal = requestAbortSignal(reply, stopping);
-  const response = await forwarder.send(request.raw, source, localRoleHeaders(source), signal);
+  const response = await forwarder.send(request.raw, source, addedHeaders(request), signal);
   reply.hijack();
   // If the controller responded early, it does not need the rest of the body.
   bodies.discard(request.raw);
@@ -126,6 +127,10 @@ function rejectOtherNodes({ raw: { socket } }: FastifyRequest): void {
   throw new MusterError('UNAVAILABLE', 'this node is not the leader', {
     suggestion: 'try again in a few seconds',
   });
+}
+
+function addedHeaders({ id, caller }: FastifyRequest): readonly string[] {
+  return [forwardedIdHeader, id, ...localRoleHeaders(caller.source)];
 }
 
 /**
@@ -151,12 +156,7 @@ async function forwardUpgrade(
   request.raw.socket.once('close', () => closed.abort());
   if (request.raw.socket.destroyed) closed.abort();
   const signal = AbortSignal.any([closed.signal, stopping]);
-  const response = await forwarder.sendUpgrade(
-    request.raw,
-    source,
-    localRoleHeaders(source),
-    signal,
-  );
+  const response = await forwarder.sendUpgrade(request.raw, source, addedHeaders(request), signal);
   if (response.kind === 'accepted') return joinSockets(upgradeOf(request, reply), response);
   const { statusCode = 502, headers } = response.response;
   reply.hijack();

@@ -60,6 +60,7 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
     const app = createForwardingApp({
       clock,
       log,
+      logsReads: options.logsReads,
       controllerAddresses: options.controllerAddresses,
       authenticator: new Authenticator({
         clock,

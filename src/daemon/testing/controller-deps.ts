@@ -73,6 +73,7 @@ export async function testControllerDeps(
     boot: 'abcdef',
     node: () => ({ ...membership.node, version: '1.2.3' }),
     nodeLog: testNodeLog,
+    telemetry: { exportSpans: null, dropped: () => ({}) },
     passwords: new ScryptPasswords(weakScryptParameters),
     secretBox: await openSecretBox(join(home, 'secrets')),
     fileRetention: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * 24 * 3600 * 1000 },

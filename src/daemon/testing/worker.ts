@@ -160,8 +160,7 @@ export class TestWorker {
       message_id: randomUUID(),
       timestamp: '',
     };
-    // An outgoing message plus its envelope is a complete message.
-    const message = { ...envelope, ...outgoing } as LinkMessage;
+    const message: LinkMessage = { ...envelope, ...outgoing };
     const { queue } = this.#cluster;
     if (queue.links.handleResponse(this.#member.nodeId, message)) return;
     queue.message(this.#member.nodeId, this.#session, message);

@@ -179,7 +179,7 @@ async function printNextSteps(cli: Cli, scope: ServiceScope): Promise<void> {
   const userFlag = scope === 'user' ? '--user ' : '';
   const lines = [`logs: journalctl ${userFlag}-u muster -f; status: ${commandName()} status`];
   const ignored = Object.keys(cli.env).filter(
-    (name) => name.startsWith('MUSTER_') && !clientVariables.includes(name),
+    (name) => /^(MUSTER|OTEL_EXPORTER_OTLP)_/.test(name) && !clientVariables.includes(name),
   );
   if (ignored.length > 0) {
     lines.push(

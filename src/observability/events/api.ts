@@ -17,6 +17,9 @@ export const Event = namedObject('Event', {
     Type.String({ description: 'name of the task, or its command if it has no name' }),
   ),
   cause: nullable(Type.String()),
+  request_id: nullable(
+    Type.String({ description: 'the API request that created, cancelled or deleted the task' }),
+  ),
 });
 export type EventView = Wire<typeof Event>;
 

@@ -85,6 +85,11 @@ export class Events {
     else known.count += 1;
   }
 
+  /** Returns the events that a request caused, oldest first. */
+  ofRequest(requestId: string): readonly NumberedEvent[] {
+    return this.#log.ofRequest(requestId);
+  }
+
   /** Returns the most recent events, oldest first. */
   newest(kinds: readonly EventKind[], countMax: number): readonly NumberedEvent[] {
     return this.#log.newest(kinds, countMax);
@@ -198,6 +203,7 @@ export class EventOperations {
       task_id: taskId,
       task_name: taskName,
       cause,
+      request_id: event.requestId ?? null,
     };
   }
 }

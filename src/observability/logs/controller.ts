@@ -78,15 +78,18 @@ export class NodeLogOperations {
  * stream. Rejects with the errors of `Logs.receive`, or with UNAVAILABLE if the node is not
  * connected.
  */
-async function readNodeLog(
+export async function readNodeLog(
   logs: Logs,
   nodeId: string,
-  { sinceMs, ...query }: LogLinesQuery,
+  { sinceMs, requestId, ...query }: LogLinesQuery,
   { onAccepted, emit, signal }: LogLineReader,
 ): Promise<void> {
-  const since = sinceMs === null ? {} : { since_ms: sinceMs };
+  const filter = {
+    ...(sinceMs !== null && { since_ms: sinceMs }),
+    ...(requestId !== undefined && { request_id: requestId }),
+  };
   const requestFor = (id: string) =>
-    ({ message_type: 'node_log_request', data: { stream_id: id, ...query, ...since } }) as const;
+    ({ message_type: 'node_log_request', data: { stream_id: id, ...query, ...filter } }) as const;
   let rest = '';
   let hasBegun = false;
   let remainingBytes = query.follow ? Infinity : observabilityLimits.logFetchBytesMax;

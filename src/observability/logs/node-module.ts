@@ -18,9 +18,14 @@ export function nodeLogModule(
   async function send({
     stream_id: streamId,
     since_ms: sinceMs,
+    request_id: requestId,
     ...request
   }: DataOf<'node_log_request'>): Promise<void> {
-    const filter = { ...request, sinceMs: sinceMs ?? null };
+    const filter = {
+      ...request,
+      sinceMs: sinceMs ?? null,
+      ...(requestId !== undefined && { requestId }),
+    };
     const body = Readable.from(jsonLines(nodeLog, filter, stopping.signal));
     try {
       await client.sendOutput(streamId, body, 0);

@@ -1,24 +1,33 @@
 /** Controller module for Prometheus metrics. */
 
 import type { ProcessMonitor } from '../../lib/ports/process.ts';
+import type { Telemetry } from '../../lib/ports/telemetry.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { type Counts, PrometheusOperations, type PrometheusOperationsDeps } from './controller.ts';
 
 export interface MetricsAdapters {
   readonly ownProcess: ProcessMonitor;
+  readonly telemetry: Pick<Telemetry, 'exportSpans' | 'dropped'>;
   /** The gossip counters of the local node. Empty while gossip is not running. */
   gossipCounts(): Counts;
 }
 
-type MetricsDeps = Omit<PrometheusOperationsDeps, 'clock' | keyof MetricsAdapters>;
+type MetricsDeps = Omit<PrometheusOperationsDeps, 'clock' | 'node' | keyof MetricsAdapters>;
 
 export function metricsModule(
-  { clock, ownProcess, gossipCounts }: ControllerContext & MetricsAdapters,
+  { clock, node, ownProcess, telemetry, gossipCounts }: ControllerContext & MetricsAdapters,
   deps: MetricsDeps,
 ) {
   const module: ControllerModule = {};
   return {
     ...module,
-    operations: new PrometheusOperations({ ...deps, clock, ownProcess, gossipCounts }),
+    operations: new PrometheusOperations({
+      ...deps,
+      clock,
+      node,
+      ownProcess,
+      telemetry,
+      gossipCounts,
+    }),
   };
 }

@@ -8,6 +8,7 @@ import type { GatewayMetrics, Gateways } from '../../gateway/controller/reports.
 import { durationBounds, responseClasses } from '../../gateway/model/access-log.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ProcessMonitor, ProcessUsage } from '../../lib/ports/process.ts';
+import type { Telemetry } from '../../lib/ports/telemetry.ts';
 import type { MemoryReport } from '../../memory/controller/usage.ts';
 import { commands, memoryErrors } from '../../memory/model/frames.ts';
 import { requestDurationBounds } from '../../memory/model/request-stats.ts';
@@ -18,6 +19,7 @@ import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
 import { alertRuleNames } from '../alerts/model/rules.ts';
 import type { Events } from '../events/controller.ts';
+import type { TaskTelemetry } from '../export/controller.ts';
 import type { ExportedMetric, Labels, Sample } from './model/exposition.ts';
 
 /** The current values of named counters. */
@@ -40,6 +42,10 @@ export interface PrometheusOperationsDeps {
   /** The number of rejected control link messages, by reason. */
   linkCounts(): Counts;
   readonly ownProcess: ProcessMonitor;
+  readonly taskTelemetry: TaskTelemetry;
+  readonly telemetry: Pick<Telemetry, 'dropped'>;
+  /** The node that the controller runs on. */
+  node(): { readonly id: string };
 }
 
 /** Builds the samples for the metrics endpoint. */
@@ -71,7 +77,9 @@ export class PrometheusOperations {
           sample('muster_service_replicas_ready', ready, { service }),
         ],
       ),
+      ...this.#deps.taskTelemetry.samples(),
       ...members.flatMap(nodeSamples),
+      ...members.flatMap((member) => this.#droppedSamples(member)),
       ...alertSamples(alerts),
       ...Object.entries(live).flatMap(([list, { readers, gaps }]) => [
         sample('muster_live_readers', readers, { list }),
@@ -83,6 +91,15 @@ export class PrometheusOperations {
       ...memories.flatMap(memorySamples),
       ...processSamples(ownProcess.read()),
     ];
+  }
+
+  #droppedSamples({ id, name: node, metrics }: NodeStatus): readonly Sample[] {
+    const isOwn = id === this.#deps.node().id;
+    const dropped = isOwn ? this.#deps.telemetry.dropped() : metrics.export_dropped;
+    // A node's report may have further keys, which must not become labels.
+    return (['spans', 'logs', 'service_logs'] as const).flatMap((signal) =>
+      definedSamples({ muster_export_dropped_total: dropped?.[signal] }, { node, signal }),
+    );
   }
 }
 
@@ -135,7 +152,7 @@ function nodeSamples(status: NodeStatus): readonly Sample[] {
     ...(state === 'left' ? [] : [sample('muster_node_online', Number(isOnline), node)]),
     sample('muster_node_draining', Number(draining), node),
     sample('muster_node_lent', Number(lending?.is_open ?? true), node),
-    sample('muster_workload_count', attemptCount, node),
+    sample('muster_node_attempts', attemptCount, node),
     sample('muster_node_cpus', capacity.milliCpus / 1000, node),
     sample('muster_node_cpus_reserved', reserved.milliCpus / 1000, node),
     sample('muster_node_memory_bytes', capacity.memoryBytes, node),

@@ -63,7 +63,7 @@ test('the metrics cover nodes, tasks, gossip and control links', async () => {
     'muster_node_online{node="pi"} 1',
     'muster_node_online{node="first"} 0',
     'muster_node_cpus{node="pi"} 4',
-    'muster_workload_count{node="pi"} 0',
+    'muster_node_attempts{node="pi"} 0',
     'muster_tasks{state="queued"} 1',
     'muster_queue_depth 1',
     'muster_state_changes_total{kind="task",state="queued"} 1',

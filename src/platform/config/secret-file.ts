@@ -11,6 +11,7 @@ export const secretFileSettings = [
   'oidc.client_secret_file',
   'store_password_file',
   'files.s3_credentials_file',
+  'otlp.headers_file',
 ] as const;
 export type SecretFileSetting = (typeof secretFileSettings)[number];
 

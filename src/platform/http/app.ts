@@ -1,5 +1,5 @@
 /** Creates the Fastify instance with the hooks that all routes share: authentication, limits and errors. */
-import { randomBytes } from 'node:crypto';
+
 import type { IncomingMessage } from 'node:http';
 import { Readable } from 'node:stream';
 import Fastify, {
@@ -12,6 +12,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { replacementForLegacyPath } from '../../lib/legacy-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
+import { requestIdHeader } from '../../lib/request-context.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { platformLimits } from '../limits.ts';
 import { type Caller, requireScope, requireSignedIn } from './api/caller.ts';
@@ -25,6 +26,7 @@ import { requireForwarderToken } from './forwarder.ts';
 import { controllersHeader } from './model/failover.ts';
 import { errorPage } from './page.ts';
 import { acceptJson, limitBodies } from './read-body.ts';
+import { contextOf, logRequest, requestIds } from './request-ids.ts';
 import { compileValidator } from './validation.ts';
 
 /** Long enough for a path in a task's working directory with every character percent-encoded. */
@@ -35,6 +37,8 @@ export interface AppDeps {
   readonly bodies: BodyDeadline;
   readonly clock: Clock;
   readonly log: Log;
+  /** Whether successful reads are logged too, at debug level. Default: false. */
+  readonly logsReads?: boolean | undefined;
   /** Returns the `host:port` of each controller's API server. Default: none. */
   readonly controllerAddresses?: (() => readonly string[]) | undefined;
 }
@@ -52,7 +56,11 @@ export function createApp(deps: AppDeps): App {
     pluginTimeout: 0,
     // No hook runs for a URL that the router rejects, so add the security headers here.
     frameworkErrors: (error, request, reply) =>
-      handleError(error, request, reply.headers(securityHeaders)),
+      handleError(
+        error,
+        request,
+        reply.headers(securityHeaders).header(requestIdHeader, request.id),
+      ),
     schemaController: { compilersFactory },
   });
   app.decorate('clock', clock);
@@ -73,6 +81,7 @@ export function createApp(deps: AppDeps): App {
   // Runs before the body is read, so a rejected client cannot make the server buffer one.
   app.addHook('onRequest', (request, reply, done) => {
     reply.headers(securityHeaders);
+    reply.raw.setHeader(requestIdHeader, request.id);
     requireForwarderToken(request.raw);
     requireHost(request.raw);
     authenticate(authenticator, request);
@@ -87,6 +96,10 @@ export function createApp(deps: AppDeps): App {
   app.addHook('onSend', (request, reply, payload, done) => {
     const isUnwanted = request.method === 'HEAD' || reply.raw.destroyed;
     if (isUnwanted && payload instanceof Readable) payload.destroy();
+    done();
+  });
+  app.addHook('onResponse', (request, reply, done) => {
+    logRequest(log, request, reply, deps.logsReads ?? false);
     done();
   });
   app.removeAllContentTypeParsers();
@@ -106,13 +119,6 @@ const compilersFactory = {
   buildSerializer: () => () => (value: unknown) => JSON.stringify(value),
 } as unknown as CompilersFactory;
 
-/** Generates short request ids that are unique across restarts. */
-function requestIds(): () => string {
-  const start = randomBytes(6).toString('base64url');
-  let count = 0;
-  return () => `${start}-${(++count).toString(36)}`;
-}
-
 /**
  * Rejects an HTTP/1.1 request without a Host header. The HTTP server can check this too, but would
  * not respond with the JSON error envelope.
@@ -127,12 +133,13 @@ function authenticate(authenticator: Authenticator, request: FastifyRequest): vo
   const { raw, server } = request;
   const { config, schema } = request.routeOptions;
   if (request.is404 || config.open) {
-    request.caller = authenticator.anonymous(raw);
+    request.caller = { ...authenticator.anonymous(raw), request: contextOf(request) };
     return;
   }
   const caller = authenticator.caller(raw);
   request.caller = {
     ...caller,
+    request: contextOf(request),
     isStillAuthorised: () => server.isStillAuthorised({ raw, caller }),
   };
   requireSignedIn(request.caller);

@@ -171,6 +171,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/metrics', 'viewer'],
   ['GET', '/api/v1/audit', 'admin'],
   ['GET', '/api/v1/events', 'viewer'],
+  ['GET', '/api/v1/requests/unknown/logs', 'operator'],
   ['GET', '/api/v1/devices', 'viewer'],
   ['GET', '/stream/events?limit=0', 'viewer'],
   ['GET', '/stream/devices?limit=0', 'viewer'],

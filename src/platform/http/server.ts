@@ -422,6 +422,8 @@ export interface GroupSocket {
 
 /** The addresses, credentials and dependencies of an API server. */
 export interface ApiServerOptions {
+  /** Whether successful reads are logged too, at debug level. Default: false. */
+  readonly logsReads?: boolean;
   readonly clock: Clock;
   readonly log: Log;
   readonly host: string;

@@ -1,4 +1,5 @@
 /** The adapters and shared state that the daemon provides to node modules. */
+
 import type { ArchiveStore } from '../../cluster/backups/ports.ts';
 import type { BeaconCrypto } from '../../cluster/discovery/model/codec.ts';
 import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
@@ -31,6 +32,7 @@ import type {
   Streams,
 } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
+import type { Telemetry } from '../../lib/ports/telemetry.ts';
 import type { MemoryProcesses, RegionFiles } from '../../memory/ports.ts';
 import type { WatcherAdapters } from '../../observability/alerts/ports.ts';
 import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
@@ -134,6 +136,7 @@ export interface NodeContext extends NodeDeps {
   readonly log: Log & LogTap;
   /** Reads the daemon's log. */
   readonly nodeLog: NodeLog;
+  readonly telemetry: Telemetry;
   /** Returns this node's cluster membership data, which changes when its certificate is renewed. */
   membership(): JoinAnswer;
   credentials(): TlsCredentials;

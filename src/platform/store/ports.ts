@@ -144,7 +144,7 @@ export interface Store {
     collection: string,
   ): Promise<readonly { readonly id: string; readonly body: unknown }[]>;
   /** Newest first. */
-  audit(page: Page): Promise<Paged<AuditRecord>>;
+  audit(page: AuditPage): Promise<Paged<AuditRecord>>;
   /**
    * Deletes a bounded number of rows that exceed the retention limits. Resolves with the number
    * deleted.
@@ -208,4 +208,9 @@ export type CommitListener = (writes: readonly Write[]) => void;
 export interface ObservableCommits {
   /** Reports each call of `commit` that has succeeded. Returns the function that unsubscribes. */
   onCommit(listener: CommitListener): () => void;
+}
+
+export interface AuditPage extends Page {
+  /** Selects only the entries of this request. */
+  readonly requestId?: string;
 }

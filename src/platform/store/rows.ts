@@ -13,7 +13,8 @@ import type { Write } from './ports.ts';
 
 /**
  * A row is a flat list of cells in a fixed order. It shares nothing with the record, is cheap to
- * send to a thread, and has the same meaning in every store implementation.
+ * send to a thread, and has the same meaning in every store implementation. A new column goes at the end,
+ * because the journal may still contain the shorter rows of the previous release.
  */
 
 export type Cell = string | number | null;
@@ -50,6 +51,7 @@ export const taskColumns = [
   'finished_at',
   'rank',
   'spec',
+  'origin',
 ] as const;
 export type TaskColumn = (typeof taskColumns)[number];
 
@@ -73,6 +75,7 @@ export const auditColumns = [
   'source',
   'result',
   'details',
+  'request_id',
 ] as const;
 
 /**
@@ -119,6 +122,7 @@ function encodeTask(task: TaskRecord): Cell[] {
     optionalInteger(task.group?.index ?? null),
     ...encodeProgress(task),
     json(task.spec),
+    optionalJson(task.origin ?? null),
   ];
 }
 
@@ -166,6 +170,7 @@ function encodeAudit(audit: AuditRecord): Cell[] {
     text(audit.source),
     audit.result,
     optionalText(audit.details),
+    optionalText(audit.requestId ?? null),
   ];
 }
 
@@ -195,13 +200,14 @@ type TaskRow = readonly [
   finishedAt: number | null,
   rank: number | null,
   spec: string,
+  origin: string | null,
 ];
 
 export function decodeTask(row: Row): TaskRecord {
   const [id, owner, , priority, createdAt, ...more] = row as TaskRow; // Written by `encodeTask`.
   const [groupId, generation, element, ...progress] = more;
   const [state, reason, cancelReason, attempt, nodeId, retries, losses, ...ends] = progress;
-  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, spec] = ends;
+  const [notBefore, assignedAt, startedAt, endedAt, outcome, , rank, spec, origin] = ends;
   return {
     id,
     owner,
@@ -222,6 +228,7 @@ export function decodeTask(row: Row): TaskRecord {
     endedAt,
     outcome: decodeOutcome(outcome),
     rank,
+    ...(origin !== null && { origin: JSON.parse(origin) as NonNullable<TaskRecord['origin']> }), // Written by `encodeTask`.
   };
 }
 
@@ -274,11 +281,21 @@ type AuditRow = readonly [
   source: string,
   result: AuditRecord['result'],
   details: string | null,
+  requestId: string | null,
 ];
 
 export function decodeAudit(row: Row): AuditRecord {
-  const [at, actor, action, subject, source, result, details] = row as AuditRow; // From `encodeAudit`.
-  return { at, actor, action, subject, source, result, details };
+  const [at, actor, action, subject, source, result, details, requestId] = row as AuditRow; // From `encodeAudit`.
+  return {
+    at,
+    actor,
+    action,
+    subject,
+    source,
+    result,
+    details,
+    ...(requestId !== null && { requestId }),
+  };
 }
 
 export interface StoredDocument {

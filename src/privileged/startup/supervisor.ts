@@ -47,7 +47,12 @@ export async function replacePrivilegedProcess(
   const bootId = await readBootId();
   await stopPrevious(recordPath, bootId, clock);
   // The privileged process reads the same settings as the daemon, but has no use for its secrets.
-  const { MUSTER_JOIN: _code, MUSTER_GOSSIP_KEY: _key, ...env } = process.env;
+  const {
+    MUSTER_JOIN: _code,
+    MUSTER_GOSSIP_KEY: _key,
+    OTEL_EXPORTER_OTLP_HEADERS: _headers,
+    ...env
+  } = process.env;
   const child = spawn('/bin/sh', ['-c', script, 'muster-supervisor', ...command], {
     env: { ...longRunningEnvironment, ...env, MUSTER_HOME: home },
     stdio: ['ignore', 'pipe', 'ignore'],

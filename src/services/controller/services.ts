@@ -175,7 +175,7 @@ export class Services implements Reconciler {
     const steps = [
       project === null ? this.#projects.delete(name) : this.#projects.put(name, project),
       ...removed.map((service) => this.#services.delete(service.name)),
-      ...saved.map((service) => this.#services.put(service.name, service)),
+      ...saved.map((service) => this.#put(service, commit)),
       ...related,
     ];
     await commit.commit(this.#deps.store, [], steps);
@@ -207,12 +207,15 @@ export class Services implements Reconciler {
     commit: AuditedCommit,
     related: readonly Step[] = [],
   ): Promise<void> {
-    await commit.commit(
-      this.#deps.store,
-      [],
-      [this.#services.put(service.name, service), ...related],
-    );
+    await commit.commit(this.#deps.store, [], [this.#put(service, commit), ...related]);
     this.#scheduleReconcile(service);
+  }
+
+  #put(service: ServiceRecord, { requestId }: AuditedCommit): Step {
+    return this.#services.put(service.name, {
+      ...service,
+      ...(requestId !== undefined && { requestId }),
+    });
   }
 
   async remove(service: ServiceRecord, commit: AuditedCommit): Promise<void> {
@@ -401,6 +404,7 @@ export class Services implements Reconciler {
       );
     }
     const group = { id, generation: service.generation };
+    const request = service.requestId === undefined ? undefined : { id: service.requestId };
     const open =
       steps.startOn !== null
         ? steps.startOn.filter((slot) => !exits.some((exit) => exit.slot === slot))
@@ -437,7 +441,7 @@ export class Services implements Reconciler {
             ...specForReplicaNumber(spec, Number(home ?? 1)),
             ...(dataNode && { requirements: pinned(spec, dataNode.nodeId) }),
           };
-      out.start.push({ owner, spec: wanted, group });
+      out.start.push({ owner, spec: wanted, group, request });
     }
     const reason =
       shape.replicas > 0

@@ -69,6 +69,8 @@ export interface ServiceRecord extends ServiceVersion {
   readonly createdAt: number;
   readonly replicas: number;
   readonly isStopped: boolean;
+  /** The API request that last changed the service. New replicas are logged under this id. */
+  readonly requestId?: string;
   /** The node that has the host directories to which the replicas write. See `dataNodeOf`. */
   readonly dataNode?: { readonly nodeId: string; readonly sources: readonly string[] };
   /** Use `gatewaySettingsOf`, which supplies the defaults. */

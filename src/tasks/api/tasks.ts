@@ -110,6 +110,10 @@ export const Task = namedObject('Task', {
    */
   is_owner: Type.Optional(Type.Boolean({ description: 'whether the caller owns the task' })),
   has_receipt: Type.Optional(Type.Boolean()),
+  request_id: Type.Optional(
+    nullable(Type.String({ description: 'the API request that created the task' })),
+  ),
+  trace_id: Type.Optional(nullable(Type.String({ description: 'the W3C trace id of the task' }))),
   estimate: Type.Optional(Estimate),
   spec: Type.Optional(refTo(Spec)),
   attempts: Type.Optional(Type.Array(refTo(Attempt))),
@@ -272,6 +276,8 @@ export interface LiveTaskView
     | 'stderr_bytes'
     | 'is_owner'
     | 'has_receipt'
+    | 'request_id'
+    | 'trace_id'
     | 'estimate'
     | 'spec'
     | 'attempts'

@@ -1,4 +1,5 @@
 /** Handlers for `muster logs` and `muster tasks logs`: task output and daemon logs. */
+
 import { open } from 'node:fs/promises';
 import { join } from 'node:path';
 import { buffer } from 'node:stream/consumers';
@@ -18,6 +19,7 @@ import {
   parseLogLine,
 } from '../../lib/log-line.ts';
 import { printable } from '../../lib/printable.ts';
+import type { RequestEntryView } from '../../observability/requests/api.ts';
 import type { OutputStreamName } from '../api/logs.ts';
 import { taskLimits } from '../limits.ts';
 import { notStarted } from '../model/states.ts';
@@ -238,6 +240,7 @@ export async function showLogsOf(
   args: readonly string[],
   options: NodeLogOptions & Readonly<Record<string, unknown>>,
 ): Promise<void> {
+  if (options['request'] !== undefined) return await showRequestLogs(cli, args, options);
   const isTask = args.length > 0;
   const others = isTask
     ? (['node', 'level', 'since'] as const)
@@ -247,6 +250,65 @@ export async function showLogsOf(
   if (isTask) return await showLogs(cli, args, options);
   return await showNodeLog(cli, options);
 }
+
+const flagsWithoutRequest = [
+  'follow',
+  'node',
+  'level',
+  'since',
+  'lines',
+  'tail',
+  'stdout',
+  'stderr',
+  'attempt',
+];
+
+/** Handles `muster logs --request`. */
+async function showRequestLogs(
+  cli: Cli,
+  args: readonly string[],
+  options: Readonly<Record<string, unknown>>,
+): Promise<void> {
+  const flag = flagsWithoutRequest.find((name) => options[name] !== undefined);
+  if (args.length > 0 || flag !== undefined) {
+    const other = flag === undefined ? 'a task' : `--${flag}`;
+    throw new MusterError('INVALID_ARGUMENT', `--request cannot be used with ${other}`, {
+      suggestion: 'run: muster logs --request ID',
+    });
+  }
+  const id = String(options['request']);
+  const { entries, warnings } = await cli.request('GET /requests/:id/logs', { id });
+  for (const warning of warnings) await cli.note(`warning: ${printable(warning)}`);
+  if (entries.length === 0) {
+    throw new MusterError('NOT_FOUND', `no records of request ${id} were found`, {
+      details: 'old records are deleted, and successful reads are logged only at debug level',
+      suggestion: 'find request ids with: muster audit, or muster tasks show TASK',
+    });
+  }
+  if (cli.format === 'csv' || cli.format === 'tsv')
+    return await cli.showList(requestEntryView, entries, '');
+  if (cli.format === 'json')
+    return await cli.out.write(entries.map((entry) => renderJsonLine(entry)).join(''));
+  const width = entries.reduce((max, entry) => Math.max(max, labelOf(entry).length), 0);
+  const lines = entries.map(({ fields: { requestId: _same, ...fields }, ...entry }) => {
+    const message = `${labelOf(entry).padEnd(width)}  ${entry.message}`;
+    return logLineText({ ...entry, message, fields }, cli.paint);
+  });
+  await cli.out.write(lines.join(''));
+}
+
+function labelOf({ source, node }: Pick<RequestEntryView, 'source' | 'node'>): string {
+  return node === null ? source : `${source} ${node}`;
+}
+
+const requestEntryView = viewOf<RequestEntryView>('time', {
+  time: {},
+  level: {},
+  source: {},
+  node: {},
+  message: {},
+  fields: { value: logFieldsText },
+});
 
 async function showNodeLog(cli: Cli, options: NodeLogOptions): Promise<void> {
   const { follow = false, node, level = 'info', since } = options;

@@ -133,6 +133,8 @@ export const taskView = viewOf<TaskView>('id', {
       cpu_ms: { title: 'cpu time', as: formatDuration },
     }),
   ),
+  request_id: { title: 'request' },
+  trace_id: { title: 'trace' },
   // These fields have no row of their own. They appear in other rows, or in the table of attempts.
   signal: [],
   group: [],

@@ -15,6 +15,7 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { isGroupId, makeTaskId } from '../../lib/ids.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
+import type { RequestContext } from '../../lib/request-context.ts';
 import {
   type ClusterEvent,
   joinedEvent,
@@ -28,6 +29,7 @@ import { type DataOf, type LinkMessage } from '../../platform/link/model/message
 import type { Step } from '../../platform/store/controller/collection.ts';
 import { CommitLoop, type Turn } from '../../platform/store/controller/commit-loop.ts';
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
+import { originOf } from '../model/origin.ts';
 import { priorityOf } from '../model/placement/demand.ts';
 import { type Explanation, impossibleTask } from '../model/placement/explanation.ts';
 import { type ClusterPolicy, PolicyRejection } from '../model/placement/task-policy.ts';
@@ -97,6 +99,16 @@ interface ResultIndex {
   entriesFor(tasks: readonly TaskRecord[]): readonly Write[];
 }
 
+/** Measures and traces tasks. */
+export interface TaskObserver {
+  /** Whether new tasks get spans. */
+  readonly isTracing: boolean;
+  /** Called with the time that a task was ready to run before an attempt was assigned. */
+  onAssigned(waitMs: number): void;
+  /** Called when the end of a task is durable. */
+  onEnded(task: TaskRecord): void;
+}
+
 /** Records which node holds each volume. */
 interface VolumeTracker {
   readonly locations: ConstructorParameters<typeof Dispatcher>[1];
@@ -116,6 +128,9 @@ export class Queue {
   readonly #reconcilers: readonly Reconciler[];
   readonly #volumes: VolumeTracker | null;
   readonly #results: ResultIndex;
+  readonly #observer: TaskObserver | undefined;
+  /** The ids of the requests that cancelled unfinished tasks, by task id. */
+  readonly #cancelRequests = new Map<string, string>();
   #isFleetChanged = true;
   readonly #members = new Map<string, NodeRecord>();
   readonly links: Links;
@@ -149,6 +164,7 @@ export class Queue {
     ownNodeId?: string;
     /** This machine's memory, which determines the queue limits. Default: unlimited. */
     memoryBytes?: number;
+    observer?: TaskObserver;
     /** Receives cluster events. */
     onEvents?: (events: readonly ClusterEvent[]) => void;
     /**
@@ -173,6 +189,7 @@ export class Queue {
     });
     this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;
+    this.#observer = deps.observer;
     this.#store = deps.store;
     this.#clock = deps.clock;
     this.#random = deps.random;
@@ -247,27 +264,42 @@ export class Queue {
   /**
    * Submits the tasks atomically and resolves once they are durable. Rejects with PERMISSION_DENIED
    * (policy), UNSATISFIABLE, RESOURCE_EXHAUSTED (too many active tasks) or STORAGE_FULL.
-   * @param ids Unused ids for the tasks. Generated if omitted.
+   * @param options `ids` are unused ids for the tasks. They are generated if omitted.
    */
   async submit(
     owner: string,
     specs: readonly TaskSpec[],
-    ids?: readonly string[],
+    {
+      ids,
+      request,
+    }: { readonly ids?: readonly string[]; readonly request?: RequestContext | undefined } = {},
   ): Promise<readonly TaskRecord[]> {
     checkQueueCapacity(this.#dispatcher, this.#capacity, owner, specs);
     for (const spec of specs) this.checkSatisfiable(spec, owner);
     const given = ids ?? specs.map(() => this.#newId(this.#clock.wallNow()));
     const tasks = resolveDependencyNames(specs, given).map((spec, at) =>
-      this.#newTask({ owner, spec }, given[at]),
+      this.#newTask({ owner, spec, request }, given[at]),
     );
     await this.#inputDurably({ type: 'submit', tasks });
     return tasks;
   }
 
-  #newTask(of: Pick<NewMember, 'owner' | 'spec'> & Partial<NewMember>, id?: string): TaskRecord {
+  #newTask(
+    { request, ...of }: Pick<NewMember, 'owner' | 'spec'> & Partial<NewMember>,
+    id?: string,
+  ): TaskRecord {
     const createdAt = this.#clock.wallNow();
     const priority = priorityOf(of.spec);
-    return newTask({ ...of, id: id ?? this.#newId(createdAt), priority, createdAt });
+    // A span is exported when it ends, which may be months later for the replica of a service.
+    const isTraced = this.#observer?.isTracing && of.spec.lifetime !== 'service';
+    const origin = originOf(request, isTraced ? (count) => this.#random.bytes(count) : null);
+    return newTask({
+      ...of,
+      id: id ?? this.#newId(createdAt),
+      priority,
+      createdAt,
+      ...(origin && { origin }),
+    });
   }
 
   /**
@@ -275,7 +307,12 @@ export class Queue {
    * @param reason Human-readable text that identifies who cancelled the task.
    * @param signal The first signal to send. Default: SIGTERM.
    */
-  async cancel(id: string, reason: string, signal?: CancelSignal): Promise<TaskRecord> {
+  async cancel(
+    id: string,
+    reason: string,
+    signal?: CancelSignal,
+    requestId?: string,
+  ): Promise<TaskRecord> {
     const task = await this.task(id);
     if (!task) throw noSuchTask(id);
     if (isTerminal(task.state)) {
@@ -284,6 +321,8 @@ export class Queue {
         suggestion: 'a finished task cannot be changed; run it again with `muster tasks retry`',
       });
     }
+    if (requestId !== undefined && this.#dispatcher.task(id))
+      this.#cancelRequests.set(id, requestId);
     await this.#inputDurably({
       type: 'cancel',
       taskId: id,
@@ -764,7 +803,17 @@ export class Queue {
     this.#reportFinishedDependencies(batch.inserts).catch(this.#onError);
     const at = this.#clock.wallNow();
     const nodeOf = ({ nodeId }: TaskRecord) => this.#members.get(nodeId ?? '')?.name ?? null;
-    this.#emitEvents(batch.changed.map((task) => taskEvent(task, nodeOf(task), at)));
+    this.#emitEvents(
+      batch.changed.map((task) =>
+        taskEvent(task, nodeOf(task), at, this.#cancelRequests.get(task.id)),
+      ),
+    );
+    for (const waitMs of this.#dispatcher.takeQueueWaits()) this.#observer?.onAssigned(waitMs);
+    for (const task of batch.changed) {
+      if (!isTerminal(task.state)) continue;
+      this.#cancelRequests.delete(task.id);
+      this.#observer?.onEnded(task);
+    }
     for (const { nodeId, taskId, description: cause } of this.#dispatcher.takeWrongResults()) {
       const node = this.#members.get(nodeId)?.name ?? null;
       this.#emitEvents([{ kind: 'node', what: 'outvoted', node, nodeId, taskId, cause, at }]);
@@ -780,8 +829,15 @@ export class Queue {
   #sendAll(sends: readonly Send[]): void {
     for (const send of sends) {
       const open = this.links.get(send.nodeId);
-      if (open?.id === send.session && this.#dispatcher.isCurrent(send)) open.send(send.draft);
+      if (open?.id === send.session && this.#dispatcher.isCurrent(send))
+        open.send(this.#withRequestId(send.draft));
     }
+  }
+
+  #withRequestId(draft: Send['draft']): Send['draft'] {
+    if (draft.message_type !== 'task_cancel') return draft;
+    const id = this.#cancelRequests.get(draft.data.task_id);
+    return id === undefined ? draft : { ...draft, data: { ...draft.data, request_id: id } };
   }
 }
 

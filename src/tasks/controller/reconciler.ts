@@ -1,4 +1,5 @@
 /** The interface between the queue and the reconcilers for services, job arrays and schedules. */
+import type { RequestContext } from '../../lib/request-context.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
 import type { TaskGroup } from '../model/records.ts';
 import type { QueueSlotBudget } from '../model/scheduler/active-tasks.ts';
@@ -29,6 +30,7 @@ export interface NewMember {
   readonly owner: string;
   readonly spec: TaskSpec;
   readonly group: TaskGroup;
+  readonly request?: RequestContext | undefined;
 }
 
 /**

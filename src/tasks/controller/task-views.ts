@@ -53,6 +53,8 @@ export function taskDetailView(
   return {
     ...taskView(task, nodeNames),
     has_receipt: (task.outcome?.receipt ?? task.outcome?.reused_from) !== undefined,
+    request_id: task.origin?.requestId ?? null,
+    trace_id: (task.origin?.span ?? task.origin?.parent)?.traceId ?? null,
     spec: task.spec,
     attempts: attempts.map((attempt) => attemptView(attempt, nodeNames)),
   };

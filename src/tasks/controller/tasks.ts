@@ -13,6 +13,7 @@ import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts'
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { RequestContext } from '../../lib/request-context.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import { taskEvent } from '../../observability/events/model/event-log.ts';
 import {
@@ -138,8 +139,8 @@ export class TaskOperations {
       createdAt: this.#createdAtOf(creatorOfCaller(caller)),
     };
     const tasks = await (key === undefined
-      ? this.#deps.queue.submit(owner, specs)
-      : this.#once.submit(owner, key, specs, since));
+      ? this.#deps.queue.submit(owner, specs, { request: caller.request })
+      : this.#once.submit(owner, key, specs, { since, request: caller.request }));
     const files = specs.flatMap(({ inputs = [] }) => inputs.map(({ sha256 }) => sha256));
     this.#deps.uploads.submitted(actor, new Set(files));
     const guarded = tasks.filter(
@@ -247,7 +248,10 @@ export class TaskOperations {
     cancel: async ({ id, signal }, { caller }) => {
       const task = await this.findAuthorised(caller, id, activeStates);
       const reason = `cancelled by ${caller.principal.actor}`;
-      return await this.#detail(caller, await this.#deps.queue.cancel(task.id, reason, signal));
+      return await this.#detail(
+        caller,
+        await this.#deps.queue.cancel(task.id, reason, signal, caller.request?.id),
+      );
     },
     remove: async ({ id }, { caller, commit }) => {
       const { store, events, retention, clock, queue } = this.#deps;
@@ -258,7 +262,9 @@ export class TaskOperations {
       await audited.commit(store, [{ kind: 'task.delete', id: task.id }]);
       const cause = `deleted by ${caller.principal.actor}`;
       const node = this.#nodeName(task.nodeId ?? '');
-      events.record([{ ...taskEvent(task, node, clock.wallNow()), what: 'deleted', cause }]);
+      events.record([
+        { ...taskEvent(task, node, clock.wallNow(), caller.request?.id), what: 'deleted', cause },
+      ]);
       retention.release(filesOf(task));
       for (const { attempt, nodeId } of attempts) {
         const data = { task_id: task.id, attempt };
@@ -756,13 +762,13 @@ class SubmitOnce {
 
   /**
    * Like `Queue.submit`. Rejects with CONFLICT if the key was already used for different tasks.
-   * @param since When the owner got its name, to distinguish it from earlier holders of that name.
+   * @param options `since` is when the owner got its name, to distinguish it from earlier holders.
    */
   async submit(
     owner: string,
     key: string,
     specs: readonly TaskSpec[],
-    since: number,
+    { since, request }: { readonly since: number; readonly request: RequestContext | undefined },
   ): Promise<readonly TaskRecord[]> {
     const hash = createHash('sha256')
       .update(JSON.stringify([owner, key, since]))
@@ -776,15 +782,20 @@ class SubmitOnce {
       if (other === undefined) break;
       await other.catch(() => undefined);
     }
-    const submitted = this.#submit(owner, ids, specs);
+    const submitted = this.#submit(owner, ids, specs, request);
     this.#inFlight.set(first, submitted);
     return await submitted.finally(() => this.#inFlight.delete(first));
   }
 
-  async #submit(owner: string, idsAndNext: readonly string[], specs: readonly TaskSpec[]) {
+  async #submit(
+    owner: string,
+    idsAndNext: readonly string[],
+    specs: readonly TaskSpec[],
+    request: RequestContext | undefined,
+  ) {
     const ids = idsAndNext.slice(0, -1);
     const found = await this.#store.tasksOf(idsAndNext);
-    if (found.length === 0) return await this.#queue.submit(owner, specs, ids);
+    if (found.length === 0) return await this.#queue.submit(owner, specs, { ids, request });
     const tasks = new Map(found.map((task) => [task.id, task]));
     const known = ids.map((id) => tasks.get(id)).filter((task) => task !== undefined);
     const isSame = isDeepStrictEqual(

@@ -1,5 +1,7 @@
 /** An attempt as the controller assigns it to a node. */
+
 import type { ApiRole } from '../../accounts/model/roles.ts';
+import type { TraceContext } from '../../lib/request-context.ts';
 import type { TaskSpec } from './spec.ts';
 
 /** The worker's record of one assigned attempt. */
@@ -18,6 +20,10 @@ export interface Assignment {
   readonly role?: ApiRole;
   /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
   readonly existingVolumes?: readonly string[];
+  /** The API request that created the task. */
+  readonly requestId?: string;
+  /** The parent of the spans that the attempt's process creates. */
+  readonly trace?: TraceContext;
   /** Port numbers by their names in the spec. The node chooses them at start. */
   readonly ports?: Readonly<Record<string, number>>;
 }

@@ -16,6 +16,7 @@
 import type { CloseAction } from '../../cluster/lending/model/rules.ts';
 import type { NodePolicy } from '../../cluster/nodes/model/policy.ts';
 import { formatDuration } from '../../lib/duration.ts';
+import { parseTraceContext } from '../../lib/request-context.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Assignment } from './assignment.ts';
 import {
@@ -300,6 +301,7 @@ export class Executor {
     // The controller validated the spec at submission, and the control link authenticates the
     // controller.
     const spec = { ...(task.payload as TaskSpec), env: task.environment };
+    const trace = parseTraceContext(task.traceparent, task.tracestate);
     const assignment = {
       taskId: task.task_id,
       attempt: task.attempt,
@@ -309,6 +311,8 @@ export class Executor {
       ...(task.account === undefined ? {} : { account: task.account }),
       ...(task.role === undefined ? {} : { role: task.role }),
       ...(task.existing_volumes && { existingVolumes: task.existing_volumes }),
+      ...(task.request_id !== undefined && { requestId: task.request_id }),
+      ...(trace && { trace }),
     };
     const rejected = this.#rejected.get(assignment.taskId);
     if (rejected?.attempt === assignment.attempt) return this.#sendRejection(rejected);

@@ -1,5 +1,7 @@
 /** Control link messages for attempts and their output. */
+
 import { apiRoles } from '../../accounts/model/roles.ts';
+import { RequestId, traceStateLengthMax } from '../../lib/request-context.ts';
 import { Type, type Wire } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import {
@@ -62,6 +64,11 @@ export const taskMessages = defineMessages({
         existing_volumes: Type.Optional(Type.Array(VolumeName)),
         /** The role of the task's owner. Absent means submitter. */
         role: Type.Optional(Type.Enum([...apiRoles])),
+        /** The API request that created the task. */
+        request_id: Type.Optional(RequestId),
+        /** The W3C trace context of the attempt's process. */
+        traceparent: Type.Optional(text(55)),
+        tracestate: Type.Optional(text(traceStateLengthMax)),
       }),
     },
     isResentOnRegister: true,
@@ -115,6 +122,8 @@ export const taskMessages = defineMessages({
       signal: Type.Enum(['SIGTERM', 'SIGKILL', 'SIGINT', 'SIGHUP', 'SIGUSR1', 'SIGUSR2']),
       /** The attempt has been superseded. The worker stops it and reports no result. */
       stale: Type.Optional(Type.Boolean()),
+      /** The API request that cancelled the task. */
+      request_id: Type.Optional(RequestId),
     },
   },
 

@@ -44,6 +44,16 @@ const StoredReceipt = Type.Object({
 });
 export type ReceiptFacts = Omit<Static<typeof StoredReceipt>, 'signature'>;
 
+const Transfer = Type.Object({ ms: Count, size_bytes: Type.Optional(Count) });
+
+/** How long each file transfer of an attempt took. A transfer is absent if it was not needed. */
+const Transfers = Type.Object({
+  inputs: Type.Optional(Transfer),
+  image: Type.Optional(Transfer),
+  outputs: Type.Optional(Transfer),
+});
+export type Transfers = Static<typeof Transfers>;
+
 /** How an attempt ended, as reported by its node in `task_result`. */
 export const AttemptOutcome = Type.Object({
   /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
@@ -62,6 +72,8 @@ export const AttemptOutcome = Type.Object({
   lacks_outputs: Type.Optional(Type.Boolean()),
   usage: Type.Optional(Usage),
   receipt: Type.Optional(StoredReceipt),
+  /** Reported only for an attempt that is part of a sampled trace. */
+  transfers: Type.Optional(Transfers),
 });
 export type AttemptOutcome = Static<typeof AttemptOutcome> & {
   /** The attempt whose result a task with `reuse` has taken over. Only the controller sets this. */

@@ -1,5 +1,7 @@
 /** The stored records of tasks, attempts and audit log entries. */
+
 import { commandText } from '../../lib/command-text.ts';
+import type { TaskOrigin } from './origin.ts';
 import { type AttemptOutcome, withoutTails } from './outcome.ts';
 import type { TaskSpec } from './spec.ts';
 import type { AttemptState, TaskState } from './states.ts';
@@ -23,6 +25,7 @@ export interface TaskRecord {
   readonly createdAt: number;
   /** Null if the task was submitted directly. */
   readonly group: TaskGroup | null;
+  readonly origin?: TaskOrigin;
   state: TaskState;
   /** Human-readable reason for the current state. */
   reason: string | null;
@@ -59,7 +62,7 @@ export interface TaskRecord {
 
 /** Returns the record of a newly submitted task. */
 export function newTask(
-  fields: Pick<TaskRecord, 'id' | 'owner' | 'spec' | 'priority' | 'createdAt'> & {
+  fields: Pick<TaskRecord, 'id' | 'owner' | 'spec' | 'priority' | 'createdAt' | 'origin'> & {
     readonly group?: TaskGroup;
   },
 ): TaskRecord {
@@ -147,6 +150,8 @@ export interface AuditRecord {
   readonly source: string;
   readonly result: 'ok' | 'denied' | 'failed';
   readonly details: string | null;
+  /** Absent if no API request caused the entry. */
+  readonly requestId?: string;
 }
 
 /** Maximum length of a title: enough characters to distinguish commands. */

@@ -11,6 +11,7 @@ import { driverLimits } from '../../drivers/limits.ts';
 import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
+import { traceHeaders } from '../../lib/request-context.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
@@ -18,6 +19,7 @@ import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
 import { wantsReceipt } from '../receipts/model/statement.ts';
 import { feedStdin } from './feed-stdin.ts';
 import { mountsOf, uploadsOf } from './launch-mounts.ts';
+import type { TransferTimer } from './transfer-timer.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 export interface Preparation {
@@ -27,6 +29,7 @@ export interface Preparation {
   readonly network: NetworkMode;
   /** The values of an earlier launch, which are not fetched again. */
   readonly fetched: Fetched;
+  readonly timer: TransferTimer;
   /** Aborted when the attempt is stopped before its process has started. */
   readonly abort: AbortSignal;
   /** Aborted when the worker stops. */
@@ -38,7 +41,7 @@ export interface Preparation {
 /** Fetches the inputs and starts the process. Rejects if the attempt is aborted or cannot start. */
 export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<Fetched> {
   const { directories, files, driver } = deps;
-  const { assignment, directory, abort, fetched } = preparation;
+  const { assignment, directory, abort, fetched, timer } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
   let archive: ImageSource['archive'];
   for (const input of [...inputs, ...uploadsOf(assignment)]) {
@@ -50,16 +53,19 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
         fetch: () => files.openBlob(input.sha256, input.size_bytes),
       };
     } else {
-      await unlessAborted(abort, fetch());
-      const content = await files.openBlob(input.sha256, input.size_bytes);
-      try {
-        await unlessAborted(
-          abort,
-          directories.placeInput(directory, input.path, content, input.mode ?? 0o644),
-        );
-      } finally {
-        content.destroy();
-      }
+      const place = async () => {
+        await unlessAborted(abort, fetch());
+        const content = await files.openBlob(input.sha256, input.size_bytes);
+        try {
+          await unlessAborted(
+            abort,
+            directories.placeInput(directory, input.path, content, input.mode ?? 0o644),
+          );
+        } finally {
+          content.destroy();
+        }
+      };
+      await timer.measure('inputs', place, input.size_bytes);
     }
   }
   for (const [path, handle] of Object.entries(assignment.spec.memory_inputs ?? {})) {
@@ -92,10 +98,9 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   const origin = archive ? { archive, ...(build && { build }) } : { fetchFromPeerNode };
   const { account = '' } = assignment;
   const source = { name: imageName ?? '', isolationLevel, abort, account, ...origin };
+  const pull = () => unlessAborted(abort, driver.pullImage(source, reportProgress));
   const image =
-    imageName === undefined
-      ? undefined
-      : (fetched.image ?? (await unlessAborted(abort, driver.pullImage(source, reportProgress))));
+    imageName === undefined ? undefined : (fetched.image ?? (await timer.measure('image', pull)));
   if (image !== undefined && wantsReceipt(assignment.spec))
     await directories.saveImageId(directory, image);
   const secrets = fetched.secrets ?? (await secretsOf(deps, assignment));
@@ -194,6 +199,12 @@ function cpuVariables(cpus: number | undefined): Readonly<Record<string, string>
   };
 }
 
+/** The environment variables from which OpenTelemetry SDKs read the parent span. */
+function traceVariables({ trace }: Assignment): Readonly<Record<string, string>> {
+  const headers = Object.entries(trace ? traceHeaders(trace) : {});
+  return Object.fromEntries(headers.map(([name, value]) => [name.toUpperCase(), value]));
+}
+
 /**
  * Environment variables that specify where to listen. They are also expanded in command arguments.
  */
@@ -289,6 +300,7 @@ function launchOf(
       // Set explicitly, because an image may use a different home directory.
       ...(spec.caches && { XDG_CACHE_HOME: cacheDirectory }),
       ...cpuVariables(cpus),
+      ...traceVariables(preparation.assignment),
       ...portNames,
       ...spec.env,
       // The GPU variables come last, so that a task cannot override its GPU reservation. A

@@ -1,10 +1,12 @@
 /** The dependencies of the worker and of its steps for preparing and finishing attempts. */
+
 import type { NodeIdentity } from '../../cluster/identity/ports.ts';
 import type { GpuProbe, SharedPath, SharedPathRequest } from '../../cluster/inventory/ports.ts';
 import type { AttemptKey, DriverCapabilities, WorkerDriver } from '../../drivers/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
+import type { Telemetry } from '../../lib/ports/telemetry.ts';
 import type { RegionAccess, RegionFiles } from '../../memory/ports.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Lending } from '../model/executor.ts';
@@ -21,6 +23,8 @@ export interface WorkerDeps {
   readonly files: ControllerFiles;
   readonly clock: Clock;
   readonly log: Log;
+  /** If absent, the output of services is not forwarded. */
+  readonly forwardOutput?: Telemetry['forwardOutput'];
   /** Signs receipts. */
   readonly identity: Pick<NodeIdentity, 'nodeId' | 'sign'>;
   /** The name of this node, for `MUSTER_NODE`. */

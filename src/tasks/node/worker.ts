@@ -40,6 +40,7 @@ import { collectOutcome } from './collect-outcome.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
 import { prepareAttempt } from './prepare-attempt.ts';
 import { SavedReplicas } from './saved-replicas.ts';
+import { TransferTimer } from './transfer-timer.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The I/O state of an attempt, from its assignment until it is retired. */
@@ -53,6 +54,7 @@ interface ActiveAttempt {
   /** Whether the attempt is saved for a restart once it has been launched. */
   isRestartable: boolean;
   directory: string | null;
+  readonly timer: TransferTimer;
   /** Aborted to cancel the launch before the process has started. */
   readonly abort: AbortController;
   /** Aborted to stop waiting for output uploads. Null until the process has exited. */
@@ -285,7 +287,9 @@ export class Worker {
       this.#deps.log.warn('the controller rejected a message', { code, what, detail });
     }
     if (message.message_type === 'task_cancel') {
-      const { task_id: taskId, attempt } = message.data;
+      const { task_id: taskId, attempt, request_id: requestId } = message.data;
+      if (requestId !== undefined)
+        this.#deps.log.info('cancelling an attempt', { requestId, taskId, attempt });
       this.#find({ taskId, attempt })?.uploadAbort?.abort();
     }
     this.#handle({ type: 'message', message });
@@ -340,10 +344,14 @@ export class Worker {
   }
 
   /** Logs an unexpected error in one attempt, so that it does not affect the others. */
-  #logErrors({ taskId, attempt }: AttemptKey, work: Promise<void>): Promise<void> {
+  #logErrors(key: AttemptKey, work: Promise<void>): Promise<void> {
     return work.catch((error: unknown) => {
       const { message, details } = toMusterError(error);
-      this.#deps.log.error('unexpected error in an attempt', { taskId, attempt, message, details });
+      this.#deps.log.error('unexpected error in an attempt', {
+        ...logFieldsOf(this.#find(key)?.assignment ?? key),
+        message,
+        details,
+      });
     });
   }
 
@@ -355,6 +363,7 @@ export class Worker {
       isServing: false,
       isRestartable: canRestartLocally(assignment.spec),
       directory: null,
+      timer: new TransferTimer(this.#deps.clock),
       abort: new AbortController(),
       uploadAbort: null,
       ended: Promise.withResolvers<void>(),
@@ -377,6 +386,7 @@ export class Worker {
         attempt,
         restarts,
       });
+    else this.#deps.log.info('starting an attempt', logFieldsOf(assigned));
     this.#lastActivityAt = this.#deps.clock.wallNow();
     const saved = this.#saved.find(assigned);
     let assignment = saved?.assignment ?? assigned;
@@ -393,12 +403,14 @@ export class Worker {
         };
       activeAttempts.assignment = assignment;
       activeAttempts.directory = await this.#deps.directories.create(assignment);
+      await this.#forwardOutput(activeAttempts, activeAttempts.directory);
       const used = await prepareAttempt(this.#deps, {
         assignment,
         directory: activeAttempts.directory,
         isolationLevel,
         network,
         fetched,
+        timer: activeAttempts.timer,
         abort: activeAttempts.abort.signal,
         stopping: this.#stopping.signal,
         leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
@@ -437,6 +449,23 @@ export class Worker {
     return await allocator.choose(same).catch(() => allocator.choose(ports));
   }
 
+  /** Starts to forward what a replica writes from now on, if the node is configured to. Never rejects. */
+  async #forwardOutput({ assignment, ended }: ActiveAttempt, directory: string): Promise<void> {
+    const { forwardOutput, directories, log } = this.#deps;
+    const { taskId, attempt, spec } = assignment;
+    if (!forwardOutput || spec.lifetime !== 'service') return;
+    try {
+      for (const stream of ['stdout', 'stderr'] as const) {
+        const range = { offsetBytes: 0, tailBytes: 0, ended: ended.promise };
+        const { body } = await directories.readLog(directory, stream, range);
+        forwardOutput({ service: spec.name ?? taskId, taskId, attempt, stream }, body);
+      }
+    } catch (error) {
+      const problem = toMusterError(error).message;
+      log.warn('failed to forward the output of a replica', { taskId, attempt, problem });
+    }
+  }
+
   #keepStopped(key: AttemptKey): void {
     const activeAttempts = this.#find(key);
     if (activeAttempts) activeAttempts.isRestartable = false;
@@ -464,7 +493,12 @@ export class Worker {
     };
   }
 
-  #launchFailed({ taskId, attempt }: Assignment, problem: MusterError): void {
+  #launchFailed(assignment: Assignment, problem: MusterError): void {
+    const { taskId, attempt } = assignment;
+    this.#deps.log.info('an attempt did not start', {
+      ...logFieldsOf(assignment),
+      problem: problem.message,
+    });
     const lost = retryableCodes.has(problem.code);
     const reason = [problem.message, problem.details].filter(Boolean).join(': ').slice(0, 4000);
     // Report a full or read-only disk immediately. Otherwise the node would keep receiving tasks
@@ -544,6 +578,7 @@ export class Worker {
     const saved = this.#saved.find(assignment);
     this.#handle({ type: 'adopted', assignment, ...(saved && { restarts: saved.restarts }) });
     let reason = 'the daemon stopped before the process was started';
+    await this.#forwardOutput(activeAttempts, directory);
     try {
       if ((await this.#deps.driver.adopt(assignment, directory)) === 'running') return;
     } catch (error) {
@@ -579,16 +614,19 @@ export class Worker {
     this.#setServing(activeAttempts, false);
     this.#handle({ type: 'exited', ...key });
     activeAttempts.uploadAbort = new AbortController();
-    const { outcome, isOutputComplete, hasMissingOutputs } = await collectOutcome(
-      this.#deps,
-      activeAttempts.assignment,
-      activeAttempts.directory,
-      exit,
-      AbortSignal.any([this.#stopping.signal, activeAttempts.uploadAbort.signal]),
-    );
-    activeAttempts.isOutputComplete = isOutputComplete;
-    activeAttempts.hasMissingOutputs = hasMissingOutputs;
-    const { assignment, directory } = activeAttempts;
+    const { assignment, directory, timer } = activeAttempts;
+    const stopping = AbortSignal.any([this.#stopping.signal, activeAttempts.uploadAbort.signal]);
+    const collectionMs = this.#deps.clock.now();
+    const collected = await collectOutcome(this.#deps, assignment, directory, exit, stopping);
+    activeAttempts.isOutputComplete = collected.isOutputComplete;
+    activeAttempts.hasMissingOutputs = collected.hasMissingOutputs;
+    const { outputs } = collected.outcome;
+    const outputBytes = outputs?.reduce((sum, file) => sum + file.size_bytes, 0);
+    if (outputBytes !== undefined) timer.add('outputs', collectionMs, outputBytes);
+    const outcome = {
+      ...collected.outcome,
+      ...(assignment.trace?.isSampled && { transfers: timer.transfers }),
+    };
     const isSigned = wantsReceipt(assignment.spec) && !exit.interrupted;
     const result = isSigned
       ? await this.#signed({ assignment, directory, exit, outcome })
@@ -613,6 +651,11 @@ export class Worker {
   ): void {
     this.#lastActivityAt = this.#deps.clock.wallNow();
     activeAttempts.ended.resolve();
+    const { exit_code: exitCode, signal } = outcome;
+    this.#deps.log.info('an attempt ended', {
+      ...logFieldsOf(activeAttempts.assignment),
+      ...(signal === undefined ? { exitCode } : { signal }),
+    });
     const { taskId, attempt } = key;
     this.#handle({ type: 'ended', taskId, attempt, outcome, interrupted });
   }
@@ -670,6 +713,15 @@ export class Worker {
       });
     }
   }
+}
+
+function logFieldsOf({ taskId, attempt, requestId, trace }: AttemptKey & Partial<Assignment>) {
+  return {
+    ...(requestId !== undefined && { requestId }),
+    taskId,
+    attempt,
+    ...(trace && { traceId: trace.traceId }),
+  };
 }
 
 /**

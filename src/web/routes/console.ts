@@ -18,6 +18,7 @@ const consolePaths = [
   '/memory',
   '/terminal',
   '/events',
+  '/requests',
   '/alerts',
   '/policies',
   '/usage',

@@ -310,7 +310,7 @@ export class Session {
     const emit = (line: Parameters<typeof logText>[0]): void => {
       if (isAtLeast(line, level)) this.#send(seq, '', encode(logRecord, { log: logText(line) }));
     };
-    for (const line of log.recent()) emit(line);
+    for (const line of log.recent().slice(-rpcLimits.logLinesMax)) emit(line);
     this.#subscriptions.set(seq, log.follow(emit));
   }
 

@@ -159,6 +159,14 @@ export const SystemMetrics = Type.Object({
   muster: Type.Optional(OwnFootprint),
   /** Local time minus NTP server time, in seconds. */
   clock_drift_s: Type.Optional(Type.Number()),
+  /** Records that the daemon has failed to export since it started. */
+  export_dropped: Type.Optional(
+    Type.Object({
+      spans: Type.Optional(Count),
+      logs: Type.Optional(Count),
+      service_logs: Type.Optional(Count),
+    }),
+  ),
 });
 export type SystemMetrics = Static<typeof SystemMetrics>;
 

@@ -1,7 +1,9 @@
 /** Collects a node's system, GPU and attempt metrics. */
+
 import type { AttemptKey, Driver, DriverLoad } from '../../../drivers/ports.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import type { DroppedRecords } from '../../../lib/telemetry.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import type { AttemptLoad, Gpu } from '../model/schemas.ts';
@@ -15,6 +17,7 @@ interface MeasuringDeps {
   readonly heartbeatMs: number;
   /** Returns the clock drift in seconds, or undefined if unknown. */
   clockDrift(): number | undefined;
+  droppedRecords(): DroppedRecords;
   /** Whether attempt directories can be created. */
   canWrite(): boolean;
   /** Returns the running attempts. */
@@ -111,6 +114,7 @@ export class MetricsSampler {
     ]);
     const owned = await Promise.all(measuredGpus.map((gpu) => this.#withOwners(gpu)));
     const drift = this.#deps.clockDrift();
+    const dropped = this.#deps.droppedRecords();
     // If task directories cannot be created, report a full disk, so that no tasks are placed here.
     const disk = this.#deps.canWrite() ? {} : { disk_free_bytes: 0 };
     this.#latest = {
@@ -118,6 +122,7 @@ export class MetricsSampler {
         ...metrics,
         ...disk,
         ...(drift === undefined ? {} : { clock_drift_s: drift }),
+        ...(Object.keys(dropped).length > 0 && { export_dropped: dropped }),
       },
       ...(owned.length === 0 ? {} : { gpus: owned }),
       ...(attempts.length === 0 ? {} : { attempts }),

@@ -39,6 +39,7 @@ export interface ClusterEvent {
   readonly taskName?: string;
   /** The cause as shown to users, or null if it is unknown. */
   readonly cause: string | null;
+  readonly requestId?: string;
   /** Wall-clock milliseconds. */
   readonly at: number;
 }
@@ -89,6 +90,11 @@ export class EventLog {
       events: events.slice(0, countMax),
       isGap: rings.some((ring) => ring.lastDropped > sequence),
     };
+  }
+
+  /** Returns the events that a request caused, oldest first. */
+  ofRequest(requestId: string): readonly NumberedEvent[] {
+    return this.#rings.task.after(0).filter((event) => event.requestId === requestId);
   }
 
   /** Returns the most recent events, oldest first. */
@@ -172,9 +178,25 @@ export function nodeEvents(change: NodeChange): readonly ClusterEvent[] {
  * Returns the event for a task that entered its current state.
  * @param node The name of the task's node.
  * @param at Wall-clock milliseconds.
+ * @param requestId The request that caused the change. Default: the one that created the task.
  */
-export function taskEvent(task: TaskRecord, node: string | null, at: number): ClusterEvent {
+export function taskEvent(
+  task: TaskRecord,
+  node: string | null,
+  at: number,
+  requestId = task.origin?.requestId,
+): ClusterEvent {
   const { id: taskId, spec, state: what, nodeId } = task;
   const cause = causeOf(task);
-  return { kind: 'task', what, node, nodeId, taskId, taskName: taskTitle(spec), cause, at };
+  return {
+    kind: 'task',
+    what,
+    node,
+    nodeId,
+    taskId,
+    taskName: taskTitle(spec),
+    cause,
+    at,
+    ...(requestId !== undefined && { requestId }),
+  };
 }

@@ -1,6 +1,7 @@
 /** The messages with which the controller requests a node's daemon log. */
 
 import { logLevels } from '../../../lib/log-line.ts';
+import { RequestId } from '../../../lib/request-context.ts';
 import { Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, SafeCount } from '../../../platform/link/model/define-messages.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
@@ -15,6 +16,8 @@ export const nodeLogMessages = defineMessages({
       since_ms: Type.Optional(SafeCount),
       lines: Type.Integer({ minimum: 0, maximum: taskLimits.logLinesShownMax }),
       follow: Type.Boolean(),
+      /** Selects only the lines of this API request. An older node ignores the field. */
+      request_id: Type.Optional(RequestId),
     },
     offlineSuggestion: 'read the log locally on that node: muster logs',
   },

@@ -157,6 +157,13 @@ export const exportedMetrics = {
     'kind',
     'state',
   ),
+  muster_task_queue_wait_seconds: histogram(
+    'Time that an attempt was queued before it was assigned, excluding dependencies and retry backoff.',
+  ),
+  muster_task_duration_seconds: histogram(
+    'Run time of the last attempt of a finished task, by final state. Services are excluded.',
+    'state',
+  ),
 
   muster_service_replicas: gauge('Desired number of replicas of the service.', 'service'),
   muster_service_replicas_ready: gauge('Number of ready replicas of the service.', 'service'),
@@ -180,7 +187,7 @@ export const exportedMetrics = {
     '1 if the lending rules of the node currently allow work, otherwise 0.',
     'node',
   ),
-  muster_workload_count: gauge('Task attempts currently on the node.', 'node'),
+  muster_node_attempts: gauge('Task attempts currently on the node.', 'node'),
   muster_node_cpus: gauge('CPUs that the node offers to tasks.', 'node'),
   muster_node_cpus_reserved: gauge('CPUs reserved by tasks on the node.', 'node'),
   muster_node_memory_bytes: gauge('Memory that the node offers to tasks.', 'node'),
@@ -201,6 +208,11 @@ export const exportedMetrics = {
     'node',
   ),
   muster_node_daemon_memory_bytes: gauge('Memory usage of Muster on the node.', 'node'),
+  muster_export_dropped_total: counter(
+    'Spans and log records that the node could not export, because its queue was full or they were rejected.',
+    'node',
+    'signal',
+  ),
 
   muster_gpu_ok: gauge('1 if the GPU works; 0 if it is lost or has no driver.', ...gpu),
   muster_gpu_memory_total_bytes: gauge('Total GPU memory.', ...gpu),

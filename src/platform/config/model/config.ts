@@ -81,7 +81,13 @@ function isSecret({ kind }: Setting, { text }: ConfigValue): boolean {
  * password by mistake.
  */
 function mayHoldSecret(setting: Setting, value: ConfigValue): boolean {
-  const urlKinds: readonly Setting['kind'][] = ['mail-server', 'store', 's3-url', 'endpoint'];
+  const urlKinds: readonly Setting['kind'][] = [
+    'mail-server',
+    'store',
+    's3-url',
+    'endpoint',
+    'log-target',
+  ];
   return urlKinds.includes(setting.kind) || isSecret(setting, value);
 }
 
@@ -94,7 +100,10 @@ function firstOf(
   const flag = setting.flag === null ? undefined : flags[setting.flag];
   if (flag !== undefined) return { text: flag, origin: setting.flag ?? '' };
   const variable = env[setting.variable];
-  if (variable !== undefined) return { text: variable, origin: setting.variable };
+  // The OpenTelemetry specification treats an empty variable as unset.
+  const isUnset =
+    variable === undefined || (variable === '' && setting.variable.startsWith('OTEL_'));
+  if (!isUnset) return { text: variable, origin: setting.variable };
   return fromFile.get(setting.key) ?? { text: setting.default, origin: 'default' };
 }
 
@@ -227,6 +236,12 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
       return isUrl(text, ['http:', 'https:']) && !/[@?#]/.test(text)
         ? null
         : 'it must be an http:// or https:// URL without credentials or a query';
+    case 'log-target':
+      return text === 'off' ||
+        text === 'otlp' ||
+        (/^(udp|tcp|tls):\/\/[\w.:[\]-]+$/.test(text) && URL.canParse(text))
+        ? null
+        : 'it must be off, otlp, or a syslog server such as tcp://HOST:514, with udp, tcp or tls';
     case 'emails':
       return text === '' || text.split(',').every((address) => emailPattern.test(address))
         ? null

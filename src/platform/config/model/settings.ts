@@ -44,6 +44,8 @@ export type SettingKind =
   | 's3-url'
   /** An `http:` or `https:` URL without credentials. */
   | 'endpoint'
+  /** `off`, `otlp`, or the `udp:`, `tcp:` or `tls:` URL of a syslog server. */
+  | 'log-target'
   /** E-mail addresses; comma-separated in an environment variable. */
   | 'emails'
   /** A program and its arguments: an array in the file, or JSON in an environment variable. */
@@ -582,6 +584,59 @@ const table = [
     kind: { oneOf: ['debug', 'info', 'warn', 'error'] },
     default: 'info',
     description: 'minimum level of messages to log',
+  },
+  {
+    key: 'log.forward',
+    kind: 'log-target',
+    description:
+      'where this node forwards its log: `off`, `otlp`, or a syslog server such as `tls://HOST:6514`, `tcp://HOST:514` or `udp://HOST:514`; default: `otlp` if `otlp.logs_endpoint` is set, otherwise `off`',
+  },
+  {
+    key: 'log.forward_services',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'off',
+    description: 'whether the output of the services on this node is forwarded too',
+  },
+  {
+    key: 'log.forward_ca_file',
+    kind: 'text',
+    description: 'PEM file with the CA of a `tls://` syslog server; default: the CAs of the system',
+  },
+  {
+    key: 'otlp.endpoint',
+    variable: 'OTEL_EXPORTER_OTLP_ENDPOINT',
+    kind: 'endpoint',
+    description: 'base URL of an OpenTelemetry (OTLP/HTTP) receiver, such as `http://HOST:4318`',
+  },
+  {
+    key: 'otlp.traces',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'on',
+    description: 'whether a controller with an OTLP endpoint exports the spans of tasks',
+  },
+  {
+    key: 'otlp.traces_endpoint',
+    variable: 'OTEL_EXPORTER_OTLP_TRACES_ENDPOINT',
+    kind: 'endpoint',
+    description: 'full URL for spans; default: `/v1/traces` under `otlp.endpoint`',
+  },
+  {
+    key: 'otlp.logs_endpoint',
+    variable: 'OTEL_EXPORTER_OTLP_LOGS_ENDPOINT',
+    kind: 'endpoint',
+    description: 'full URL for logs; default: `/v1/logs` under `otlp.endpoint`',
+  },
+  {
+    key: 'otlp.headers_file',
+    kind: 'text',
+    description:
+      'file (mode 0600) whose first line has the HTTP headers for the receiver, as `NAME=VALUE,NAME=VALUE`; `OTEL_EXPORTER_OTLP_HEADERS` overrides it',
+  },
+  {
+    key: 'otlp.ca_file',
+    variable: 'OTEL_EXPORTER_OTLP_CERTIFICATE',
+    kind: 'text',
+    description: 'PEM file with the CA of the OTLP receiver; default: the CAs of the system',
   },
 ] as const satisfies readonly SettingEntry[];
 

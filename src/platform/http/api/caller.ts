@@ -1,4 +1,5 @@
 /** The identity of an API caller, and the role and scope checks applied to it. */
+
 import {
   type ApiRole,
   type Creator,
@@ -8,6 +9,7 @@ import {
   scopesAllow,
 } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import type { RequestContext } from '../../../lib/request-context.ts';
 
 /** The authenticated identity behind a request. */
 export type Principal =
@@ -61,6 +63,8 @@ export interface Caller {
   readonly principal: Principal | null;
   /** The source address, or `local`. Recorded in the audit log. */
   readonly source: string;
+  /** Absent if the call does not come from an HTTP request. */
+  readonly request?: RequestContext;
   /**
    * Whether the caller still has the permissions that it began the request with. Absent if they
    * cannot be revoked.

@@ -20,8 +20,6 @@ const envelopeFields = {
   reply_to: Type.Optional(text(128)),
   /** ISO 8601, UTC. Informational only. */
   timestamp: text(40),
-  /** W3C traceparent. */
-  trace: Type.Optional(text(128)),
 };
 
 type Merged<Groups> = Groups extends readonly [infer First, ...infer Rest]

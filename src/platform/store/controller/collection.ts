@@ -124,6 +124,11 @@ export class AuditedCommit {
     this.#progress = progress;
   }
 
+  /** The id of the request that makes the change. */
+  get requestId(): string | undefined {
+    return this.#lines.find((line) => line.kind === 'audit.append')?.audit.requestId;
+  }
+
   /** Whether a change, and with it the audit entry, has been committed. */
   get isDone(): boolean {
     return this.#progress.isDone;

@@ -1,6 +1,6 @@
 /** The PostgreSQL store's reads. Each is one statement, so it sees one consistent state. */
 import type { TaskState } from '../../../tasks/model/states.ts';
-import type { ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
+import type { AuditPage, ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
 import {
   attemptColumns,
   auditColumns,
@@ -94,12 +94,15 @@ export function createQueries(read: Read) {
         ),
         collection,
       ),
-    audit: (page: Page) =>
-      read<PagedRows>(
-        `json_build_array(${rows(auditColumns, `muster.audit order by seq ${direction(page)} limit $1 offset $2`)},
-           (select count(*) from muster.audit))`,
-        [page.limit, page.offset],
-      ),
+    audit: (page: AuditPage) => {
+      const values = page.requestId === undefined ? [] : [page.requestId];
+      const source = values.length === 0 ? 'muster.audit' : 'muster.audit where request_id = $3';
+      return read<PagedRows>(
+        `json_build_array(${rows(auditColumns, `${source} order by seq ${direction(page)} limit $1 offset $2`)},
+           (select count(*) from ${source}))`,
+        [page.limit, page.offset, ...values],
+      );
+    },
   };
 }
 

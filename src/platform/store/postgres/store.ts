@@ -5,10 +5,10 @@ import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/mode
 import type { TaskState } from '../../../tasks/model/states.ts';
 import { describeAddress, type PostgresAddress } from '../model/postgres-url.ts';
 import type {
+  AuditPage,
   CommitListener,
   ElementsQuery,
   LeaderLease,
-  Page,
   Paged,
   Retention,
   SharedStore,
@@ -147,7 +147,7 @@ class PostgresStore implements SharedStore {
     return (await this.#open().queries.documents(collection)).map(decodeDocument);
   }
 
-  async audit(page: Page): Promise<Paged<AuditRecord>> {
+  async audit(page: AuditPage): Promise<Paged<AuditRecord>> {
     const [rows, total] = await this.#open().queries.audit(page);
     return { items: rows.map(decodeAudit), total };
   }

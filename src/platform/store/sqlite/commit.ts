@@ -61,6 +61,9 @@ function commitWithSavepoints(
   return failed;
 }
 
+/** The columns from this position on are in the table `task_specs`. */
+const specPosition = taskColumns.indexOf('spec');
+
 /** Uses one prepared statement per kind of write. The cells are in the order of `encodeWrite`. */
 export function createWriter(database: DatabaseSync): (write: EncodedWrite) => void {
   const statements = prepareStatements(database);
@@ -69,10 +72,10 @@ export function createWriter(database: DatabaseSync): (write: EncodedWrite) => v
     const [id = null] = cells;
     switch (kind) {
       case 'task.insert': {
-        const spec = cells.pop() ?? null;
+        const [spec = null, origin = null] = cells.splice(specPosition);
         const inserted = statements.insertTask.run(...cells);
         if (inserted.changes === 0) throw taskExists(id);
-        statements.insertSpec.run(inserted.lastInsertRowid, spec);
+        statements.insertSpec.run(inserted.lastInsertRowid, spec, origin);
         return;
       }
       case 'task.update':
@@ -98,21 +101,20 @@ export function createWriter(database: DatabaseSync): (write: EncodedWrite) => v
         statements.deleteAudit.run(id);
         return;
       case 'audit.append':
-        statements.appendAudit.run(...cells);
+        statements.appendAudit.run(...auditColumns.map((_, at) => cells[at] ?? null));
     }
   };
 }
 
 function prepareStatements(database: DatabaseSync) {
-  // All columns except the spec, which has its own table.
-  const columns = taskColumns.slice(0, -1);
+  const columns = taskColumns.slice(0, specPosition);
   const changing = columns.slice(columns.indexOf('state'));
   const assignments = changing.map((column, index) => `${column} = ?${index + 2}`);
   return {
     insertTask: database.prepare(
       `insert into tasks (${columns}) values (${placeholders(columns)}) on conflict (id) do nothing`,
     ),
-    insertSpec: database.prepare('insert into task_specs (seq, spec) values (?, ?)'),
+    insertSpec: database.prepare('insert into task_specs (seq, spec, origin) values (?, ?, ?)'),
     updateTask: database.prepare(`update tasks set ${assignments} where id = ?1`),
     deleteTaskParts: ['attempts where task_seq', 'task_specs where seq'].map((rows) =>
       database.prepare(`delete from ${rows} = (select seq from tasks where ${endedTask})`),

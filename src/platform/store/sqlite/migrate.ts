@@ -4,6 +4,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import { MusterError } from '../../../lib/errors.ts';
 import { transact } from './database.ts';
 import baseline from './migrations/0001-baseline.sql' with { type: 'text' };
+import requestIds from './migrations/0002-request-ids.sql' with { type: 'text' };
 
 /**
  * Applies all pending migrations in one transaction, so that a crash leaves either the old schema
@@ -137,6 +138,7 @@ export function pendingMigrations(
 /** The files in `migrations/`, by name without the extension. */
 const files: Readonly<Record<string, string>> = {
   '0001-baseline': baseline,
+  '0002-request-ids': requestIds,
 };
 
 /**

@@ -1,7 +1,7 @@
 /** The SQLite store's read queries. */
 import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite';
 import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
-import type { ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
+import type { AuditPage, ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
 import { attemptColumns, auditColumns, outputMarker, type Row, taskColumns } from '../rows.ts';
 
 export interface PagedRows {
@@ -31,7 +31,7 @@ export interface Queries {
   document(collection: string, id: string): string | undefined;
   /** Returns rows of id and body. */
   documents(collection: string): readonly Row[];
-  audit(page: Page): PagedRows;
+  audit(page: AuditPage): PagedRows;
 }
 
 /**
@@ -105,14 +105,19 @@ export function createQueries(database: DatabaseSync): Queries {
     },
     documents: (collection) =>
       all('select id, body from documents where collection = ? order by id', collection),
-    audit: (page) => ({
-      rows: all(
-        `select ${auditColumns} from audit order by seq ${direction(page)} limit ? offset ?`,
-        page.limit,
-        page.offset,
-      ),
-      total: count('select count(*) from audit'),
-    }),
+    audit: (page) => {
+      const values = page.requestId === undefined ? [] : [page.requestId];
+      const source = values.length === 0 ? 'audit' : 'audit where request_id = ?';
+      return {
+        rows: all(
+          `select ${auditColumns} from ${source} order by seq ${direction(page)} limit ? offset ?`,
+          ...values,
+          page.limit,
+          page.offset,
+        ),
+        total: count(`select count(*) from ${source}`, ...values),
+      };
+    },
   };
 }
 

@@ -4,6 +4,7 @@ import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/mode
 import type { TaskState } from '../../../tasks/model/states.ts';
 import { type Call, type CommitGroup, type FailedCall, GroupCommit } from '../group-commit.ts';
 import type {
+  AuditPage,
   CommitListener,
   ElementsQuery,
   ObservableCommits,
@@ -160,7 +161,7 @@ class SqliteStore implements Replica {
     return rows.map(decodeDocument);
   }
 
-  async audit(page: Page): Promise<Paged<AuditRecord>> {
+  async audit(page: AuditPage): Promise<Paged<AuditRecord>> {
     const { rows, total } = await this.#open().thread.call('audit', page);
     return { items: rows.map(decodeAudit), total };
   }

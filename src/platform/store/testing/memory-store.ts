@@ -5,6 +5,7 @@ import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/mode
 import type { TaskState } from '../../../tasks/model/states.ts';
 import { platformLimits } from '../../limits.ts';
 import type {
+  AuditPage,
   ElementsQuery,
   Page,
   Paged,
@@ -188,8 +189,10 @@ class InMemoryStore implements MemoryStore {
     return documentsOf(this.#open(), collection).map(decodeDocument);
   }
 
-  async audit(page: Page): Promise<Paged<AuditRecord>> {
-    const { audit } = this.#open();
+  async audit(page: AuditPage): Promise<Paged<AuditRecord>> {
+    const audit = this.#open().audit.filter(
+      (row) => page.requestId === undefined || decodeAudit(row).requestId === page.requestId,
+    );
     return { items: pageOf(audit, page).map(decodeAudit), total: audit.length };
   }
 

@@ -219,7 +219,7 @@ export class Groups implements Reconciler {
     for (const position of started) {
       const index = indexOf(group, position);
       const spec = turn.specOf(position);
-      out.start.push({ owner, spec, group: { id, generation, index } });
+      out.start.push({ owner, spec, group: { id, generation, index }, request: group.request });
     }
     turn.settle(at.wallMs);
     out.steps.push(...this.#stepsOf(group, turn));

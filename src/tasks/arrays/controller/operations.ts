@@ -81,7 +81,8 @@ export class GroupOperations {
       const { idempotency_key: key = null } = submission;
       const existing = groups.all.find((one) => one.key === key && one.owner === actor);
       if (key !== null && existing !== undefined) return this.#view(existing);
-      const group = await this.#newRecord(caller, submission);
+      const { request } = caller;
+      const group = { ...(await this.#newRecord(caller, submission)), ...(request && { request }) };
       const warnings = this.#deps.tasks.policyWarnings(caller, [group.spec]);
       return { ...this.#view(await groups.add(group, commit)), ...warnings };
     },

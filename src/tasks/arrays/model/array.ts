@@ -7,6 +7,7 @@
  * Invariants: an element has at most one live task and completes at most once, and `next - again =
  * done + failed + cancelled + live`.
  */
+import type { RequestContext } from '../../../lib/request-context.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import { type GroupItem, specOf } from './template.ts';
@@ -39,6 +40,8 @@ export interface GroupRecord {
   readonly repeats: number;
   /** Idempotency key of the submission, or null if it had none. */
   readonly key: string | null;
+  /** The request that submitted the array. */
+  readonly request?: RequestContext;
 }
 
 /** The progress of a job array. It is updated in the same commit as the array's tasks. */

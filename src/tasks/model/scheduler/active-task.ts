@@ -59,6 +59,8 @@ export class ActiveTask implements ReadyTask {
   restarts = 0;
   /** Whether the node of the current attempt is not responding. The attempt may still be running. */
   isUnreachable = false;
+  /** When the task last entered the queue, in wall-clock ms. Null if that was at its creation. */
+  queuedAt: number | null = null;
   /** Description of how the previous attempt ended, or null if this controller has not seen one. */
   previousAttemptEnd: string | null = null;
   /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */

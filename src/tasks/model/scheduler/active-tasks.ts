@@ -69,6 +69,7 @@ export class ActiveTasks {
   readonly #groups = new Map<string, Set<ActiveTask>>();
   readonly #ownerOf: OwnerOf;
   readonly history = new RunHistory();
+  readonly #queueWaitsMs: number[] = [];
   #changedGroups = new Set<string>();
   #lookups: TaskRecord[] = [];
   #count = 0;
@@ -113,6 +114,10 @@ export class ActiveTasks {
     return changed;
   }
 
+  takeQueueWaits(): readonly number[] {
+    return this.#queueWaitsMs.splice(0);
+  }
+
   /** Monotonic time at which the next delayed task is due, or Infinity if there is none. */
   get nextMs(): number {
     return this.#delayed.nextMs;
@@ -136,6 +141,8 @@ export class ActiveTasks {
   restore(at: Moment, record: TaskRecord, votes?: readonly Vote[]): ActiveTask {
     const task = this.#make({ ...record }, true);
     if (votes) task.setVotes(votes);
+    // The store does not record when a task that had been pending or running entered the queue.
+    if (record.attempt > 0 || record.spec.after || record.spec.start_at) task.queuedAt = at.wallMs;
     if (record.attempt > 0 && record.notBefore !== null) {
       const latest = at.wallMs + backOffMsMax(record, this.#timing);
       task.record.notBefore = Math.min(record.notBefore, latest);
@@ -291,6 +298,7 @@ export class ActiveTasks {
     const { record } = task;
     task.previousAttemptEnd = record.reason ?? (record.outcome && describeExit(record.outcome));
     this.#transition(at.wallMs, task, 'assigned', null);
+    this.#queueWaitsMs.push(Math.max(0, at.wallMs - (task.queuedAt ?? record.createdAt)));
     record.attempt += 1;
     record.nodeId = nodeId;
     record.assignedAt = at.wallMs;
@@ -460,6 +468,7 @@ export class ActiveTasks {
     }
     record.state = state;
     record.reason = reason;
+    if (state === 'queued') task.queuedAt = sinceMs;
     this.#outbox.changed(task);
     if (record.group !== null) this.#changedGroups.add(record.group.id);
     if (!isTerminal(state)) return;

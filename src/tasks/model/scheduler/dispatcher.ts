@@ -458,6 +458,11 @@ export class Dispatcher {
     return this.#wrongResults.splice(0);
   }
 
+  /** Returns how long each attempt that was assigned since the last call had been queued, in ms. */
+  takeQueueWaits(): readonly number[] {
+    return this.#tasks.takeQueueWaits();
+  }
+
   /** Returns the node state changes since the last call. */
   takeNodeChanges(): readonly NodeChange[] {
     return this.#fleet.takeNodeChanges();

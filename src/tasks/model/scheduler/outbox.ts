@@ -4,7 +4,9 @@
  */
 
 import type { ApiRole } from '../../../accounts/model/roles.ts';
+import { traceHeaders } from '../../../lib/request-context.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
+import { traceOfAttempt } from '../origin.ts';
 import { type AttemptRecord, assignedSpec, type TaskRecord } from '../records.ts';
 import type { ActiveTask, AttemptRef } from './active-task.ts';
 
@@ -146,6 +148,8 @@ export function assignDraft(
   },
 ): OutgoingMessage {
   const { env: environment = {}, ...payload } = assignedSpec(record);
+  const { origin = {} } = record;
+  const trace = traceOfAttempt(origin, record.attempt);
   return {
     message_type: 'task_assign',
     // If the node cannot parse the message, its error quotes this id, which identifies the attempt.
@@ -165,6 +169,8 @@ export function assignDraft(
         ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),
         account,
         role,
+        ...(origin.requestId !== undefined && { request_id: origin.requestId }),
+        ...(trace && traceHeaders(trace)),
       },
     },
   };
