@@ -1,8 +1,10 @@
 /** Tests log forwarding to a real rsyslog, and the handling of OTLP failures. */
+
 import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
+import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
+import { createServer } from 'node:https';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
@@ -184,4 +186,52 @@ test('OTLP retries after 503, counts the records lost to 401, and never logs its
   await until('the loss is counted', () => Number(telemetry.dropped().logs) > 0);
   assert.equal(receiver.requests[0]?.authorization, 'hunter2');
   assert.doesNotMatch(JSON.stringify(log.recent()), /hunter2/);
+});
+
+test('OTLP over HTTPS requires a trusted certificate', async (t) => {
+  const { credentials } = await (await createThrowawayAuthority()).certify('collector');
+  const senders: unknown[] = [];
+  const server = createServer(
+    { key: credentials.keyPem, cert: credentials.certificatePem },
+    (request, response) => {
+      senders.push(request.headers['x-sender']);
+      request.resume().on('end', () => response.end());
+    },
+  );
+  const port = await freePort(host);
+  await once(server.listen(port, host), 'listening');
+  const directory = await mkdtemp(join(tmpdir(), 'otlp-'));
+  await writeFile(join(directory, 'ca'), credentials.caPem);
+  const env = { OTEL_EXPORTER_OTLP_LOGS_ENDPOINT: `https://${host}:${port}` };
+  const wary = await open(t, { ...env, OTEL_EXPORTER_OTLP_HEADERS: 'x-sender=wary' });
+  const trusting = await open(t, {
+    ...env,
+    OTEL_EXPORTER_OTLP_HEADERS: 'x-sender=trusting',
+    OTEL_EXPORTER_OTLP_CERTIFICATE: join(directory, 'ca'),
+  });
+  t.after(async () => {
+    server.close().closeAllConnections();
+    await rm(directory, { recursive: true });
+  });
+  trusting.log.info('private');
+  await until('the line has arrived', () => senders.length > 0);
+  wary.log.info('private');
+  assert.match(String((await wary.failure()).fields['problem']), /certificate/);
+  assert.deepEqual(senders, ['trusting']);
+});
+
+test('the OpenTelemetry packages are loaded only if OTLP is configured', () => {
+  const script = `
+    import { loadConfig } from '../../platform/config/model/config.ts';
+    import { openTelemetry } from './telemetry.ts';
+    for (const env of [{}, { OTEL_EXPORTER_OTLP_ENDPOINT: 'http://localhost' }]) {
+      await openTelemetry({ env, config: loadConfig({ flags: {}, env, file: null }), readHeadersFile: async () => null });
+      console.log(Object.keys(require.cache).some((path) => path.includes('@opentelemetry')));
+    }`;
+  const output = execFileSync(process.execPath, ['--eval', script], {
+    cwd: import.meta.dirname,
+    encoding: 'utf8',
+    env: {},
+  });
+  assert.equal(output, 'false\ntrue\n');
 });

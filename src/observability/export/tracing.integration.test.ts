@@ -301,3 +301,39 @@ test('promtool accepts the metrics and the queries of the dashboard', {
   );
   promtool(['check', 'rules', join(directory, 'rules.yml'), join(deploy, 'alerts.yml')]);
 });
+
+test('the tasks of a job array join the trace of the request', async () => {
+  const arrayTraceId = 'ef'.repeat(16);
+  const {
+    argv: [program, ...args],
+    env,
+  } = controller.terminalCommand('run', '--detach', '--array', '1-2', '--', 'true');
+  const running = promisify(execFile)(program, args, {
+    env: { ...env, TRACEPARENT: `00-${arrayTraceId}-${clientSpanId}-01` },
+  });
+  running.child.stdin?.end();
+  await running;
+  await until(
+    'both tasks have a span',
+    () =>
+      receiver.spans.filter((span) => span.traceId === arrayTraceId && span.name === 'task')
+        .length === 2,
+  );
+});
+
+test('after a restart, a daemon forwards the new output of a service, and not the old', async () => {
+  const linesWith = (marker: string) => receiver.logs.filter(({ body }) => body.includes(marker));
+  const request = async (marker: string) => {
+    const headers = { host: 'web.local', traceparent: marker };
+    await until('the service responds', async () =>
+      (await fetchText(`https://${controllerHost}:${gatewayPort}/`, headers)).includes('418'),
+    );
+    await until(`"${marker}" has arrived`, () => linesWith(marker).length > 0);
+  };
+  await request('before-restart');
+  await worker.muster('down');
+  const count = linesWith('before-restart').length;
+  await worker.muster('up', '--detach', '--bind', workerHost);
+  await request('after-restart');
+  assert.equal(linesWith('before-restart').length, count);
+});
