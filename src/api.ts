@@ -27,6 +27,7 @@ import { policies } from './policy/api.ts';
 import { services } from './services/api.ts';
 import { projects } from './services/compose/api.ts';
 import { failurePlans } from './services/failure-plan/api.ts';
+import { grants } from './services/grants/api.ts';
 import { secrets } from './services/secrets/api.ts';
 import { volumes } from './services/volumes/api.ts';
 import { files } from './tasks/api/files.ts';
@@ -49,6 +50,7 @@ export const apiResources = {
   controllers,
   events,
   files,
+  grants,
   groups,
   host,
   joining,

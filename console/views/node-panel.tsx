@@ -32,7 +32,7 @@ import { userText } from './fleet-row.ts';
 import { groupHref } from './groups.tsx';
 import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';
-import { ChangeTrust } from './node-trust.tsx';
+import { ChangeTrust, MapLocalUser } from './node-trust.tsx';
 import { titleOf } from './task-columns.tsx';
 
 /** A node's actions, GPUs, tasks, charts, lending and system information. */
@@ -122,6 +122,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
         : `${metrics.muster.cpu_percent.toFixed(1)} % of a core, ${size(metrics.muster.memory_bytes)}`,
     ],
     ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
+    ['Local user', node.local_user],
     ['Roles', node.roles.join(', ')],
     ['Drivers', node.drivers.join(', ')],
     ['MicroVMs', node.microvm ?? 'not available'],
@@ -266,6 +267,11 @@ function NodeActions({
       <DialogButton label={node.trusted ? 'Untrust…' : 'Trust…'} onClosed={onChanged}>
         {(onClose) => <ChangeTrust {...{ node, onClose }} />}
       </DialogButton>
+      {node.trusted && (
+        <DialogButton label="Local user…" onClosed={onChanged}>
+          {(onClose) => <MapLocalUser {...{ node, onClose }} />}
+        </DialogButton>
+      )}
       <DialogButton label="Rename…" onClosed={onChanged}>
         {(onClose) => <Rename {...{ node, onClose }} />}
       </DialogButton>

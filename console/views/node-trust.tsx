@@ -3,7 +3,7 @@ import { type Signal, useSignal } from '@preact/signals';
 import type { NodeView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { Confirm, Dialog } from '../components/dialog.tsx';
-import { bindField, Checkbox, SelectField } from '../components/form.tsx';
+import { bindField, Checkbox, SelectField, TextField } from '../components/form.tsx';
 import { sanitise } from '../model/format.ts';
 import { type LocalRoleOption, localRoleOptions } from './settings/role-options.ts';
 
@@ -104,6 +104,40 @@ export function ChangeTrust({
           ? 'The node will run any work, receive secrets and certificates, and act as a gateway.'
           : 'Work that requires trust is stopped on this node and rescheduled. The node gets no more secrets or certificates, stops acting as a gateway and loses its local role.'}
       </p>
+    </Confirm>
+  );
+}
+
+/** Maps a node's local users to an account, or removes the mapping. */
+export function MapLocalUser({
+  node,
+  onClose,
+}: {
+  readonly node: NodeView & { readonly local_user?: string | null };
+  readonly onClose: () => void;
+}) {
+  const user = useSignal(node.local_user ?? '');
+  const save = () =>
+    request('POST /nodes/:id/local-user', { id: node.id, local_user: user.value.trim() || null });
+  return (
+    <Confirm
+      title={`Local user of ${sanitise(node.name)}`}
+      action="Save"
+      onClose={onClose}
+      onConfirm={save}
+    >
+      <p>
+        Commands that run on this node will control all of the user’s work, including secrets. The
+        user also takes over the work that was submitted from this node.
+      </p>
+      <TextField
+        label="User"
+        name="local_user"
+        value={user}
+        required={false}
+        maxLength={32}
+        hint="Leave empty to remove the mapping."
+      />
     </Confirm>
   );
 }

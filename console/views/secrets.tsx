@@ -8,6 +8,7 @@ import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
 import { TextField } from '../components/form.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { sanitise } from '../model/format.ts';
+import { GrantsButton } from './grants.tsx';
 import { Volumes } from './volumes.tsx';
 
 const usedBy = {
@@ -41,12 +42,15 @@ export function SecretsAndVolumes() {
           { title: 'Owner', cell: ({ owner }) => sanitise(owner) },
         ]}
         actions={({ name }) => (
-          <RemoveButton
-            name={name}
-            remove={() => request('DELETE /secrets/:id', { id: name }).then(refresh)}
-          >
-            <p>The secret is permanently deleted. This cannot be undone.</p>
-          </RemoveButton>
+          <>
+            <GrantsButton kind="secret" name={name} />
+            <RemoveButton
+              name={name}
+              remove={() => request('DELETE /secrets/:id', { id: name }).then(refresh)}
+            >
+              <p>The secret is permanently deleted. This cannot be undone.</p>
+            </RemoveButton>
+          </>
         )}
         empty={
           <p class="muted">

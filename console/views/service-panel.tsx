@@ -16,6 +16,7 @@ import { State } from '../components/state.tsx';
 import { duration, sanitise, size, timestamp } from '../model/format.ts';
 import { emptyForm, specOf } from '../model/task-form.ts';
 import { GatewaySettingsForm } from './gateway-fields.tsx';
+import { GrantsButton } from './grants.tsx';
 import { TaskLog } from './task-log.tsx';
 
 /** A service's actions and properties, with tabs for replicas, logs, requests and updates. */
@@ -359,6 +360,7 @@ function ServiceActions({
             {label}
           </button>
         ))}
+        <GrantsButton kind="service" name={name} />
         <RemoveButton
           name={name}
           remove={() => request('DELETE /services/:id', { id: name }).then(closePanel)}

@@ -8,6 +8,7 @@ import { Checkbox, Field, SelectField, TextField } from '../components/form.tsx'
 import { PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
 import { ago, sanitise, size } from '../model/format.ts';
+import { GrantsButton } from './grants.tsx';
 
 interface DialogProps {
   readonly volume: VolumeView;
@@ -89,6 +90,7 @@ export function Volumes({
                     {(onClose) => <Content volume={volume} onClose={onClose} />}
                   </DialogButton>
                 ))}
+                <GrantsButton kind="volume" name={volume.name} />
               </>
             )}
             <RemoveButton

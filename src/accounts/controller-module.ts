@@ -10,6 +10,7 @@ import { keys as keyEndpoints } from './api/keys.ts';
 import { sessions as sessionEndpoints } from './api/sessions.ts';
 import { users as userEndpoints } from './api/users.ts';
 import { Audit, auditOperations } from './controller/audit.ts';
+import { Grants } from './controller/grants.ts';
 import { type HostSigninDeps, HostSignins } from './controller/host-signins.ts';
 import { Identities, roleOfAnyOwner } from './controller/identities.ts';
 import { keyOperations } from './controller/key-operations.ts';
@@ -64,7 +65,12 @@ export function accountsModule(
           ({ user }) => user ?? [],
         ),
     });
-  const identities = new Identities(keys, sessions, users, hostSignins);
+  const identities = new Identities(keys, sessions, users, hostSignins, {
+    ownId: () => node().id,
+    node: (id) => enrolment.node(id),
+    listNodes: () => enrolment.listNodes(),
+  });
+  const grants = new Grants({ store, clock, keys, users });
   const signin = new SigninOperations({ sessions, users, hostSignins, audit });
   const { oidcProvider: provider } = context;
   const oidc =
@@ -121,6 +127,7 @@ export function accountsModule(
       await keys.start();
       await sessions.start();
       await users.start();
+      await grants.start();
       await hostSignins?.start();
     },
     stop: () => hostSignins?.stop(),
@@ -146,6 +153,7 @@ export function accountsModule(
     sessions,
     users,
     identities,
+    grants,
     signin,
     oidc,
     accountOf,

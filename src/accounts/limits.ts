@@ -8,6 +8,8 @@ export const accountLimits = {
   keyNameLengthMax: 64,
   /** User accounts. Further accounts are rejected with HTTP 429. */
   usersMax: 1000,
+  /** Grants on one service, volume or secret. Further grants are rejected with HTTP 429. */
+  grantsPerResourceMax: 64,
   /** Minimum password length in characters. */
   passwordLengthMin: 10,
   /**

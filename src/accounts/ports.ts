@@ -15,6 +15,8 @@ export interface Identity {
 /** The identity behind an API key, which can be limited to parts of the API. */
 export interface KeyIdentity extends Identity {
   readonly keyId: string;
+  /** Whether the key acts as its account. */
+  readonly isPersonal?: boolean | undefined;
   /** Absent if the key can use the whole API. */
   readonly scopes?: readonly Scope[] | undefined;
 }
@@ -25,6 +27,13 @@ export interface SessionIdentity extends Identity {
   readonly maker: Creator | null;
 }
 
+/** The account that a node's local users are mapped to. */
+export interface LocalUser {
+  readonly name: string;
+  /** Null if the account is disabled or was removed. */
+  readonly role: ApiRole | null;
+}
+
 /**
  * Resolves an API key or session secret to an identity. Returns undefined if the credential is
  * invalid.
@@ -32,6 +41,8 @@ export interface SessionIdentity extends Identity {
 export interface IdentitySource {
   findByKey(text: string): KeyIdentity | undefined;
   findBySession(secret: string): SessionIdentity | undefined;
+  /** Implemented only on the active controller. The default node is the controller's own. */
+  localUserOf?(nodeId?: string): LocalUser | undefined;
 }
 
 /**

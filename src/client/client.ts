@@ -67,6 +67,7 @@ export type {
 export type { PolicyTestView, PolicyView } from '../policy/api.ts';
 export type { AccessLogEntryView, ServiceView } from '../services/api.ts';
 export type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
+export type { GrantView } from '../services/grants/api.ts';
 export type { SecretView } from '../services/secrets/api.ts';
 export type { VolumeView } from '../services/volumes/api.ts';
 export type {

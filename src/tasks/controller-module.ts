@@ -4,6 +4,7 @@
  * which need the queue.
  */
 
+import type { Grants } from '../accounts/controller/grants.ts';
 import type { Identities } from '../accounts/controller/identities.ts';
 import type { Keys } from '../accounts/controller/keys.ts';
 import type { Users } from '../accounts/controller/users.ts';
@@ -127,6 +128,7 @@ interface TasksDeps {
     readonly keys: Keys;
     readonly users: Users;
     readonly identities: Identities;
+    readonly grants: Grants;
   };
   readonly taskCreators: {
     readonly services: Services;
@@ -178,6 +180,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
   const tasks = new TaskOperations({
     ...deps,
     ...taskCreators,
+    grants: accounts.grants,
     keys,
     users,
     identities,

@@ -235,3 +235,29 @@ test('a rejected deployment shows the error and keeps the input', async () => {
   assert.equal(await page.locator('input:focus').inputValue(), 'Not A Name');
   assert.equal(await page.getByRole('textbox', { name: /^Command/ }).inputValue(), 'true');
 });
+
+test('grants a secret to an API key and revokes the grant', async () => {
+  await page.goto(`${muster.origin}/services`);
+  await page.evaluate(async () => {
+    const post = (path: string, body: object) =>
+      fetch(`/api/v1/${path}`, {
+        method: 'POST',
+        headers: { 'content-type': 'application/json' },
+        body: JSON.stringify(body),
+      });
+    await post('keys', { name: 'ci', role: 'submitter' });
+    await post('secrets', { name: 'SHARED', value: 'x' });
+  });
+  await page.reload();
+  await page
+    .getByRole('row', { name: /SHARED/ })
+    .getByRole('button', { name: 'Grants…' })
+    .click();
+  const dialog = page.getByRole('dialog');
+  await dialog.getByRole('textbox', { name: /^Grantee/ }).fill('key:ci');
+  await dialog.getByRole('button', { name: 'Grant', exact: true }).click();
+  await dialog.getByRole('row', { name: /key:ci.*read.*active/ }).waitFor();
+  await dialog.getByRole('button', { name: 'Revoke' }).click();
+  await dialog.getByText('No grants.').waitFor();
+  assert.deepEqual(pageErrors, []);
+});

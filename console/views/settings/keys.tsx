@@ -15,7 +15,11 @@ const columns: readonly PlainColumn<KeyView>[] = [
   { title: 'Name', cell: ({ name }) => <b>{sanitise(name)}</b> },
   { title: 'Role', cell: ({ role }) => role },
   { title: 'Scopes', cell: ({ scopes }) => scopes?.join(', ') ?? 'all' },
-  { title: 'Created by', cell: ({ user }) => (user === null ? '–' : sanitise(user)) },
+  {
+    title: 'Account',
+    cell: ({ user, is_personal: isPersonal }) =>
+      user === null ? '–' : `${sanitise(user)}${isPersonal ? ' (personal key)' : ''}`,
+  },
   { title: 'Created', cell: (key) => new Date(key.created_at).toLocaleDateString() },
   {
     title: 'Expires',
@@ -83,6 +87,7 @@ type Scope = (typeof scopes)[number][0];
 /** The dialog that creates an API key and then shows it. */
 function NewKey({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
+  const user = useSignal('');
   const role = useSignal<ApiRole>('viewer');
   const lifetime = useSignal<(typeof lifetimes)[number][0]>('90');
   const selectedScopes = useSignal<readonly Scope[]>([]);
@@ -105,6 +110,7 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
         const input = {
           name: name.value,
           role: role.value,
+          ...(user.value !== '' && { user: user.value }),
           ...(selectedScopes.value.length > 0 && { scopes: selectedScopes.value }),
           ...(lifetime.value !== '' && { expires_in_ms: Number(lifetime.value) * dayMs }),
         };
@@ -113,6 +119,14 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
     >
       <TextField label="Name" name="name" value={name} maxLength={64} hint="e.g. ci or grafana" />
       <SelectField label="Role" value={role} options={roleOptions} />
+      <TextField
+        label="Acts as user"
+        name="user"
+        value={user}
+        required={false}
+        maxLength={32}
+        hint="Optional. The work of a personal key belongs to this user."
+      />
       <fieldset class="field">
         <legend>Scopes (select none to allow all)</legend>
         {scopes.map(([scope, description]) => (

@@ -19,9 +19,10 @@ const key = {
   ),
   user: nullable(
     Type.String({
-      description: 'account that created the key; removing the account revokes the key',
+      description: 'account that the key belongs to; removing the account revokes the key',
     }),
   ),
+  is_personal: Type.Boolean({ description: 'whether the key acts as that account' }),
   created_at: Time,
   expires_at: nullable(Time),
 };
@@ -56,6 +57,11 @@ export const keys = defineEndpoints('keys', {
       }),
       role: Role,
       ...optional({
+        user: Type.String({
+          maxLength: 32,
+          description:
+            'makes a personal key, which acts as this user and has at most the user’s role',
+        }),
         scopes: Type.Array(Type.Enum([...scopes]), {
           minItems: 1,
           uniqueItems: true,
@@ -70,10 +76,10 @@ export const keys = defineEndpoints('keys', {
     },
     output: refTo(CreatedKey),
     creates: true,
-    audit: ({ name, role, scopes: parts = ['all'] }) => ({
+    audit: ({ name, role, user, scopes: parts = ['all'] }) => ({
       action: 'key.create',
       subject: name,
-      details: `role ${role}, for ${parts.join(', ')}`,
+      details: `role ${role}, for ${parts.join(', ')}${user === undefined ? '' : `, as user ${user}`}`,
     }),
   }),
   remove: endpoint({

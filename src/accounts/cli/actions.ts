@@ -17,12 +17,19 @@ const auditLimit = 50;
 export async function createKey(
   cli: Cli,
   _: Arguments,
-  options: { name: string; role: ApiRole; scope?: readonly Scope[]; expires?: number },
+  options: {
+    name: string;
+    role: ApiRole;
+    user?: string;
+    scope?: readonly Scope[];
+    expires?: number;
+  },
 ): Promise<void> {
   const { name, role, scope, expires } = options;
   const key = await cli.request('POST /keys', {
     name,
     role,
+    user: options.user,
     ...(scope && { scopes: scope }),
     ...(expires === undefined ? {} : { expires_in_ms: expires }),
   });
@@ -61,6 +68,7 @@ const keyFields: Fields<KeyView> = {
   created_at: {},
   expires_at: { title: 'expires', as: fromNow, none: 'never' },
   user: [],
+  is_personal: { title: 'acts as', value: (key) => (key.is_personal ? key.user : null) },
 };
 const keyView = viewOf<KeyView>('id', keyFields);
 

@@ -23,11 +23,16 @@ export function define(program: MusterCommand, run: Run): void {
       'muster keys create --name grafana --role viewer --scope metrics',
       'limit the key to one scope',
     ],
+    [
+      'muster keys create --name laptop --role submitter --user anna',
+      'a personal key for muster login',
+    ],
     ['muster keys create --name guest --role viewer --expires 90d', 'expire after 90 days'],
     ['export MUSTER_API_KEY=$(muster keys create --name me --role admin -q)', 'print only the key'],
   ])
     .requiredOption('--name <name>', 'name of the key')
     .addOption(choiceOption('--role <role>', 'role of the key', apiRoles).makeOptionMandatory())
+    .option('--user <name>', 'create a personal key, whose work belongs to this user')
     .choices('--scope <scope>', 'restrict the key to this API scope (default: all)', [...scopes])
     .duration('--expires <duration>', 'time until the key expires (default: never)')
     .remoteAction(run(async () => (await actions()).createKey));

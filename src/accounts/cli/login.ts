@@ -30,6 +30,11 @@ export async function login(cli: Cli, [server = '']: Arguments): Promise<void> {
     writeLogins(cli.env, { current: name, clusters });
     const use = (await cli.isLocal()) ? `; to use it, pass --cluster ${name}` : '';
     await cli.note(`signed in to ${name} as ${actor} (${role})${use}`);
+    if (actor.startsWith('key:')) {
+      await cli.note(
+        'this key owns its work separately; to own the same work on every machine, use a personal key: muster keys create --user NAME',
+      );
+    }
   } finally {
     await client.close();
   }

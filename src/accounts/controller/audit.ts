@@ -29,7 +29,8 @@ import type { ApiRole } from '../model/roles.ts';
 /** Maximum number of rate limiters. Above it, the oldest is evicted. */
 const limitersMax = 10_000;
 
-const actorOf = ({ principal }: Caller): string => principal?.actor ?? 'anonymous';
+const actorOf = ({ principal }: Caller): string =>
+  principal ? (principal.credential ?? principal.actor) : 'anonymous';
 
 /** Writes the append-only audit log, which records each change with its actor and result. */
 export class Audit {

@@ -4,12 +4,32 @@
  */
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
-import { type ApiRole, type Creator, isCreatedBy, lesserRole, linkActor } from '../model/roles.ts';
-import type { Identity, IdentitySource, KeyIdentity, SessionIdentity } from '../ports.ts';
+import {
+  type ApiRole,
+  type Creator,
+  isCreatedBy,
+  lesserRole,
+  linkActor,
+  type UserRecord,
+} from '../model/roles.ts';
+import type {
+  Identity,
+  IdentitySource,
+  KeyIdentity,
+  LocalUser,
+  SessionIdentity,
+} from '../ports.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
 import type { Users } from './users.ts';
+
+interface Nodes {
+  /** The id of the active controller's node. */
+  ownId(): string;
+  node(id: string): NodeRecord | undefined;
+  listNodes(): readonly NodeRecord[];
+}
 
 /**
  * Resolves API keys and sessions to identities. A credential that belongs to an account is valid
@@ -20,9 +40,17 @@ export class Identities implements IdentitySource {
   readonly #sessions: Sessions;
   readonly #users: Users;
   readonly #hosts: HostSignins | null;
+  readonly #nodes: Nodes;
 
   /** @param hosts Host account sign-in, or null if it is disabled. */
-  constructor(keys: Keys, sessions: Sessions, users: Users, hosts: HostSignins | null) {
+  constructor(
+    keys: Keys,
+    sessions: Sessions,
+    users: Users,
+    hosts: HostSignins | null,
+    nodes: Nodes,
+  ) {
+    this.#nodes = nodes;
     this.#keys = keys;
     this.#sessions = sessions;
     this.#users = users;
@@ -34,7 +62,7 @@ export class Identities implements IdentitySource {
     if (key === undefined) return undefined;
     const { id: keyId, name, user = null, scopes } = key;
     const role = this.roleOf({ user, role: key.role });
-    return role && { name, user, role, keyId, scopes };
+    return role && { name, user, role, keyId, isPersonal: key.isPersonal, scopes };
   }
 
   findBySession(secret: string): SessionIdentity | undefined {
@@ -43,6 +71,43 @@ export class Identities implements IdentitySource {
     const { name, user, maker = null } = session.record;
     const role = this.roleOf(session.record);
     return role && { name, user, role, sessionId: session.id, maker };
+  }
+
+  /**
+   * Returns the account that a node's local users are mapped to. A controller's mapping applies only while
+   * the account is an admin, because its local users always are, and must never be locked out.
+   */
+  localUserOf(nodeId = this.#nodes.ownId()): LocalUser | undefined {
+    const node = this.#nodes.node(nodeId);
+    if (node?.localUser === undefined || node.isUntrusted || node.state !== 'active')
+      return undefined;
+    const { name, createdAt } = node.localUser;
+    const user = this.#users.find(name);
+    const role = user?.createdAt === createdAt && !user.disabled ? user.role : null;
+    return node.roles.includes('controller') && role !== 'admin' ? undefined : { name, role };
+  }
+
+  /**
+   * Returns the user who has taken over the work that an owner such as `node:rig` or `local` created before
+   * the node was mapped, or null.
+   * @param createdAt When the work was created. It may belong to an earlier node of the same name.
+   */
+  mappedUserOf(owner: string, createdAt = Number.POSITIVE_INFINITY): string | null {
+    if (owner !== 'local' && !owner.startsWith('node:')) return null;
+    for (const { id, name, roles, namedAt, joinedAt } of this.#nodes.listNodes()) {
+      const isOwner =
+        owner === 'local'
+          ? roles.includes('controller')
+          : owner === `node:${name}` && createdAt >= (namedAt ?? joinedAt);
+      const user = isOwner ? this.localUserOf(id) : undefined;
+      if (user?.role) return user.name;
+    }
+    return null;
+  }
+
+  /** Returns a cluster user, who may be disabled. Throws NOT_FOUND. */
+  requireUser(name: string): UserRecord {
+    return this.#users.get(name);
   }
 
   /**
@@ -92,7 +157,7 @@ export class Identities implements IdentitySource {
     const [kind, name = ''] = owner.split(/:(.*)/s);
     if (kind === 'user') return name;
     const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
-    return key?.user ?? null;
+    return key?.user ?? this.mappedUserOf(owner);
   }
 
   /**

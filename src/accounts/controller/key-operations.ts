@@ -18,11 +18,13 @@ export function keyOperations({
 }): Operations<typeof endpoints, Call> {
   return {
     list: () => keys.list().map(keyView),
-    async create({ expires_in_ms: expiresInMs = null, ...request }, { caller, commit }) {
+    async create({ user, expires_in_ms: expiresInMs = null, ...request }, { caller, commit }) {
+      if (user !== undefined) identities.requireUser(user);
       const newKey = {
         ...request,
         expiresInMs,
-        user: userOf(caller),
+        user: user ?? userOf(caller),
+        isPersonal: user !== undefined,
         maker: creatorOfCaller(caller),
       };
       const { record, key } = await keys.create(newKey, commit);
@@ -61,6 +63,7 @@ function keyView(record: ApiKeyRecord): KeyView {
     role: record.role,
     scopes: record.scopes ?? null,
     user: record.user ?? null,
+    is_personal: record.isPersonal ?? false,
     created_at: isoTime(record.createdAt),
     expires_at: isoTimeOrNull(record.expiresAt),
   };

@@ -49,6 +49,8 @@ export interface NewKey {
   readonly expiresInMs: number | null;
   /** The account that creates the key. Null or absent if there is none. */
   readonly user?: string | null;
+  /** Whether the key acts as `user`, who need not be its creator. */
+  readonly isPersonal?: boolean;
   /**
    * The key, user or node that creates the key. Null or absent for a local user of a controller.
    */
@@ -125,6 +127,7 @@ export class Keys {
       role: request.role,
       ...(request.scopes !== undefined && { scopes: request.scopes }),
       ...(typeof request.user === 'string' && { user: request.user }),
+      ...(request.isPersonal && { isPersonal: true }),
       ...(request.maker && { maker: request.maker }),
       hash: hash('sha256', secret, 'hex'),
       createdAt,

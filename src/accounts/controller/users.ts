@@ -110,11 +110,11 @@ export class Users {
   }
 
   async setPassword(name: string, password: string, audit: AuditedCommit): Promise<UserRecord> {
-    this.#existing(name);
+    this.get(name);
     checkPassword(name, password);
     const stored = await this.#deps.passwords.hashPassword(password);
     const passwordChangedAt = this.#deps.clock.wallNow();
-    const record = { ...this.#existing(name), password: stored, passwordChangedAt };
+    const record = { ...this.get(name), password: stored, passwordChangedAt };
     await this.#put(record, audit);
     return record;
   }
@@ -130,7 +130,7 @@ export class Users {
     >,
     audit: AuditedCommit,
   ): Promise<UserRecord> {
-    const record = { ...this.#existing(name), ...fields };
+    const record = { ...this.get(name), ...fields };
     await this.#put(record, audit);
     return record;
   }
@@ -165,7 +165,7 @@ export class Users {
 
   /** Deletes the account with immediate effect. */
   async remove(name: string, audit: AuditedCommit): Promise<UserRecord> {
-    const record = this.#existing(name);
+    const record = this.get(name);
     await audit.commit(this.#deps.store, [], [this.#records.delete(name)]);
     return record;
   }
@@ -187,7 +187,8 @@ export class Users {
     });
   }
 
-  #existing(name: string): UserRecord {
+  /** Throws NOT_FOUND. */
+  get(name: string): UserRecord {
     const record = this.#records.get(name);
     if (record !== undefined) return record;
     const names = this.list().map((user) => user.name);

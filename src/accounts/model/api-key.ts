@@ -31,6 +31,8 @@ export interface ApiKeyRecord {
    * The key, user or node that created the key. Absent if it was created locally on a controller.
    */
   readonly maker?: Creator;
+  /** A personal key acts as its `user`, who owns the work that it creates. */
+  readonly isPersonal?: boolean;
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;
   readonly createdAt: number;

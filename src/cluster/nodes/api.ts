@@ -142,6 +142,9 @@ export const NodeDetail = namedObject('NodeDetail', {
     }),
     state_verified_at: nullable(Time),
   }),
+  local_user: nullable(
+    Type.String({ description: 'account that the node’s local users are mapped to' }),
+  ),
   /** The node's last statement of its state, as JSON text, and its Ed25519 signature in base64. */
   signed_state: nullable(Type.Object({ statement: Type.String(), signature: Type.String() })),
 });
@@ -193,6 +196,13 @@ export const LocalRoleOf = named(
   Type.Object({ node: Type.String(), local_role: LocalRole }),
 );
 export type LocalRoleView = Wire<typeof LocalRoleOf>;
+
+const LocalUser = namedObject('LocalUser', {
+  node: Type.String(),
+  local_user: nullable(Type.String()),
+  local_role: LocalRole,
+});
+export type LocalUserView = Wire<typeof LocalUser>;
 
 export const localRoleField = Type.Enum([...localRoles], {
   description:
@@ -335,6 +345,21 @@ export const nodes = defineEndpoints('nodes', {
       action: 'node.local_role',
       subject: id,
       details: role,
+    }),
+  }),
+  setLocalUser: endpoint({
+    route: 'POST /nodes/:id/local-user',
+    summary: 'Map the CLI users on a trusted node to an account',
+    description:
+      'They then control all of the account’s work, with the lower of its role and the node’s local role. ' +
+      'A controller can be mapped only to an admin. Null removes the mapping.',
+    role: 'admin',
+    input: { id: Id, local_user: nullable(Type.String({ maxLength: 32 })) },
+    output: refTo(LocalUser),
+    audit: ({ id, local_user: user }) => ({
+      action: 'node.local_user',
+      subject: id,
+      details: user === null ? 'cleared' : `user:${user}`,
     }),
   }),
   setTrust: endpoint({

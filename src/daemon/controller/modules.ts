@@ -41,6 +41,7 @@ import { type LinkAdapters, linkModule } from '../../platform/link/controller-mo
 import { policyModule } from '../../policy/controller-module.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
+import { grantsModule } from '../../services/grants/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
 import { arraysModule } from '../../tasks/arrays/controller-module.ts';
@@ -321,6 +322,7 @@ export function createControllerModules(
     observer,
     usage: usageModule(context, { queue, enrolment }),
     failurePlan: failurePlanModule({ queue, services: services.services, controllerStates }),
+    grants: grantsModule({ ...taskCreators, ...scheduling(), grants: accounts.grants }),
     volumeTransfers,
     terminals,
     // `backups` starts before `alerts`, which reads its state.

@@ -109,7 +109,7 @@ export class Memory {
     const identity = key === undefined ? undefined : identities.findByKey(key);
     const isInScope = identity?.scopes === undefined || scopesAllow(identity.scopes, 'memory');
     if (identity && isInScope && hasRole(identity.role, 'submitter')) {
-      const owner = `key:${identity.name}`;
+      const owner = identity.isPersonal ? `user:${identity.user}` : `key:${identity.name}`;
       this.#admit(owner, at);
       return { name: owner };
     }

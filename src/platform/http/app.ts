@@ -153,11 +153,13 @@ function isStillAuthorised(
   caller: Caller,
 ): boolean {
   if (caller.principal === null) return true;
-  const { role } = caller.principal;
+  const { role, actor, credential } = caller.principal;
   try {
     const { principal, isStillAuthorised: recheck } = authenticator.caller(raw);
     // An in-process request depends on the permissions of the request that started it.
     if (recheck?.() === false) return false;
+    // The node may no longer be mapped to the account that the request acts as.
+    if (credential !== undefined && principal?.actor !== actor) return false;
     return principal !== null && (role === null || hasRole(principal.role, role));
   } catch {
     return false;

@@ -5,7 +5,7 @@ import { isIP, type Socket } from 'node:net';
 import { type Duplex, duplexPair } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import { apiRoles, lesserRole, linkActor } from '../../accounts/model/roles.ts';
-import type { IdentitySource } from '../../accounts/ports.ts';
+import type { IdentitySource, LocalUser } from '../../accounts/ports.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { PeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -27,10 +27,7 @@ interface AuthenticatorDeps {
   refused(source: string, what: CredentialKind): void;
 }
 
-const local: Caller = {
-  principal: { kind: 'local', actor: 'local', role: 'admin' },
-  source: 'local',
-};
+const local: Principal = { kind: 'local', actor: 'local', role: 'admin' };
 
 /** Determines the caller of a request. */
 export class Authenticator {
@@ -60,7 +57,10 @@ export class Authenticator {
   caller(request: IncomingMessage): Caller {
     const assigned = assignedCallerOf(request);
     if (assigned !== undefined) return assigned;
-    if (!(request.socket instanceof TLSSocket)) return local;
+    if (!(request.socket instanceof TLSSocket)) {
+      const user = this.#deps.identities.localUserOf?.();
+      return { principal: user ? actingAs(user.name, local) : local, source: 'local' };
+    }
     const { headers } = request;
     const key = keyOf(headers);
     const session = sessionOf(headers.cookie);
@@ -83,7 +83,10 @@ export class Authenticator {
       return { principal, source };
     }
     if (session !== undefined) this.#deps.refused(source, 'session');
-    if (forwarder !== null) return { principal: forwardedPrincipal(forwarder, headers), source };
+    if (forwarder !== null) {
+      const user = this.#deps.identities.localUserOf?.(forwarder.id);
+      return { principal: forwardedPrincipal(forwarder, headers, user), source };
+    }
     return { principal: this.#byCertificate(request), source };
   }
 
@@ -92,7 +95,8 @@ export class Authenticator {
     if (found !== undefined) {
       const { name, keyId, role, user, scopes } = found;
       const principal = { kind: 'key', actor: `key:${name}`, keyId, role, user, scopes } as const;
-      return { principal, source };
+      const isPersonal = found.isPersonal === true && user !== null;
+      return { principal: isPersonal ? actingAs(user, principal) : principal, source };
     }
     this.#deps.refused(source, 'key');
     this.#deps.failedSignins.count(source);
@@ -166,7 +170,15 @@ function untrustedForwarder({ name }: NodeRecord): MusterError {
   );
 }
 
-function forwardedPrincipal(forwarder: NodeRecord, headers: IncomingHttpHeaders): Principal | null {
+function actingAs(user: string, principal: Principal): Principal {
+  return { ...principal, actor: `user:${user}`, credential: principal.actor };
+}
+
+function forwardedPrincipal(
+  forwarder: NodeRecord,
+  headers: IncomingHttpHeaders,
+  user: LocalUser | undefined,
+): Principal | null {
   const role = apiRoles.find((one) => one === headers[localRoleHeader]);
   if (role === undefined) return null;
   if (forwarder.localRole === 'none') {
@@ -183,14 +195,25 @@ function forwardedPrincipal(forwarder: NodeRecord, headers: IncomingHttpHeaders)
   const isGroup = headers[forwardedForHeader] === 'group';
   // The local users of all controllers are one owner, so that a change of leader changes no owners.
   const isController = !isGroup && forwarder.roles.includes('controller');
-  return {
+  const principal = {
     kind: 'forwarded',
     // Users of the node's group socket get a separate actor, so that they do not own the tasks that
     // root submitted on that node.
     actor: isController ? 'local' : `node:${forwarder.name}${isGroup ? '/group' : ''}`,
     role: lesserRole(role, forwarder.localRole),
     nodeId: forwarder.id,
-  };
+  } as const;
+  if (user === undefined || isGroup) return principal;
+  if (isController) return actingAs(user.name, principal);
+  if (user.role === null) {
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      `local users of node ${forwarder.name} act as the user ${user.name}, who is disabled or was removed`,
+      { suggestion: `have an admin run: muster nodes local-user ${forwarder.name} --clear` },
+    );
+  }
+  const limited = { ...principal, user: user.name, role: lesserRole(principal.role, user.role) };
+  return actingAs(user.name, limited);
 }
 
 /** Reads the API key from `Authorization: Bearer KEY` or `X-API-Key: KEY`. */

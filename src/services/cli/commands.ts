@@ -18,6 +18,7 @@ import {
   defineResources,
 } from '../../tasks/cli/run-commands.ts';
 import { defineComposeFlags, defineProjects } from '../compose/cli/commands.ts';
+import { defineGrants } from '../grants/cli/commands.ts';
 import { serviceLimits } from '../limits.ts';
 
 const replicasRange = { min: 0, max: serviceLimits.serviceReplicasMax };
@@ -96,6 +97,8 @@ export function define(program: MusterCommand, run: Run): void {
   }
 
   defineRollback(services, run);
+
+  defineGrants(services, 'service', run);
 
   leaf(services, 'remove <service>', 'permanently remove a service', [
     ['muster services remove web', 'prompt for confirmation'],

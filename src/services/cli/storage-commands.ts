@@ -1,6 +1,7 @@
 /** Command definitions for secrets, volumes and TLS certificates. */
 
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
+import { defineGrants } from '../grants/cli/commands.ts';
 import { defineVolumeTransfers } from './volume-commands.ts';
 
 /** Defines `secrets`, `volumes` and `certificates`. */
@@ -26,6 +27,8 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster secrets remove DB_PASSWORD', 'this cannot be undone'],
   ]).remoteAction(run(async () => (await actions()).removeSecret));
 
+  defineGrants(secrets, 'secret', run);
+
   const volumes = group(program, 'volumes', 'manage persistent volumes and caches');
 
   leaf(volumes, 'list', 'list volumes and caches with their nodes and sizes', [
@@ -42,6 +45,7 @@ export function define(program: MusterCommand, run: Run): void {
     .remoteAction(run(async () => (await actions()).removeVolume));
 
   defineVolumeTransfers(volumes, run);
+  defineGrants(volumes, 'volume', run);
 
   const certificates = group(program, 'certificates', 'manage TLS certificates for custom domains');
   const certificateActions = () => import('./storage-actions.ts');

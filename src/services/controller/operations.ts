@@ -22,7 +22,7 @@ import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
+import { mountedVolumesOf, volumesOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import {
   checkServiceProject,
@@ -30,6 +30,7 @@ import {
   volumeNamesOf,
 } from '../compose/controller/conflicts.ts';
 import { type ComposeProject, inProject, isSameProject } from '../compose/model/project.ts';
+import { withoutRevokedVersions } from '../grants/controller.ts';
 import {
   checkPublishAddresses,
   checkPublishedPorts,
@@ -40,10 +41,10 @@ import {
   type GroupMember,
   gatewaySettingsOf,
   replicaSpec,
+  replicaSpecs,
   rolledBack,
   type ServiceRecord,
   type ServiceVersion,
-  specForReplicaNumber,
   stateOf,
   withNewVersion,
 } from '../model/service.ts';
@@ -148,12 +149,12 @@ export class ServiceOperations {
       return await this.#save(withGatewaySettings(next, settings), { caller, commit });
     },
     scale: async ({ id, replicas, each_node: isEach }, { caller, commit }) =>
-      await this.#save(scaled(this.#findAuthorised(caller, id), replicas, isEach), {
+      await this.#save(scaled(this.#findOperable(caller, id), replicas, isEach), {
         caller,
         commit,
       }),
     restart: async ({ id }, { caller, commit }) => {
-      const service = this.#findAuthorised(caller, id);
+      const service = this.#findOperable(caller, id);
       return await this.#save(withNewVersion(service, service.spec, service.image ?? null), {
         caller,
         commit,
@@ -175,12 +176,9 @@ export class ServiceOperations {
       return await this.#save(next, { caller, commit });
     },
     stop: async ({ id }, { caller, commit }) =>
-      await this.#save(
-        { ...this.#findAuthorised(caller, id), isStopped: true },
-        { caller, commit },
-      ),
+      await this.#save({ ...this.#findOperable(caller, id), isStopped: true }, { caller, commit }),
     start: async ({ id }, { caller, commit }) => {
-      const service = this.#findAuthorised(caller, id);
+      const service = this.#findOperable(caller, id);
       // Start at least one replica, because the service may have been stopped by scaling it to 0.
       const replicas = Math.max(1, service.replicas);
       return await this.#save(
@@ -221,7 +219,10 @@ export class ServiceOperations {
       const next = known
         ? this.#withSpec(known, spec, image)
         : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
-      const routed = { ...withGatewaySettings(next, request), isAsleep: false };
+      const routed = {
+        ...withGatewaySettings(withoutRevokedVersions(this.#deps.tasks, next), request),
+        isAsleep: false,
+      };
       const { member: _, ...service } = inProject(scaled(routed, replicas, isEach), project);
       if (!adopt) checkVolumeProjects(this.#deps, service, project, batch?.externalVolumes);
       this.#checkRecord(caller, service, batch);
@@ -229,6 +230,7 @@ export class ServiceOperations {
       const owned = volumeNamesOf(service).filter(
         (volume) =>
           !batch?.externalVolumes.has(volume) &&
+          this.#mayManage(caller, volumes.find(volume)) &&
           (adopt || isSameProject(project, volumes.find(volume)?.project)),
       );
       return { service, related: volumes.assign(owned, project) };
@@ -347,6 +349,35 @@ export class ServiceOperations {
     return service;
   }
 
+  /**
+   * Like `#findAuthorised`, but also admits a grantee with write access. Use it only for changes that leave
+   * the spec as it is: a new spec would run the grantee's code as the owner.
+   */
+  #findOperable(caller: AuthenticatedCaller, name: string): ServiceRecord {
+    const isGranted = this.#deps.tasks.isGranted(caller, {
+      kind: 'service',
+      name,
+      access: 'write',
+    });
+    return isGranted ? this.#find(name) : this.#findAuthorised(caller, name);
+  }
+
+  #mayManage(
+    caller: AuthenticatedCaller,
+    thing: Pick<ServiceRecord, 'owner' | 'createdAt'> | undefined,
+  ): boolean {
+    if (thing === undefined || hasRole(caller.principal.role, 'operator')) return true;
+    return this.#deps.tasks.isOwner(caller, thing);
+  }
+
+  /** Whether a replica writes only to existing volumes that the service's owner created after the service. */
+  #hasOwnVolumes({ owner, createdAt }: ServiceRecord, replica: TaskSpec): boolean {
+    return writtenVolumesOf(replica).every((name) => {
+      const volume = this.#deps.volumes.find(name);
+      return volume?.owner === owner && volume.createdAt >= createdAt;
+    });
+  }
+
   #newRecord(
     name: string,
     owner: string,
@@ -376,7 +407,7 @@ export class ServiceOperations {
   ): Promise<ServiceView> {
     checkVolumeProjects(this.#deps, service, service.project);
     this.#checkRecord(caller, service);
-    const awake = { ...service, isAsleep: false };
+    const awake = { ...withoutRevokedVersions(this.#deps.tasks, service), isAsleep: false };
     await this.#deps.services.save(awake, commit);
     return this.#view(awake);
   }
@@ -384,13 +415,15 @@ export class ServiceOperations {
   /** The checks that every change to a service must pass. */
   #checkRecord(caller: AuthenticatedCaller, service: ServiceRecord, batch?: ProjectBatch): void {
     rejectEachNodeVolumes(service);
-    if (!service.isStopped && service.replicas > 0)
-      this.#deps.tasks.checkPrivilegedAccess(caller, service.spec);
-    if (!service.isStopped && service.replicas > 0)
-      this.#deps.tasks.checkLinks(caller, service.spec);
+    if (!service.isStopped && service.replicas > 0) {
+      for (const spec of replicaSpecs(service)) this.#deps.tasks.checkStart(caller, service, spec);
+    }
     if (service.spec.volumes !== undefined && !service.isStopped) {
-      for (let number = 2; number <= service.replicas; number++)
-        this.#checkReferences(caller, specForReplicaNumber(service.spec, number), service, batch);
+      const isGrantee = !this.#mayManage(caller, service);
+      for (const spec of replicaSpecs(service).slice(1)) {
+        if (isGrantee && this.#hasOwnVolumes(service, spec)) continue;
+        this.#checkReferences(caller, spec, service, batch);
+      }
     }
     const others = batch?.otherServices() ?? this.#deps.services.all;
     this.#checkPublishedPorts(service, others);

@@ -149,6 +149,15 @@ export function specForReplicaNumber(spec: TaskSpec, number: number): TaskSpec {
   return { ...spec, volumes };
 }
 
+/** The distinct specs of a service's replicas, which differ only in the names of their volumes. */
+export function replicaSpecs({
+  spec,
+  replicas,
+}: Pick<ServiceRecord, 'spec' | 'replicas'>): TaskSpec[] {
+  const length = spec.volumes === undefined ? 1 : Math.max(1, replicas);
+  return Array.from({ length }, (_, at) => specForReplicaNumber(spec, at + 1));
+}
+
 /**
  * Returns the node on which a service's replicas must run, because they have written to its directories.
  * Another node may share the same paths, but has different files.

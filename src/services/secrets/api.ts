@@ -15,7 +15,7 @@ import { serviceLimits } from '../limits.ts';
 export const Secret = namedObject('Secret', {
   name: Type.String(),
   owner: Type.String({
-    description: 'the account that created the secret; only that account and operators can use it',
+    description: 'the account that created the secret; others need a grant or the operator role',
   }),
   changed_at: Time,
   used_by: Type.Array(Type.String(), {

@@ -46,7 +46,7 @@ export const Volume = namedObject('Volume', {
   is_reachable: Type.Boolean({ description: 'whether that node is online' }),
   owner: Type.String({
     description:
-      'owner of the first task that used the volume; only that account and operators can use the volume',
+      'owner of the first task that used the volume; others need a grant or the operator role',
   }),
   used_by: Type.Array(Type.String(), {
     description: 'services and active tasks that use the volume; at most 10',

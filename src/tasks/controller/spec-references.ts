@@ -1,10 +1,11 @@
 /** Finds the services, job arrays, schedules and tasks that reference a secret, volume or link. */
 
+import type { Access, GrantKind } from '../../accounts/model/grants.ts';
 import type { Services } from '../../services/controller/services.ts';
 import { usesLink, usesSecret, usesVolume } from '../../services/model/service.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
 import type { TaskSpec } from '../model/spec.ts';
-import { mountedVolumesOf } from '../model/storage-spec.ts';
+import { mountedVolumesOf, volumesOf } from '../model/storage-spec.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { DispatcherView } from './reconciler.ts';
 
@@ -73,4 +74,28 @@ export function* specUsers(
 
 export function listedUserIds(users: Generator<SpecUser>): string[] {
   return [...users.take(listedUsersMax).map(({ id }) => id)];
+}
+
+/** A resource that a spec refers to, with the grant that another account needs for it. */
+export interface Reference {
+  readonly kind: GrantKind;
+  readonly name: string;
+  readonly access: Access;
+}
+
+/** The access that a spec needs to a volume. A seed writes files even if the mount is read-only. */
+export function volumeAccessNeeded(spec: TaskSpec, name: string): Access {
+  const mounts = volumesOf(spec).filter((mount) => mount.name === name);
+  return mounts.every((mount) => mount.read_only && !mount.seed) ? 'read' : 'write';
+}
+
+export function referencesOf(spec: TaskSpec): Reference[] {
+  const { secrets = {}, links = {} } = spec;
+  return [
+    ...Object.keys(secrets).map((name) => ({ kind: 'secret', name, access: 'read' }) as const),
+    ...Object.keys(links).map((name) => ({ kind: 'service', name, access: 'read' }) as const),
+    ...mountedVolumesOf(spec).map(
+      (name) => ({ kind: 'volume', name, access: volumeAccessNeeded(spec, name) }) as const,
+    ),
+  ];
 }

@@ -5,9 +5,11 @@
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
+import type { Grants } from '../../accounts/controller/grants.ts';
 import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import type { Users } from '../../accounts/controller/users.ts';
+import type { Access, GrantKind, Resource } from '../../accounts/model/grants.ts';
 import { type Creator, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -50,7 +52,14 @@ import { adminReason, checkPrivilegedAccess, checkPrivilegedNetwork } from './pr
 import { checkProjectAccess } from './project-access.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
-import { type servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
+import {
+  type Reference,
+  referencesOf,
+  type servicesUse,
+  specUsers,
+  type TaskCreators,
+  volumeAccessNeeded,
+} from './spec-references.ts';
 import {
   estimateView,
   type NodeNames,
@@ -72,8 +81,9 @@ export interface TaskOperationsDeps extends TaskCreators {
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
   readonly keys: Pick<Keys, 'byId'>;
-  readonly identities: Pick<Identities, 'roleOfOwner' | 'isSamePerson'>;
+  readonly identities: Pick<Identities, 'roleOfOwner' | 'isSamePerson' | 'mappedUserOf'>;
   readonly users: Pick<Users, 'find'>;
+  readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
   readonly store: Store;
   readonly uploads: Pick<Uploads, 'stat' | 'submitted'>;
   readonly clock: Clock;
@@ -136,7 +146,7 @@ export class TaskOperations {
     const { actor } = caller.principal;
     const { owner, createdAt: since } = holder ?? {
       owner: actor,
-      createdAt: this.#createdAtOf(creatorOfCaller(caller)),
+      createdAt: this.#createdAtOf(this.#creatorOfWork(caller)),
     };
     const tasks = await (key === undefined
       ? this.#deps.queue.submit(owner, specs, { request: caller.request })
@@ -144,7 +154,7 @@ export class TaskOperations {
     const files = specs.flatMap(({ inputs = [] }) => inputs.map(({ sha256 }) => sha256));
     this.#deps.uploads.submitted(actor, new Set(files));
     const guarded = tasks.filter(
-      ({ spec, state }) => (spec.secrets ?? spec.links) && !isTerminal(state),
+      ({ spec, state }) => (spec.secrets ?? spec.links ?? spec.volumes) && !isTerminal(state),
     );
     if (guarded.length > 0) await this.#recheckReferences(caller, guarded, holder);
     return tasks;
@@ -196,7 +206,8 @@ export class TaskOperations {
     try {
       for (const { spec } of active) this.checkSpecAccess(caller, spec, holder);
     } catch (error) {
-      const reason = 'a secret or a linked service changed while the task was being submitted';
+      const reason =
+        'a secret, volume or linked service changed while the task was being submitted';
       for (const { id } of active) await this.#deps.queue.cancel(id, reason).catch(() => undefined);
       throw error;
     }
@@ -396,7 +407,8 @@ export class TaskOperations {
     for (const name of Object.keys(secrets)) {
       const secret = this.#deps.secrets.find(name);
       if (secret === undefined) throw noSuchSecret(name);
-      if (!this.isOwner(caller, secret)) requireRole(caller, 'operator');
+      if (this.isGranted(caller, { kind: 'secret', name, access: 'read' }, holder)) continue;
+      this.#requireOwnerOrOperator(caller, secret, 'secret', name, 'read');
       if (holder && !belongsToHolder(secret) && !has('secrets', name))
         this.checkNoDisclosure(
           caller,
@@ -406,6 +418,8 @@ export class TaskOperations {
         );
     }
     for (const name of mountedVolumesOf({ volumes })) {
+      const access = volumeAccessNeeded(spec, name);
+      if (this.isGranted(caller, { kind: 'volume', name, access }, holder)) continue;
       // A volume that does not exist yet is reserved by the first task or service that refers to
       // it.
       const users = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
@@ -414,7 +428,7 @@ export class TaskOperations {
         const { owner } = holder ?? { owner: caller.principal.actor };
         checkOwnerQuota('volumes', this.#deps.volumes.all, owner, taskLimits.volumesMax);
       }
-      if (first && !this.isOwner(caller, first)) requireRole(caller, 'operator');
+      if (first) this.#requireOwnerOrOperator(caller, first, 'volume', name, access);
       // Do not store a service's data in another user's volume, whose owner could mount it and read
       // it.
       if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
@@ -427,11 +441,12 @@ export class TaskOperations {
         identities.isSamePerson(owner, other) || this.#roleOfOwner(other) === 'admin';
       checkPrivilegedNetwork(this.#specUsers, spec, isTrusted);
     }
-    this.checkLinks(caller, { links });
+    this.#checkLinks(caller, { links }, holder);
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
       if (!holder || !target || belongsToHolder(target) || has('links', name)) continue;
       if (this.#mayShareWith(caller, holder)) continue;
+      if (this.isGranted(caller, { kind: 'service', name, access: 'read' }, holder)) continue;
       throw new MusterError('CONFLICT', `${holder.owner} may not link to the service ${name}`, {
         details: `the service belongs to ${target.owner}`,
         suggestion: 'remove the link, or run this work under your own account',
@@ -453,7 +468,7 @@ export class TaskOperations {
     const isAllowedSomewhere = [...queue.dispatcher.nodes()].some(
       ({ policy }) => policy.host_network === 'everyone',
     );
-    const holderRole = holder && identities.roleOfOwner(holder.owner);
+    const holderRole = identities.roleOfOwner(holder?.owner ?? actor);
     if (isAllowedSomewhere && !hasRole(holderRole ?? null, 'operator')) return;
     throw new MusterError('PERMISSION_DENIED', 'the host network requires the operator role', {
       details: `${actor} has the role ${role}`,
@@ -462,14 +477,100 @@ export class TaskOperations {
     });
   }
 
-  /** Throws PERMISSION_DENIED unless the caller owns every linked service or is an operator. */
-  checkLinks(caller: AuthenticatedCaller, { links = {} }: Pick<TaskSpec, 'links'>): void {
+  #requireOwnerOrOperator(
+    caller: AuthenticatedCaller,
+    thing: Owned,
+    kind: GrantKind,
+    name: string,
+    access: Access,
+  ): void {
+    const { actor, role } = caller.principal;
+    if (this.isOwner(caller, thing) || hasRole(role, 'operator')) return;
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      `using the ${kind} ${name} requires a grant or the operator role`,
+      {
+        details: `the ${kind} belongs to ${thing.owner}, and ${actor} has no accepted grant for ${access} access`,
+        suggestion: `choose another name, or see the grants with: muster ${kind}s grants ${name}`,
+      },
+    );
+  }
+
+  /** Returns the service, volume or secret that has a name now. */
+  resourceOf(kind: GrantKind, name: string): Resource | undefined {
+    const { services, volumes, secrets } = this.#deps;
+    const found =
+      kind === 'service'
+        ? services.all.find((service) => service.name === name)
+        : (kind === 'volume' ? volumes : secrets).find(name);
+    return found && { kind, name, owner: found.owner, createdAt: found.createdAt };
+  }
+
+  /**
+   * Whether a grant gives work this access. Only a grant to the work's owner counts, so that a grantee
+   * cannot pass a resource on, and revoking the grant finds all work that relies on it.
+   * @param holder The existing work. Default: new work of the caller.
+   */
+  isGranted(
+    caller: AuthenticatedCaller,
+    { kind, name, access }: Reference,
+    holder?: Owned,
+  ): boolean {
+    const resource = this.resourceOf(kind, name);
+    const work = holder ?? { owner: caller.principal.actor, createdAt: Number.POSITIVE_INFINITY };
+    return resource !== undefined && this.#deps.grants.allows(resource, work, access);
+  }
+
+  /** Returns a reference in the spec for which the owner's grant was revoked or reduced. */
+  revokedReference(owner: string, spec: TaskSpec): Reference | undefined {
+    const { grants, identities } = this.#deps;
+    return referencesOf(spec).find(({ kind, name, access }) => {
+      const resource = this.resourceOf(kind, name);
+      if (resource === undefined || !grants.hasWithdrawn(resource, owner, access)) return false;
+      // A grantee that has the name of the resource's owner is a later account of that name.
+      if (owner !== resource.owner && identities.isSamePerson(owner, resource.owner)) return false;
+      return !hasRole(this.#roleOfOwner(owner), 'operator');
+    });
+  }
+
+  /**
+   * Call this before stored work starts again, because access may have changed since it was stored. Throws
+   * PERMISSION_DENIED. Not even an operator can start work whose grant was revoked.
+   */
+  checkStart(caller: AuthenticatedCaller, work: Owned, spec: TaskSpec): void {
+    this.checkPrivilegedAccess(caller, spec);
+    const revoked = this.revokedReference(work.owner, spec);
+    if (revoked !== undefined) {
+      const { kind, name, access } = revoked;
+      throw new MusterError(
+        'PERMISSION_DENIED',
+        `${work.owner} no longer has ${access} access to the ${kind} ${name}`,
+        {
+          suggestion: `remove the ${kind} from this work, or have its owner run \`muster ${kind}s grant\` again`,
+        },
+      );
+    }
+    this.#checkLinks(caller, spec, work);
+  }
+
+  /** Throws PERMISSION_DENIED if a non-operator neither owns a linked service nor has a grant on it. */
+  #checkLinks(
+    caller: AuthenticatedCaller,
+    { links = {} }: Pick<TaskSpec, 'links'>,
+    holder: Owned | undefined,
+  ): void {
     if (hasRole(caller.principal.role, 'operator')) return;
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
       if (target === undefined || this.isOwner(caller, target)) continue;
+      if (this.isGranted(caller, { kind: 'service', name, access: 'read' }, holder)) continue;
+      // A grantee who starts another account's service does not get the links that its owner may use.
+      if (holder && !this.isOwner(caller, holder)) {
+        if (this.#deps.identities.isSamePerson(holder.owner, target.owner)) continue;
+        if (hasRole(this.#roleOfOwner(holder.owner), 'operator')) continue;
+      }
       throw new MusterError('PERMISSION_DENIED', `you may not link to the service ${name}`, {
-        details: `the name belongs to ${target.owner}; a link requires the same owner or the operator role`,
+        details: `the name belongs to ${target.owner}; a link requires the same owner, a grant or the operator role`,
         suggestion: 'link to a service of your own, or ask an operator to run this work',
       });
     }
@@ -610,13 +711,20 @@ export class TaskOperations {
     caller: AuthenticatedCaller,
     { owner, createdAt }: Pick<TaskRecord, 'owner' | 'createdAt'>,
   ): boolean {
-    const user = userOf(caller);
+    const creator = this.#creatorOfWork(caller);
+    const user = creator?.kind === 'user' ? creator.id : userOf(caller);
     if (user !== null && owner === `user:${user}`) {
       return createdAt >= this.#createdAtOf({ kind: 'user', id: user });
     }
-    return (
-      owner === caller.principal.actor && createdAt >= this.#createdAtOf(creatorOfCaller(caller))
-    );
+    if (owner === caller.principal.actor) return createdAt >= this.#createdAtOf(creator);
+    return user !== null && this.#deps.identities.mappedUserOf(owner, createdAt) === user;
+  }
+
+  /** The key, account or node that the caller's new work belongs to. */
+  #creatorOfWork(caller: AuthenticatedCaller): Creator | null {
+    const { credential, actor } = caller.principal;
+    if (credential === undefined) return creatorOfCaller(caller);
+    return { kind: 'user', id: actor.slice('user:'.length) };
   }
 
   /**

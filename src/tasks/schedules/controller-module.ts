@@ -51,8 +51,7 @@ export function scheduleOperations(deps: {
   };
   const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) => {
     const schedule = findForUpdate(caller, id);
-    if (!isPaused) tasks.checkPrivilegedAccess(caller, schedule.spec);
-    if (!isPaused) tasks.checkLinks(caller, schedule.spec);
+    if (!isPaused) tasks.checkStart(caller, schedule, schedule.spec);
     if (!isPaused) queue.checkPolicies(schedule.spec, schedule.owner);
     return view(await schedules.save({ ...schedule, isPaused }, commit));
   };
@@ -83,8 +82,7 @@ export function scheduleOperations(deps: {
     resume: ({ id }, call) => pause(id, false, call),
     run: async ({ id }, { caller, commit }) => {
       const schedule = findForUpdate(caller, id);
-      tasks.checkPrivilegedAccess(caller, schedule.spec);
-      tasks.checkLinks(caller, schedule.spec);
+      tasks.checkStart(caller, schedule, schedule.spec);
       queue.checkPolicies(schedule.spec, schedule.owner);
       queue.checkCapacity(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);

@@ -185,7 +185,7 @@ export class Admission {
       removedAt: null,
       draining: known?.draining ?? false,
       localRole: isLosingTrust ? 'none' : (known?.localRole ?? grant.localRole),
-      ...(isUntrusted && { isUntrusted }),
+      ...(isUntrusted && { isUntrusted, localUser: undefined }),
     };
     await this.#registry.commit(node, audit);
     return this.#membership(node, issued.pem);

@@ -405,7 +405,8 @@ export class Enrolment {
   setTrust(nodeId: string, isTrusted: boolean, audit: AuditedCommit): Promise<NodeRecord> {
     const change = (node: NodeRecord): Partial<NodeRecord> => {
       if (isTrusted) return { isUntrusted: false };
-      if (!this.#isController(nodeId)) return { isUntrusted: true, localRole: 'none' };
+      if (!this.#isController(nodeId))
+        return { isUntrusted: true, localRole: 'none', localUser: undefined };
       throw new MusterError('CONFLICT', 'a controller cannot be untrusted', {
         details: 'this node holds the cluster state, the secrets and the CA key',
         suggestion: giveUpRoleHint(node),

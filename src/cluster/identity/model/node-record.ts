@@ -42,6 +42,11 @@ export interface NodeRecord {
   /** A draining node accepts no new work, but its running work continues. */
   readonly draining: boolean;
   readonly localRole: LocalRole;
+  /**
+   * The account that the node's local users act as. `createdAt` is that of the account, so that a later
+   * account of the same name is not mapped.
+   */
+  readonly localUser?: { readonly name: string; readonly createdAt: number } | undefined;
   /** Set only by an admin, never from a node's own reports. Absent means that the node is trusted. */
   readonly isUntrusted?: boolean;
   /** User-assigned labels. Absent if there are none. */

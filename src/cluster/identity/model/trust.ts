@@ -1,4 +1,5 @@
 /** The roles that an untrusted node may have, and what a change of trust means for a cluster. */
+import type { UserRecord } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { defaultLocalRole, type NodeRecord } from './node-record.ts';
 import type { LocalRole, NodeRole } from './node-roles.ts';
@@ -41,6 +42,33 @@ export function checkTrustAllows(
       },
     );
   }
+}
+
+/** Returns the mapping of a node's local users to an account. Throws CONFLICT if it is not allowed. */
+export function localUserFor(node: NodeRecord, user: UserRecord): NodeRecord['localUser'] {
+  const { name, createdAt, role } = user;
+  if (node.isUntrusted) {
+    throw new MusterError('CONFLICT', `the untrusted node ${node.name} cannot act as a user`, {
+      details: `the node could read the secrets of ${name}`,
+      suggestion: `trust the node first: muster nodes trust ${node.name}`,
+    });
+  }
+  if (user.disabled) {
+    throw new MusterError('CONFLICT', `the user ${name} is disabled`, {
+      suggestion: `enable the user first: muster users enable ${name}`,
+    });
+  }
+  if (node.roles.includes('controller') && role !== 'admin') {
+    throw new MusterError(
+      'CONFLICT',
+      `the controller ${node.name} can be mapped only to an admin`,
+      {
+        details: `${name} has the role ${role}, and would control work that was created with the admin role`,
+        suggestion: `choose an admin, or run: muster users role ${name} admin`,
+      },
+    );
+  }
+  return { name, createdAt };
 }
 
 /** What an admin must know after making a node untrusted. Each entry is a complete sentence. */

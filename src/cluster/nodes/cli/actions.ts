@@ -12,7 +12,7 @@ import { platformLimits } from '../../../platform/limits.ts';
 import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from '../../enrolment/api.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 import { defaultLocalRoleFor } from '../../identity/model/trust.ts';
-import type { LocalRoleView, NodeTrustView, NodeView } from '../api.ts';
+import type { LocalRoleView, LocalUserView, NodeTrustView, NodeView } from '../api.ts';
 import type { NodeState } from '../model/liveness.ts';
 import { digitsText, joinRequestView, machineView, nodeListView, nodeView } from './views.ts';
 
@@ -214,6 +214,20 @@ export async function setLocalRole(cli: Cli, [name = '', selected]: Arguments): 
   await cli.showOne(localRoleView, set);
 }
 
+export async function setLocalUser(
+  cli: Cli,
+  [id = '', user]: Arguments,
+  { clear = false }: { readonly clear?: boolean },
+): Promise<void> {
+  if (clear === (user !== undefined)) {
+    throw new MusterError('INVALID_ARGUMENT', 'give either a user name or --clear', {
+      suggestion: `to see the current mapping, run: muster nodes show ${id}`,
+    });
+  }
+  const set = await cli.request('POST /nodes/:id/local-user', { id, local_user: user ?? null });
+  await cli.showOne(localUserView, set);
+}
+
 export async function removeNode(
   cli: Cli,
   [name = '']: Arguments,
@@ -249,6 +263,12 @@ const joinCodeView = viewOf<JoinCodeView>('code', {
 });
 
 const localRoleView = viewOf<LocalRoleView>('node', { node: {}, local_role: localRole });
+
+const localUserView = viewOf<LocalUserView>('node', {
+  node: {},
+  local_user: { title: 'local user' },
+  local_role: localRole,
+});
 
 const trustView = viewOf<NodeTrustView>('node', {
   node: {},

@@ -74,6 +74,13 @@ export function define(program: MusterCommand, run: Run): void {
     [['muster nodes local-role laptop operator', `one of ${localRoles.join(', ')}`]],
   ).remoteAction(run(async () => (await actions()).setLocalRole));
 
+  leaf(nodes, 'local-user <node> [user]', 'map a trusted node’s local users to an account', [
+    ['muster nodes local-user rig anna', 'commands on rig control all of anna’s work'],
+    ['muster nodes local-user rig --clear', 'the node is a separate owner again'],
+  ])
+    .option('--clear', 'remove the mapping')
+    .remoteAction(run(async () => (await actions()).setLocalUser));
+
   leaf(nodes, 'remove <node>', 'remove a node from the cluster and revoke its certificate', [
     ['muster nodes remove laptop', 'prompt for confirmation'],
     ['muster nodes remove laptop --yes', 'skip the prompt'],

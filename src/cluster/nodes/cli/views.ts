@@ -307,6 +307,7 @@ export const machineView = viewOf<NodeDetailView>('name', {
       state_verified_at: { title: 'signed state verified', as: timeAndAge },
     }),
   ),
+  local_user: { title: 'local user' },
   signed_state: [],
   // Hidden here, because `muster nodes metrics` shows the load of each attempt.
   loads: [],

@@ -16,7 +16,12 @@ import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import type { Enrolment } from '../../enrolment/controller/enrolment.ts';
 import { cleanNodeName } from '../../identity/model/node-id.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
-import { checkTrustAllows, trustNotes, untrustNotes } from '../../identity/model/trust.ts';
+import {
+  checkTrustAllows,
+  localUserFor,
+  trustNotes,
+  untrustNotes,
+} from '../../identity/model/trust.ts';
 import {
   downsampleStepMs,
   type HistoryPart,
@@ -107,6 +112,7 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
           reliability,
           state_verified_at: isoTimeOrNull(signedState?.verifiedAt ?? null),
         },
+        local_user: enrolment.node(node.id)?.localUser?.name ?? null,
         signed_state: signedState
           ? { statement: signedState.statement, signature: signedState.signature }
           : null,
@@ -161,6 +167,13 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       };
       const node = await enrolment.updateNode(find(id).id, change, commit);
       return { node: node.name, local_role: node.localRole };
+    },
+    async setLocalUser({ id, local_user: name }, { commit }) {
+      const change = (node: NodeRecord) => ({
+        localUser: name === null ? undefined : localUserFor(node, identities.requireUser(name)),
+      });
+      const node = await enrolment.updateNode(find(id).id, change, commit);
+      return { node: node.name, local_user: name, local_role: node.localRole };
     },
     /**
      * Forwards a change of lending rules to the node, which accepts it only if the machine's owner

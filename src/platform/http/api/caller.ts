@@ -12,9 +12,17 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
 
 /** The authenticated identity behind a request. */
-export type Principal =
+export type Principal = {
+  /**
+   * Set if a personal key or a mapped node acts as an account. `actor` is then `user:NAME`, and this is the
+   * key or node, such as `key:laptop`.
+   */
+  readonly credential?: string;
+} & Credential;
+
+type Credential =
   /** Any process that can open the local socket of a controller. */
-  | { readonly kind: 'local'; readonly actor: 'local'; readonly role: ApiRole }
+  | { readonly kind: 'local'; readonly actor: string; readonly role: ApiRole }
   /** A client with an API key. */
   | {
       readonly kind: 'key';
@@ -48,6 +56,8 @@ export type Principal =
       readonly actor: string;
       readonly role: ApiRole;
       readonly nodeId: string;
+      /** The account that a worker's local users are mapped to. */
+      readonly user?: string;
     }
   /** A node, authenticated by its certificate. It can access only the work assigned to it. */
   | {
@@ -77,8 +87,12 @@ export interface AuthenticatedCaller extends Caller {
   readonly principal: Principal;
 }
 
-/** Returns the caller's account, or null if there is none, as on a local socket. */
+/**
+ * Returns the account that limits the caller, or null if there is none. No account limits the local users
+ * of a controller, even if they are mapped to one, because they must be able to reset its password.
+ */
 export function userOf({ principal }: Caller): string | null {
+  if (principal?.kind === 'forwarded') return principal.user ?? null;
   return principal?.kind === 'key' || principal?.kind === 'session' ? principal.user : null;
 }
 

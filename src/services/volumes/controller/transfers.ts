@@ -264,6 +264,8 @@ export class VolumeTransfers {
     const { volumes, queue, tasks, clock } = this.#deps;
     tasks.checkSpecAccess(caller, { command: [], volumes: [{ name, target: '/data' }] });
     const known = volumes.find(name);
+    // A grant allows mounting a volume, but not replacing it.
+    if (known) this.authorised(caller, name);
     if (known && !options.replace) {
       throw new MusterError('CONFLICT', `the volume ${name} already exists`, {
         suggestion: 'pass --replace to overwrite its files, or use another name',

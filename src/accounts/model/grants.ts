@@ -1,0 +1,56 @@
+/**
+ * Grants, which give a user or an API key access to another owner's service, volume or secret.
+ *
+ * States: pending (`accepted` is below `offered`), active (they are equal), revoked (both are null).
+ * Invariant: `accepted` never exceeds `offered`, and only `accepted` gives access.
+ */
+
+export const grantKinds = ['service', 'volume', 'secret'] as const;
+export type GrantKind = (typeof grantKinds)[number];
+
+/** In ascending order. `write` includes `read`. */
+export const accessLevels = ['read', 'write'] as const;
+export type Access = (typeof accessLevels)[number];
+
+/** What each access allows. The text completes the sentence "The grantee may …". */
+export const accessText: Readonly<
+  Record<GrantKind, { readonly read: string; readonly write?: string }>
+> = {
+  service: {
+    read: 'link to the service',
+    write: 'link to, start, stop, restart and scale the service',
+  },
+  volume: { read: 'mount the volume read-only', write: 'mount the volume for reading and writing' },
+  secret: { read: 'use the secret in workloads, and so read its value' },
+};
+
+/** A resource. Its owner and creation time distinguish it from other resources that have had its name. */
+export interface Resource {
+  readonly kind: GrantKind;
+  readonly name: string;
+  readonly owner: string;
+  readonly createdAt: number;
+}
+
+/** A stored grant (collection `grants`). Times are wall-clock milliseconds. */
+export interface GrantRecord {
+  readonly resource: Resource;
+  /** `user:NAME` or `key:NAME`. */
+  readonly grantee: string;
+  /** Distinguishes the grantee from other users or keys that have had its name. */
+  readonly granteeCreatedAt: number;
+  readonly offered: Access | null;
+  readonly accepted: Access | null;
+  readonly grantedBy: string;
+  readonly grantedAt: number;
+}
+
+export function includesAccess(held: Access | null, needed: Access): boolean {
+  return held === 'write' || held === needed;
+}
+
+export function isSameResource(a: Resource, b: Resource | undefined): boolean {
+  return (
+    a.kind === b?.kind && a.name === b.name && a.owner === b.owner && a.createdAt === b.createdAt
+  );
+}

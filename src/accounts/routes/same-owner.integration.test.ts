@@ -1,0 +1,161 @@
+/** Tests that personal keys and mapped nodes act as their user, and that nothing else does. */
+import assert from 'node:assert/strict';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { runCli } from '../../cli/testing/run-cli.ts';
+import { testForwardingServer, testGroup } from '../../daemon/testing/cluster.ts';
+import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestClient } from '../../platform/http/testing/client.ts';
+
+const { cluster, client } = await startCluster();
+const cleanups: (() => Promise<unknown>)[] = [];
+after(() => Promise.all(cleanups.map((cleanup) => cleanup())));
+
+/** Returns a function that sends a request, asserts its status and returns its data. */
+function callerOf(target: TestClient, key?: string) {
+  return async (status: number, route: string, json?: object) => {
+    const [method = '', path] = route.split(' ');
+    const response = await target.call(method, `/api/v1/${path}`, { json, ...(key && { key }) });
+    assert.equal(response.status, status, `${route}: ${response.text}`);
+    return response.json.data;
+  };
+}
+type Caller = ReturnType<typeof callerOf>;
+
+function socketCaller(path: string): Caller {
+  const target = new TestClient(path);
+  cleanups.push(() => target.close());
+  return callerOf(target);
+}
+
+const admin = callerOf(client, await cluster.key('admin'));
+const controller = socketCaller(join(cluster.home, 'muster.sock'));
+const password = 'a long password';
+const newUser = (name: string, role = 'submitter') =>
+  admin(201, 'POST users', { name, role, password });
+const map = (status: number, node: string, user: string | null) =>
+  admin(status, `POST nodes/${node}/local-user`, { local_user: user });
+const task = { command: ['true'], queue_if_unsatisfiable: true };
+
+async function newKey(name: string, user?: string): Promise<Caller> {
+  const { key }: { key: string } = await admin(201, 'POST keys', { name, role: 'submitter', user });
+  return callerOf(client, key);
+}
+
+async function newNode(name: string, localRole: 'submitter' | 'admin' = 'submitter') {
+  const member = await cluster.join(name, localRole);
+  const { apiServer, socketPath } = await testForwardingServer(cluster, member);
+  const root = socketCaller(socketPath);
+  const group = socketCaller(testGroup(cluster.home, member.nodeId.slice(0, 4)).path);
+  cleanups.push(() => apiServer.stop());
+  return { root, group };
+}
+
+async function identityOf(caller: Caller): Promise<string> {
+  const { actor, role }: { actor: string; role: string } = await caller(200, 'GET session');
+  return `${actor} ${role}`;
+}
+
+test('personal keys and mapped nodes own the same work, which outlives them', async () => {
+  await newUser('anna');
+  const { root: rig } = await newNode('rig');
+  await rig(200, 'POST secrets', { name: 'EARLIER', value: 'x' });
+  const [laptop, desktop] = [await newKey('laptop', 'anna'), await newKey('desktop', 'anna')];
+  await laptop(403, 'POST secrets', { name: 'EARLIER', value: 'y' });
+  const mapped = await runCli(['nodes', 'local-user', 'rig', 'anna'], { home: cluster.home });
+  assert.equal(mapped.code, 0, mapped.stderr);
+  const shown: { local_user: string } = await admin(200, 'GET nodes/rig');
+  assert.equal(shown.local_user, 'anna');
+  const { id, owner }: { id: string; owner: string } = await laptop(201, 'POST tasks', task);
+  assert.equal(owner, 'user:anna');
+  await laptop(200, 'POST secrets', { name: 'TOKEN', value: 'x' });
+  await admin(200, 'DELETE keys/laptop');
+  const last: { id: string } = await rig(200, 'POST tasks/@last/cancel', {});
+  assert.equal(last.id, id);
+  for (const caller of [desktop, rig])
+    await caller(201, 'POST tasks', { ...task, secrets: { TOKEN: 'TOKEN', EARLIER: 'EARLIER' } });
+  assert.match(
+    JSON.stringify(await admin(200, 'GET audit')),
+    /"key:laptop","action":"secret\.set"/,
+  );
+  await map(200, 'rig', null);
+  await rig(403, 'POST tasks', { ...task, secrets: { TOKEN: 'TOKEN' } });
+  await desktop(403, 'POST secrets', { name: 'EARLIER', value: 'y' });
+});
+
+test('a personal key uses remote memory as its user, like the tasks that it submits', async () => {
+  await newUser('mia');
+  const request = { name: 'of-mia', role: 'submitter', user: 'mia' };
+  const { key }: { key: string } = await admin(201, 'POST keys', request);
+  const { auth_request: authenticate } = cluster.modules.memory.linkHandlers ?? {};
+  assert.deepEqual(await authenticate?.({ key }, cluster.member.nodeId), { name: 'user:mia' });
+});
+
+test("a key or node that only has a user's name owns nothing of that user", async () => {
+  await newUser('bea');
+  await (await newKey('of-bea', 'bea'))(200, 'POST secrets', { name: 'BEA', value: 'x' });
+  const { root, group } = await newNode('bea');
+  const use = { ...task, secrets: { BEA: 'BEA' } };
+  for (const caller of [root, await newKey('bea')]) {
+    await caller(403, 'POST tasks', use);
+    await caller(403, 'POST nodes/bea/local-user', { local_user: 'bea' });
+    await caller(403, 'POST keys', { name: 'mine', role: 'submitter', user: 'bea' });
+  }
+  await map(404, 'bea', 'nobody');
+  await admin(404, 'POST keys', { name: 'early', role: 'submitter', user: 'nobody' });
+  await map(200, 'bea', 'bea');
+  await root(201, 'POST tasks', use);
+  await group(403, 'POST tasks', use);
+});
+
+test("a mapped node has the lower of its local role and the user's role", async () => {
+  await newUser('cleo', 'operator');
+  const [low, high] = [await newNode('low'), await newNode('high', 'admin')];
+  for (const node of ['low', 'high']) await map(200, node, 'cleo');
+  assert.equal(await identityOf(low.root), 'user:cleo submitter');
+  assert.equal(await identityOf(high.root), 'user:cleo operator');
+  await low.root(403, 'POST tasks', { ...task, isolation: 'none' });
+});
+
+test('a mapping ends with the account or with the trust in the node', async () => {
+  await newUser('dora');
+  const { root } = await newNode('desk');
+  const key = await newKey('of-dora', 'dora');
+  await map(200, 'desk', 'dora');
+  await admin(200, 'POST users/dora/disabled', { disabled: true });
+  await root(403, 'GET session');
+  await admin(200, 'DELETE users/dora');
+  await newUser('dora');
+  await root(403, 'GET session');
+  await key(401, 'GET session');
+  await map(200, 'desk', 'dora');
+  assert.equal(await identityOf(root), 'user:dora submitter');
+  await admin(200, 'POST nodes/desk/trust', { trusted: false });
+  await map(409, 'desk', 'dora');
+  await admin(200, 'POST nodes/desk/trust', { trusted: true });
+  await admin(200, 'POST nodes/desk/local-role', { local_role: 'submitter' });
+  assert.equal(await identityOf(root), 'node:desk submitter');
+});
+
+test('a controller maps only to an admin, and is never locked out', async () => {
+  await newUser('erin');
+  await map(409, 'first', 'erin');
+  await admin(200, 'POST users/erin/role', { role: 'admin' });
+  const { root: worker } = await newNode('gpu');
+  const volume = {
+    name: 'nb',
+    owner: 'node:gpu',
+    nodeId: cluster.member.nodeId,
+    createdAt: Date.now(),
+  };
+  await cluster.modules.volumes.volumes.place(volume);
+  const service = { name: 'notebook', spec: { ...task, volumes: { nb: '/data' } } };
+  await controller(409, 'POST services', service);
+  for (const node of ['first', 'gpu']) await map(200, node, 'erin');
+  assert.equal(await identityOf(controller), 'user:erin admin');
+  await controller(200, 'POST services', service);
+  await worker(200, 'POST services/notebook/stop', {});
+  await controller(200, 'POST users/erin/password', { password: 'another password' });
+  await controller(200, 'POST users/erin/role', { role: 'viewer' });
+  assert.equal(await identityOf(controller), 'local admin');
+});

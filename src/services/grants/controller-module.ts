@@ -1,0 +1,150 @@
+/** Controller module for the grants on services, volumes and secrets. */
+
+import type { Call } from '../../accounts/controller/audit.ts';
+import type { Grants } from '../../accounts/controller/grants.ts';
+import {
+  accessText,
+  type GrantKind,
+  type GrantRecord,
+  isSameResource,
+  type Resource,
+} from '../../accounts/model/grants.ts';
+import { hasRole } from '../../accounts/model/roles.ts';
+import { compareNames } from '../../lib/compare-names.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { isoTime } from '../../lib/wall-time.ts';
+import type { ControllerModule } from '../../platform/controller/module.ts';
+import { requireRole } from '../../platform/http/api/caller.ts';
+import type { Operations } from '../../platform/http/api/endpoint.ts';
+import { listedUsersMax, specUsers } from '../../tasks/controller/spec-references.ts';
+import { grants as endpoints, type GrantView } from './api.ts';
+import { stopRevokedWork, type Workloads } from './controller.ts';
+
+interface GrantsDeps extends Workloads {
+  readonly grants: Grants;
+}
+
+export function grantsModule(deps: GrantsDeps): ControllerModule {
+  return {
+    // The previous controller may have failed after it stored a revocation, but before it stopped the work.
+    async start() {
+      await stopRevokedWork(deps, new Set(deps.grants.all.map(({ grantee }) => grantee)));
+    },
+    addEndpoints: (handlers) => handlers.add(endpoints, grantOperations(deps)),
+  };
+}
+
+const specFields = { service: 'links', volume: 'volumes', secret: 'secrets' } as const;
+
+function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
+  const { grants, tasks, queue } = deps;
+  const exists = ({ resource }: GrantRecord) =>
+    isSameResource(resource, tasks.resourceOf(resource.kind, resource.name));
+
+  /** A revoked grant is kept while the grantee's work refers to the resource, so that it cannot restart. */
+  function isObsolete(record: GrantRecord): boolean {
+    if (!exists(record)) return true;
+    if (record.offered !== null) return false;
+    const { kind, name } = record.resource;
+    const users = specUsers({ ...deps, tasks: queue.dispatcher }, specFields[kind], name);
+    return !users.some(({ owner }) => owner === record.grantee);
+  }
+
+  function find(kind: GrantKind, name: string): Resource {
+    const resource = tasks.resourceOf(kind, name);
+    if (resource !== undefined) return resource;
+    throw new MusterError('NOT_FOUND', `there is no such ${kind}`, {
+      details: `no ${kind} is named ${JSON.stringify(name)}`,
+      suggestion: `see: muster ${kind}s list`,
+    });
+  }
+
+  function stateOf(record: GrantRecord): GrantView['state'] {
+    if (record.offered === null) return 'revoked';
+    if (!grants.hasGrantee(record)) return 'orphaned';
+    return record.accepted === record.offered ? 'active' : 'pending';
+  }
+
+  function view(record: GrantRecord): GrantView {
+    const { kind, name, owner } = record.resource;
+    return {
+      kind,
+      name,
+      owner,
+      grantee: record.grantee,
+      access: record.offered ?? 'none',
+      state: stateOf(record),
+      granted_by: record.grantedBy,
+      granted_at: isoTime(record.grantedAt),
+    };
+  }
+
+  async function save(record: GrantRecord, commit: Call['commit']) {
+    await grants.save(record, isObsolete, commit);
+    const stopped = await stopRevokedWork(deps, new Set([record.grantee]));
+    return { ...view(record), stopped: stopped.slice(0, listedUsersMax) };
+  }
+
+  return {
+    list({ kind, name }) {
+      if (kind !== undefined && name !== undefined) find(kind, name);
+      return grants.all
+        .filter((record) => record.offered !== null && exists(record))
+        .map(view)
+        .filter((one) => one.kind === (kind ?? one.kind) && one.name === (name ?? one.name))
+        .toSorted((a, b) => compareNames(a.name, b.name) || compareNames(a.grantee, b.grantee));
+    },
+    async grant({ kind, name, grantee, access = 'read' }, { caller, commit }) {
+      const resource = find(kind, name);
+      if (!tasks.isOwner(caller, resource)) requireRole(caller, 'operator');
+      if (accessText[kind][access] === undefined) {
+        throw new MusterError(
+          'INVALID_ARGUMENT',
+          `a ${kind} cannot be granted with ${access} access`,
+          {
+            details: 'the grantee could change what the owner’s workloads receive',
+            suggestion: 'grant read access',
+          },
+        );
+      }
+      const { actor, role } = caller.principal;
+      const record = grants.offer(resource, grantee, access, actor);
+      if (grantee === resource.owner && record.granteeCreatedAt <= resource.createdAt) {
+        throw new MusterError('INVALID_ARGUMENT', `${grantee} already owns the ${kind} ${name}`, {
+          suggestion: 'name another user or API key',
+        });
+      }
+      // Any submitter can claim a name such as `data`. Without acceptance, a grant would make the grantee's
+      // next workload of that name use the attacker's resource instead of failing.
+      return await save(
+        hasRole(role, 'operator') ? { ...record, accepted: access } : record,
+        commit,
+      );
+    },
+    async accept({ kind, name }, { caller, commit }) {
+      const resource = find(kind, name);
+      const { actor } = caller.principal;
+      const record = grants.find(resource, actor);
+      if (!record?.offered || !grants.hasGrantee(record)) throw noSuchGrant(resource, actor);
+      const details = `${record.offered} access from ${resource.owner}`;
+      return await save(
+        { ...record, accepted: record.offered },
+        commit.withAuditFields({ details }),
+      );
+    },
+    async revoke({ kind, name, grantee }, { caller, commit }) {
+      const resource = find(kind, name);
+      const record = grants.find(resource, grantee);
+      const isGrantee = grantee === caller.principal.actor && record && grants.hasGrantee(record);
+      if (!isGrantee && !tasks.isOwner(caller, resource)) requireRole(caller, 'operator');
+      if (record === undefined) throw noSuchGrant(resource, grantee);
+      return await save({ ...record, offered: null, accepted: null }, commit);
+    },
+  };
+}
+
+function noSuchGrant({ kind, name }: Resource, grantee: string): MusterError {
+  return new MusterError('NOT_FOUND', `${grantee} has no grant on the ${kind} ${name}`, {
+    suggestion: `see: muster ${kind}s grants ${name}`,
+  });
+}
