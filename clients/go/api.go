@@ -18,6 +18,7 @@ import (
 	"net/url"
 	"os"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"time"
 )
@@ -31,12 +32,16 @@ type Error struct {
 	Suggestion string `json:"suggestion"`
 	// isFailover is set if a change of the cluster's leader may have caused the error.
 	isFailover bool
+	// retryAfter is set if a request rate limit rejected the request, which then has had no effect.
+	retryAfter time.Duration
 }
 
 const (
 	// failoverTimeout is how long an idempotent request is repeated while the cluster's leader changes.
 	failoverTimeout = 15 * time.Second
 	failoverPause   = 250 * time.Millisecond
+	// rateLimitTimeout is how long a request is repeated while a request rate limit rejects it.
+	rateLimitTimeout = 10 * time.Minute
 )
 
 func (e *Error) Error() string {
@@ -87,19 +92,24 @@ func newAPI(options Options) (*api, error) {
 }
 
 // call returns the raw response body. It repeats GET requests and requests with an idempotency-key header during a
-// failover. After a lost connection, net/http repeats them.
+// failover. After a lost connection, net/http repeats them. It repeats any request that a rate limit rejects.
 func (a *api) call(method, path string, body any, headers ...string) ([]byte, error) {
 	isIdempotent := method == "GET"
 	for i := 0; i < len(headers); i += 2 {
 		isIdempotent = isIdempotent || headers[i] == "idempotency-key"
 	}
 	var deadline time.Time
+	rateLimitDeadline := time.Now().Add(rateLimitTimeout)
 	for {
 		payload, err := a.callOnce(method, path, body, headers)
+		apiError, ok := err.(*Error)
+		if ok && apiError.retryAfter > 0 && time.Until(rateLimitDeadline) > apiError.retryAfter {
+			time.Sleep(apiError.retryAfter)
+			continue
+		}
 		if deadline.IsZero() {
 			deadline = time.Now().Add(failoverTimeout)
 		}
-		apiError, ok := err.(*Error)
 		if !ok || !apiError.isFailover || !isIdempotent || time.Now().After(deadline) {
 			return payload, err
 		}
@@ -148,6 +158,10 @@ func (a *api) callOnce(method, path string, body any, headers []string) ([]byte,
 		apiError = &Error{Code: "INTERNAL", Message: fmt.Sprintf("unexpected HTTP status %d", response.StatusCode)}
 	}
 	apiError.isFailover = response.Header.Get("muster-should-retry") == "true"
+	if response.Header.Get("muster-rate-limited") == "true" {
+		seconds, _ := strconv.Atoi(response.Header.Get("retry-after"))
+		apiError.retryAfter = time.Duration(seconds) * time.Second
+	}
 	return nil, apiError
 }
 

@@ -2,9 +2,11 @@
  * The console's REST client. It also tracks whether the cluster is reachable and the user is signed
  * in.
  */
+
 import { signal } from '@preact/signals';
 import type { ErrorEnvelope, OutputOf, Route, SuccessEnvelope } from '../../src/client/client.ts';
 import { type Arguments, buildApiRequest } from '../../src/client/request-builder.ts';
+import { rateLimitedHeader, rateLimitPauseMs } from '../../src/platform/http/model/rate-limit.ts';
 import type { FormError } from '../model/task-form.ts';
 
 /** A failed request, with the code, message, details and suggestion of the API's error envelope. */
@@ -126,9 +128,20 @@ export async function probeStreamError(path: string): Promise<ApiError | null> {
   }
 }
 
+/** How often a request is repeated after a rate limit has rejected it. */
+const rateLimitRetriesMax = 3;
+
 async function fetchOrThrow(url: string, init: RequestInit): Promise<Response> {
   try {
-    return await fetch(url, init);
+    for (let retries = 0; ; retries++) {
+      const response = await fetch(url, init);
+      const { headers } = response;
+      if (!headers.has(rateLimitedHeader) || retries === rateLimitRetriesMax) return response;
+      const pauseMs = rateLimitPauseMs(headers.get('retry-after'), Math.random());
+      await new Promise((resolve) => {
+        setTimeout(resolve, pauseMs);
+      });
+    }
   } catch (error) {
     if (init.signal?.aborted) throw error;
     throw onConnectionLost('this node is not responding', init.method);

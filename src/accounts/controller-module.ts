@@ -16,6 +16,7 @@ import { Identities, roleOfAnyOwner } from './controller/identities.ts';
 import { keyOperations } from './controller/key-operations.ts';
 import { Keys } from './controller/keys.ts';
 import { OidcSignin } from './controller/oidc-signin.ts';
+import { RequestRates } from './controller/request-rates.ts';
 import { sessionOperations } from './controller/session-operations.ts';
 import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
@@ -154,6 +155,7 @@ export function accountsModule(
     users,
     identities,
     grants,
+    requestRates: new RequestRates(keys, users, clock),
     signin,
     oidc,
     accountOf,

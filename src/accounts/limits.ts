@@ -6,6 +6,8 @@ export const accountLimits = {
   apiKeysMax: 10_000,
   /** Length of an API key name. */
   keyNameLengthMax: 64,
+  /** Highest request rate limit that an API key or account can have, per minute. */
+  requestsPerMinuteMax: 1_000_000,
   /** User accounts. Further accounts are rejected with HTTP 429. */
   usersMax: 1000,
   /** Grants on one service, volume or secret. Further grants are rejected with HTTP 429. */

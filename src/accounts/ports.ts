@@ -45,6 +45,24 @@ export interface IdentitySource {
   localUserOf?(nodeId?: string): LocalUser | undefined;
 }
 
+/** The limit that rejects a request. */
+export interface ExceededRateLimit {
+  readonly kind: 'key' | 'account';
+  readonly name: string;
+  readonly perMinute: number;
+  /** The time until the limit admits the request. */
+  readonly waitMs: number;
+}
+
+/** The request rate limits of API keys and accounts. */
+export interface RateLimits {
+  /**
+   * Counts a request against both limits and returns null, or counts nothing and returns the exceeded limit.
+   * @param mayOverdraw Admits the request unless a minute's requests are already overdrawn.
+   */
+  take(keyId: string | null, user: string | null, mayOverdraw: boolean): ExceededRateLimit | null;
+}
+
 /**
  * Hashes and verifies passwords. Both operations are deliberately slow and memory-hard, and reject
  * with RESOURCE_EXHAUSTED when too many calls are queued.

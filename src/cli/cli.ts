@@ -6,7 +6,7 @@ import type { MusterClient } from '../client/muster-client.ts';
 import type { Arguments } from '../client/request-builder.ts';
 import type { DaemonCode } from '../daemon/cli/daemon-code.ts';
 import { musterHome, nodeSocketPath } from '../lib/data-directory.ts';
-import { MusterError } from '../lib/errors.ts';
+import { errorText, MusterError } from '../lib/errors.ts';
 import type { CliContext, Environment, RemoteCaller } from './environment.ts';
 import { Output, type Paint, painter } from './output.ts';
 import type { View } from './render/column.ts';
@@ -91,7 +91,12 @@ export class Cli {
     if (this.remoteCaller !== null) return this.#remoteCallerClient(this.remoteCaller);
     const options = await this.#defaultOptions();
     const { connect } = await import('../client/connect.ts');
-    this.#remote ??= await connect(options);
+    let hasReportedLimit = false;
+    const onRateLimit = (error: MusterError) => {
+      if (!hasReportedLimit) void this.note(`waiting: ${errorText(error)}`);
+      hasReportedLimit = true;
+    };
+    this.#remote ??= await connect({ ...options, onRateLimit });
     return this.#remote;
   }
 

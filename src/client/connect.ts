@@ -27,6 +27,8 @@ export type ConnectOptions = {
   /** The W3C trace context to send with every request. Submitted tasks become part of that trace. */
   readonly traceparent?: string;
   readonly tracestate?: string;
+  /** Called before each wait for a request rate limit. */
+  readonly onRateLimit?: (error: MusterError) => void;
 } & (
   | { readonly socketPath: string }
   | {
@@ -187,6 +189,7 @@ export async function connect(
 ): Promise<MusterClient> {
   const common = {
     trace: parseTraceContext(options.traceparent, options.tracestate),
+    onRateLimit: options.onRateLimit,
     ...(options.timeoutMs !== undefined && { responseTimeoutMs: options.timeoutMs }),
   };
   if ('socketPath' in options) {

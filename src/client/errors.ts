@@ -32,6 +32,17 @@ export class FailoverError extends MusterError {
   }
 }
 
+/** A rejection by a request rate limit. The request has had no effect. */
+export class RateLimitError extends MusterError {
+  /** How long to wait before repeating the request. */
+  readonly pauseMs: number;
+
+  constructor({ message, details, suggestion }: MusterError, pauseMs: number) {
+    super('RESOURCE_EXHAUSTED', message, { details, suggestion });
+    this.pauseMs = pauseMs;
+  }
+}
+
 function systemCode(error: unknown): string {
   return error instanceof Error && 'code' in error && typeof error.code === 'string'
     ? error.code

@@ -73,8 +73,16 @@ export function retryTransfer<Result>(
   transfer: (onBytes: OnBytes) => Promise<Result>,
   onBytes: OnBytes,
 ): Promise<Result> {
+  return retryDuringFailover(repeatable(transfer, onBytes), isConnectionReset);
+}
+
+/** Returns a function that runs a transfer, and reports only the bytes that no earlier run has reported. */
+function repeatable<Result>(
+  transfer: (onBytes: OnBytes) => Promise<Result>,
+  onBytes: OnBytes,
+): () => Promise<Result> {
   let reportedBytes = 0;
-  const attempt = () => {
+  return () => {
     let doneBytes = 0;
     return transfer((count) => {
       doneBytes += count;
@@ -82,7 +90,6 @@ export function retryTransfer<Result>(
       reportedBytes = Math.max(reportedBytes, doneBytes);
     });
   };
-  return retryDuringFailover(attempt, isConnectionReset);
 }
 
 async function uploadOnce(
@@ -95,6 +102,16 @@ async function uploadOnce(
     onBytes(file.size_bytes);
     return;
   }
+  // Repeat only the upload. A repeated `hasBlob` would use up each request that the limit allows.
+  await client.withinRateLimit(repeatable((count) => putFile(client, local, file, count), onBytes));
+}
+
+async function putFile(
+  client: MusterClient,
+  local: string | Buffer,
+  file: FileRef,
+  onBytes: OnBytes,
+): Promise<void> {
   let sent = 0;
   const counted = new Transform({
     transform(chunk: Buffer, _, done) {

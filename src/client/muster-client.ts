@@ -326,6 +326,11 @@ export class MusterClient {
     return response;
   }
 
+  /** Repeats an upload, whose stream the client cannot read twice, while a rate limit rejects it. */
+  withinRateLimit<Result>(upload: () => Promise<Result>): Promise<Result> {
+    return this.#transport.withinRateLimit(upload);
+  }
+
   async hasBlob(sha256: string): Promise<boolean> {
     const status = await this.#transport.status({ method: 'HEAD', path: apiPath('blobs', sha256) });
     return status >= 200 && status < 300;

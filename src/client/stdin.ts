@@ -2,7 +2,7 @@
 import { Readable } from 'node:stream';
 import type { MusterError } from '../lib/errors.ts';
 import { taskLimits } from '../tasks/limits.ts';
-import { FailoverError } from './errors.ts';
+import { FailoverError, RateLimitError } from './errors.ts';
 import { reconnecting } from './reconnecting.ts';
 import type { Transport } from './transport.ts';
 
@@ -83,7 +83,8 @@ export async function sendStdin(
     failure = error;
     // A controller that has received a part of the stream does not accept it again. A new leader does.
     hasFailedOver ||= error instanceof FailoverError;
-    if (!buffer.canReplay || (buffer.readBytes > 0 && !hasFailedOver)) throw error;
+    const isUnread = buffer.readBytes === 0 || error instanceof RateLimitError;
+    if (!buffer.canReplay || !(isUnread || hasFailedOver)) throw error;
   };
   const sendIfComplete = () => {
     // A read that was in progress at the failure may have exceeded the limit since.

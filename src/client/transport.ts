@@ -5,6 +5,7 @@
 
 import type { IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Readable } from 'node:stream';
+import { setTimeout as delay } from 'node:timers/promises';
 import type { ConnectionOptions } from 'node:tls';
 import type { WebSocket } from 'ws';
 import { MusterError, reworded } from '../lib/errors.ts';
@@ -13,6 +14,11 @@ import { type TraceContext, traceHeaders } from '../lib/request-context.ts';
 import type { PaginationView, SuccessEnvelope } from '../platform/http/api/envelope.ts';
 import { controllersHeader, shouldRetryHeader } from '../platform/http/model/failover.ts';
 import {
+  rateLimitedHeader,
+  rateLimitPauseMs,
+  rateLimitWaitMsMax,
+} from '../platform/http/model/rate-limit.ts';
+import {
   errorFromResponse,
   FailoverError,
   isConnectionReset,
@@ -20,6 +26,7 @@ import {
   isUnsent,
   localFailure,
   networkFailure,
+  RateLimitError,
 } from './errors.ts';
 import {
   type HttpCall,
@@ -88,13 +95,14 @@ function requestPath(path: string, query: Query = {}): string {
 
 /**
  * Sends authenticated HTTP requests to a node and converts failures to `MusterError`. Idempotent requests
- * are repeated during a failover.
+ * are repeated during a failover, and all requests without a streamed body after a rate limit rejects them.
  */
 export class Transport {
   readonly #endpoint: Endpoint;
   readonly #servers: Servers;
   /** The latest value of `controllersHeader`. */
   #controllers = '';
+  readonly #closed = new AbortController();
 
   constructor(endpoint: Endpoint) {
     this.#endpoint = endpoint;
@@ -109,12 +117,41 @@ export class Transport {
 
   /** Aborts the requests in progress and closes all connections. */
   close(): void {
+    this.#closed.abort();
     this.#servers.close();
+  }
+
+  /** Repeats a request for as long as a rate limit rejects it, up to `rateLimitWaitMsMax`. */
+  async withinRateLimit<Result>(
+    send: () => Promise<Result>,
+    signal?: AbortSignal,
+  ): Promise<Result> {
+    const endMs = performance.now() + rateLimitWaitMsMax;
+    for (;;) {
+      try {
+        return await send();
+      } catch (error) {
+        if (!(error instanceof RateLimitError) || performance.now() + error.pauseMs > endMs)
+          throw error;
+        this.#endpoint.onRateLimit?.(error);
+        const stop = AbortSignal.any([this.#closed.signal, ...(signal ? [signal] : [])]);
+        await delay(error.pauseMs, undefined, { signal: stop }).catch((aborted: unknown) => {
+          throw signal?.aborted ? aborted : error;
+        });
+      }
+    }
+  }
+
+  /** Repeats an idempotent request during a failover, and once after a connection reset. */
+  #retrying<Result>(call: Call, sendOnce: () => Promise<Result>): Promise<Result> {
+    const { method = 'GET', isIdempotent = method === 'GET' || method === 'HEAD' } = call;
+    const send = call.stream ? sendOnce : () => this.withinRateLimit(sendOnce, call.signal);
+    return isIdempotent ? retryDuringFailover(send, isConnectionReset) : send();
   }
 
   /** Returns the body of a successful response as text. */
   text(call: Call): Promise<string> {
-    return retrying(call, async () => {
+    return this.#retrying(call, async () => {
       const { status, headers, text } = await this.#send(call, (via, it) => via.exchange(it));
       if (isSuccess(status)) return text;
       throw this.responseError(status, text, headers);
@@ -195,7 +232,7 @@ export class Transport {
    * Returns a successful response as a stream. The caller must read it to the end or destroy it.
    */
   open(call: Call): Promise<IncomingMessage> {
-    return retrying(call, () => this.#openOnce(call));
+    return this.#retrying(call, () => this.#openOnce(call));
   }
 
   async #openOnce(call: Call): Promise<IncomingMessage> {
@@ -209,9 +246,17 @@ export class Transport {
   }
 
   /** Returns the HTTP status, including error statuses. Used for HEAD requests. */
-  async status(call: Call): Promise<number> {
-    const response = await this.#send(call, (via, it) => via.request(it));
-    return response.resume().statusCode ?? 0;
+  status(call: Call): Promise<number> {
+    return this.withinRateLimit(async () => {
+      const response = await this.#send(call, (via, it) => via.request(it));
+      const { statusCode = 0, headers } = response.resume();
+      if (headers[rateLimitedHeader] !== 'true') return statusCode;
+      // The response to a HEAD request has no error envelope.
+      throw rateLimitError(
+        new MusterError('RESOURCE_EXHAUSTED', 'request rate limit exceeded'),
+        headers,
+      );
+    }, call.signal);
   }
 
   /**
@@ -226,7 +271,10 @@ export class Transport {
       accept: 'text/event-stream',
       ...(lastEventId !== '' && { 'last-event-id': lastEventId }),
     };
-    const response = await this.#openOnce({ ...call, headers });
+    const response = await this.withinRateLimit(
+      () => this.#openOnce({ ...call, headers }),
+      call.signal,
+    );
     try {
       yield* readSse(response);
     } catch (error) {
@@ -258,6 +306,7 @@ export class Transport {
   /** Builds the error for an unsuccessful response. */
   responseError(status: number, body: string, headers: IncomingHttpHeaders = {}): MusterError {
     const error = errorFromResponse(status, body, this.#address);
+    if (headers[rateLimitedHeader] === 'true') return rateLimitError(error, headers);
     return headers[shouldRetryHeader] === 'true' ? new FailoverError(error) : error;
   }
 
@@ -333,12 +382,6 @@ export class Transport {
   }
 }
 
-/** Repeats an idempotent request during a failover, and once after a connection reset. */
-function retrying<Result>(call: Call, send: () => Promise<Result>): Promise<Result> {
-  const { method = 'GET', isIdempotent = method === 'GET' || method === 'HEAD' } = call;
-  return isIdempotent ? retryDuringFailover(send, isConnectionReset) : send();
-}
-
 /** Adds to a transient error that an earlier request may have taken effect. */
 function unknownSubmission(error: unknown): unknown {
   if (!(error instanceof MusterError) || (error.code !== 'UNAVAILABLE' && error.code !== 'TIMEOUT'))
@@ -349,6 +392,10 @@ function unknownSubmission(error: unknown): unknown {
     suggestion:
       isResponseLost(error) || !error.suggestion ? check : `${error.suggestion}; ${check}`,
   });
+}
+
+function rateLimitError(error: MusterError, headers: IncomingHttpHeaders): RateLimitError {
+  return new RateLimitError(error, rateLimitPauseMs(headers['retry-after'], Math.random()));
 }
 
 function isSuccess(status: number): boolean {
@@ -373,6 +420,8 @@ export interface Endpoint extends Omit<HttpTarget, 'tls'> {
   readonly alternatives?: readonly string[];
   /** Called with the origins of the cluster's controllers, if it has several. */
   readonly onControllers?: ((origins: readonly string[]) => void) | undefined;
+  /** Called before each wait for a request rate limit. */
+  readonly onRateLimit?: ((error: MusterError) => void) | undefined;
   /** Response timeout. Defaults to one minute. */
   readonly responseTimeoutMs?: number;
   readonly tls?: {

@@ -40,6 +40,12 @@ export class TokenBucket {
     return Math.max(0, -this.#tokens / this.#perMs);
   }
 
+  /** Returns the milliseconds until the bucket holds `count` tokens. A negative count allows debt. */
+  msUntil(now: number, count: number): number {
+    this.#fill(now);
+    return Math.max(0, (count - this.#tokens) / this.#perMs);
+  }
+
   /** Returns whether the bucket has refilled, which makes it equivalent to a new one. */
   isFull(now: number): boolean {
     this.#fill(now);

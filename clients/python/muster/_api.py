@@ -6,6 +6,7 @@ import hashlib
 import http.client
 import json
 import os
+import random
 import re
 import select
 import socket
@@ -24,6 +25,8 @@ _DEFAULT_PORT = 7443
 #: How long an idempotent request is repeated while the cluster's leader changes.
 _FAILOVER_SECONDS = 15.0
 _FAILOVER_PAUSE_SECONDS = 0.25
+#: How long a request is repeated while a request rate limit rejects it.
+_RATE_LIMIT_SECONDS = 600.0
 #: After one of these errors, the server may or may not have processed the request.
 _CONNECTION_LOST = (
     ConnectionResetError,
@@ -117,6 +120,7 @@ class Api:
         exchange = partial(self._exchange, timeout or self._timeout, method, target, content, sent)
         is_idempotent = method == "GET" or "idempotency-key" in sent
         deadline = None
+        rate_limit_deadline = time.monotonic() + _RATE_LIMIT_SECONDS
         while True:
             try:
                 try:
@@ -129,6 +133,13 @@ class Api:
                 raise self._unreachable(error) from error
             if 200 <= response.status < 300:
                 return payload
+            if response.getheader("muster-rate-limited") == "true":
+                # The request has had no effect, so it can be repeated whatever its method.
+                seconds = response.getheader("retry-after", "")
+                pause = max(1, int(seconds) if seconds.isdecimal() else 1) + random.SystemRandom().random() / 2
+                if time.monotonic() + pause < rate_limit_deadline:
+                    time.sleep(pause)
+                    continue
             deadline = deadline or time.monotonic() + _FAILOVER_SECONDS
             is_failover = response.getheader("muster-should-retry") == "true"
             if not (is_idempotent and is_failover) or time.monotonic() > deadline:

@@ -8,7 +8,8 @@ import { Empty, LoadingOrError } from '../../components/feedback.tsx';
 import { SelectField, TextField } from '../../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { CopyText } from '../../components/share.tsx';
-import { sanitise, until } from '../../model/format.ts';
+import { count, sanitise, until } from '../../model/format.ts';
+import { RateLimitField } from './rate-limit-field.tsx';
 import { roleOptions } from './role-options.ts';
 
 const columns: readonly PlainColumn<KeyView>[] = [
@@ -19,6 +20,10 @@ const columns: readonly PlainColumn<KeyView>[] = [
     title: 'Account',
     cell: ({ user, is_personal: isPersonal }) =>
       user === null ? '–' : `${sanitise(user)}${isPersonal ? ' (personal key)' : ''}`,
+  },
+  {
+    title: 'Requests/min',
+    cell: (key) => (key.requests_per_minute === null ? '–' : count(key.requests_per_minute)),
   },
   { title: 'Created', cell: (key) => new Date(key.created_at).toLocaleDateString() },
   {
@@ -48,20 +53,55 @@ export function Keys() {
         columns={columns}
         rows={data.value}
         keyOf={({ id }) => id}
-        actions={({ id, name }) => (
-          <ConfirmButton
-            label="Revoke…"
-            class="dangerous"
-            title={`Revoke ${sanitise(name)}?`}
-            action="Revoke"
-            onClosed={refresh}
-            onConfirm={() => request('DELETE /keys/:id', { id })}
-          >
-            <p>Requests with this key will be rejected immediately. This cannot be undone.</p>
-          </ConfirmButton>
+        actions={({ id, name, requests_per_minute: perMinute }) => (
+          <>
+            <DialogButton label="Rate limit…" onClosed={refresh}>
+              {(onClose) => <SetRateLimit {...{ id, name, perMinute, onClose }} />}
+            </DialogButton>
+            <ConfirmButton
+              label="Revoke…"
+              class="dangerous"
+              title={`Revoke ${sanitise(name)}?`}
+              action="Revoke"
+              onClosed={refresh}
+              onConfirm={() => request('DELETE /keys/:id', { id })}
+            >
+              <p>Requests with this key will be rejected immediately. This cannot be undone.</p>
+            </ConfirmButton>
+          </>
         )}
       />
     </section>
+  );
+}
+
+const perMinuteOf = (text: string) => (text === '' ? null : Number(text));
+
+/** The dialog that edits the request rate limit of a key. */
+function SetRateLimit({
+  id,
+  name,
+  perMinute,
+  onClose,
+}: {
+  readonly id: string;
+  readonly name: string;
+  readonly perMinute: number | null;
+  readonly onClose: () => void;
+}) {
+  const rateLimit = useSignal(perMinute?.toString() ?? '');
+  return (
+    <Confirm
+      title={`Rate limit for ${sanitise(name)}`}
+      action="Save"
+      cancel="Cancel"
+      onClose={onClose}
+      onConfirm={() =>
+        request('POST /keys/:id/limits', { id, requests_per_minute: perMinuteOf(rateLimit.value) })
+      }
+    >
+      <RateLimitField value={rateLimit} />
+    </Confirm>
   );
 }
 
@@ -91,6 +131,7 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
   const role = useSignal<ApiRole>('viewer');
   const lifetime = useSignal<(typeof lifetimes)[number][0]>('90');
   const selectedScopes = useSignal<readonly Scope[]>([]);
+  const rateLimit = useSignal('');
   const created = useSignal<CreatedKeyView | null>(null);
   if (created.value !== null) {
     return (
@@ -111,6 +152,7 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
           name: name.value,
           role: role.value,
           ...(user.value !== '' && { user: user.value }),
+          requests_per_minute: perMinuteOf(rateLimit.value),
           ...(selectedScopes.value.length > 0 && { scopes: selectedScopes.value }),
           ...(lifetime.value !== '' && { expires_in_ms: Number(lifetime.value) * dayMs }),
         };
@@ -144,6 +186,7 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
         ))}
       </fieldset>
       <SelectField label="Expires" value={lifetime} options={lifetimes} />
+      <RateLimitField value={rateLimit} />
     </Confirm>
   );
 }

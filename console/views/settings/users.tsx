@@ -13,6 +13,7 @@ import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
 import { State } from '../../components/state.tsx';
 import { sizeUnits, withUnit } from '../../model/amounts.ts';
 import { ago, count, sanitise } from '../../model/format.ts';
+import { RateLimitField } from './rate-limit-field.tsx';
 import { roleOptions } from './role-options.ts';
 
 /** Lists and manages user accounts. */
@@ -86,10 +87,13 @@ function columnsFor(
       cell: (user) => (
         <DialogButton
           label={
-            <span title="Edit fair-share weight and quotas">
+            <span title="Edit fair-share weight, quotas and rate limit">
               × {user.weight}
               {user.max_running === null ? '' : `, max ${count(user.max_running)} running`}
               {(user.max_cpus ?? user.max_memory_bytes ?? user.max_gpus) === null ? '' : ', quotas'}
+              {user.requests_per_minute === null
+                ? ''
+                : `, ${count(user.requests_per_minute)} requests/min`}
             </span>
           }
           class="small"
@@ -213,6 +217,7 @@ function SetLimits({
   const running = useSignal(maxRunning === null ? '' : String(maxRunning));
   const cpus = useSignal(quotas.max_cpus?.toString() ?? '');
   const memory = useSignal(withUnit(quotas.max_memory_bytes, sizeUnits));
+  const rateLimit = useSignal(quotas.requests_per_minute?.toString() ?? '');
   const gpus = useSignal(quotas.max_gpus?.toString() ?? '');
   return (
     <Confirm
@@ -229,6 +234,7 @@ function SetLimits({
           max_cpus: limitOf(cpus),
           max_memory_bytes: limitOf(memory, parseSize),
           max_gpus: limitOf(gpus),
+          requests_per_minute: limitOf(rateLimit),
         };
         await request('POST /users/:name/limits', { name, ...input });
       }}
@@ -264,6 +270,7 @@ function SetLimits({
         placeholder="32g"
       />
       <TextField label="Max. GPUs" name="max_gpus" value={gpus} required={false} pattern="[0-9]*" />
+      <RateLimitField value={rateLimit} />
     </Confirm>
   );
 }

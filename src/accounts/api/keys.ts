@@ -8,6 +8,14 @@ import { apiRoles, scopes } from '../model/roles.ts';
 
 export const Role = Type.Enum([...apiRoles]);
 
+export const RequestsPerMinute = nullable(
+  Type.Integer({
+    minimum: 1,
+    maximum: accountLimits.requestsPerMinuteMax,
+    description: 'request rate limit; null means no limit',
+  }),
+);
+
 const key = {
   id: Type.String(),
   name: Type.String(),
@@ -23,6 +31,7 @@ const key = {
     }),
   ),
   is_personal: Type.Boolean({ description: 'whether the key acts as that account' }),
+  requests_per_minute: RequestsPerMinute,
   created_at: Time,
   expires_at: nullable(Time),
 };
@@ -67,6 +76,7 @@ export const keys = defineEndpoints('keys', {
           uniqueItems: true,
           description: 'API scopes that the key can access; default: all',
         }),
+        requests_per_minute: RequestsPerMinute,
         expires_in_ms: Type.Integer({
           minimum: 1000,
           maximum: taskLimits.keyLifetimeMsMax,
@@ -76,10 +86,23 @@ export const keys = defineEndpoints('keys', {
     },
     output: refTo(CreatedKey),
     creates: true,
-    audit: ({ name, role, user, scopes: parts = ['all'] }) => ({
+    audit: ({ name, role, user, scopes: parts = ['all'], requests_per_minute: perMinute }) => ({
       action: 'key.create',
       subject: name,
-      details: `role ${role}, for ${parts.join(', ')}${user === undefined ? '' : `, as user ${user}`}`,
+      details: `role ${role}, for ${parts.join(', ')}${user === undefined ? '' : `, as user ${user}`}${perMinute ? `, requests_per_minute ${perMinute}` : ''}`,
+    }),
+  }),
+  setLimits: endpoint({
+    route: 'POST /keys/:id/limits',
+    summary: 'Set the request rate limit of an API key, by id or name',
+    description: 'The limit of the key’s account also applies.',
+    role: 'admin',
+    input: { id: Id, requests_per_minute: RequestsPerMinute },
+    output: refTo(Key),
+    audit: ({ id, requests_per_minute: perMinute }) => ({
+      action: 'key.limits',
+      subject: id,
+      details: `requests_per_minute ${perMinute ?? 'all'}`,
     }),
   }),
   remove: endpoint({

@@ -6,7 +6,7 @@ import { platformLimits } from '../../platform/limits.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { accountLimits } from '../limits.ts';
 import { accountWeights, userNamePattern } from '../model/roles.ts';
-import { Role } from './keys.ts';
+import { RequestsPerMinute, Role } from './keys.ts';
 
 const quota = 'quota for all running work of the account together; null means no limit';
 const quotas = {
@@ -15,6 +15,7 @@ const quotas = {
     Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1, description: quota }),
   ),
   max_gpus: nullable(Type.Integer({ minimum: 0, maximum: 1e6, description: quota })),
+  requests_per_minute: RequestsPerMinute,
 };
 
 export const User = namedObject('User', {
@@ -116,7 +117,7 @@ export const users = defineEndpoints('users', {
   }),
   setLimits: endpoint({
     route: 'POST /users/:name/limits',
-    summary: 'Set the fair-share weight and quotas of an account',
+    summary: 'Set the fair-share weight, quotas and request rate limit of an account',
     description: 'Running tasks are not affected. Omitted fields keep their values.',
     role: 'admin',
     input: {

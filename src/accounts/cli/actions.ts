@@ -14,10 +14,12 @@ import type { ApiRole, Scope } from '../model/roles.ts';
 type Arguments = readonly string[];
 const auditLimit = 50;
 
+const limit = (value: number | 'all') => (value === 'all' ? null : value);
+
 export async function createKey(
   cli: Cli,
   _: Arguments,
-  options: {
+  options: LimitFlags & {
     name: string;
     role: ApiRole;
     user?: string;
@@ -25,17 +27,32 @@ export async function createKey(
     expires?: number;
   },
 ): Promise<void> {
-  const { name, role, scope, expires } = options;
+  const { name, role, scope, expires, rateLimit } = options;
   const key = await cli.request('POST /keys', {
     name,
     role,
     user: options.user,
     ...(scope && { scopes: scope }),
+    ...(rateLimit !== undefined && { requests_per_minute: limit(rateLimit) }),
     ...(expires === undefined ? {} : { expires_in_ms: expires }),
   });
   const view = viewOf<CreatedKeyView>('key', { key: {}, ...keyFields });
   await cli.showOne(view, key);
   if (cli.format === 'table') await cli.note('save this key now: it will not be shown again');
+}
+
+export async function limitKey(
+  cli: Cli,
+  [id = '']: Arguments,
+  { rateLimit }: LimitFlags,
+): Promise<void> {
+  if (rateLimit === undefined) {
+    throw new MusterError('INVALID_ARGUMENT', 'no limit specified', {
+      suggestion: `specify one: muster keys limit ${id} --rate-limit 600`,
+    });
+  }
+  const input = { id, requests_per_minute: limit(rateLimit) };
+  await cli.showOne(keyView, await cli.request('POST /keys/:id/limits', input));
 }
 
 export async function createSigninLink(
@@ -55,6 +72,14 @@ export async function showAudit(
   await cli.showList(auditView, lines.items, 'the audit log is empty');
 }
 
+const rateLimitField = {
+  title: 'requests/min',
+  as: String,
+  none: 'all',
+  align: 'right',
+  isDroppable: true,
+} as const;
+
 const keyFields: Fields<KeyView> = {
   id: {},
   name: { mayShrink: true },
@@ -65,6 +90,7 @@ const keyFields: Fields<KeyView> = {
     as: (all) => all.join(' '),
     none: 'all',
   },
+  requests_per_minute: rateLimitField,
   created_at: {},
   expires_at: { title: 'expires', as: fromNow, none: 'never' },
   user: [],
@@ -132,21 +158,28 @@ export const setDisabled =
   };
 
 type LimitFlags = Partial<
-  Record<'maxRunning' | 'maxCpus' | 'maxMemory' | 'maxGpus', number | 'all'>
+  Record<'maxRunning' | 'maxCpus' | 'maxMemory' | 'maxGpus' | 'rateLimit', number | 'all'>
 >;
 
 export async function limitUser(
   cli: Cli,
   [name = '']: Arguments,
-  { weight, maxRunning, maxCpus, maxMemory, maxGpus }: LimitFlags & { readonly weight?: number },
+  {
+    weight,
+    maxRunning,
+    maxCpus,
+    maxMemory,
+    maxGpus,
+    rateLimit,
+  }: LimitFlags & { readonly weight?: number },
 ): Promise<void> {
-  const limit = (value: number | 'all') => (value === 'all' ? null : value);
   const limits = {
     ...(weight !== undefined && { weight }),
     ...(maxRunning !== undefined && { max_running: limit(maxRunning) }),
     ...(maxCpus !== undefined && { max_cpus: limit(maxCpus) }),
     ...(maxMemory !== undefined && { max_memory_bytes: limit(maxMemory) }),
     ...(maxGpus !== undefined && { max_gpus: limit(maxGpus) }),
+    ...(rateLimit !== undefined && { requests_per_minute: limit(rateLimit) }),
   };
   if (Object.keys(limits).length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'no limit specified', {
@@ -171,6 +204,7 @@ const userView = viewOf<UserView>('name', {
     isDroppable: true,
   },
   max_gpus: { title: 'max GPUs', as: String, none: 'all', align: 'right', isDroppable: true },
+  requests_per_minute: rateLimitField,
   sessions: { align: 'right' },
   created_at: {},
   issuer: { title: 'single sign-on' },

@@ -10,7 +10,13 @@ import {
 } from '../../cli/command.ts';
 import { parseSize } from '../../lib/size.ts';
 import { taskLimits } from '../../tasks/limits.ts';
+import { accountLimits } from '../limits.ts';
 import { accountWeights, apiRoles, scopes } from '../model/roles.ts';
+
+const rateLimit = {
+  word: 'all',
+  parse: (text: string) => parseNumber(text, { min: 1, max: accountLimits.requestsPerMinuteMax }),
+} as const;
 
 /** Defines `keys`, `signin-link`, `audit`, `users` and `sessions`. */
 export function define(program: MusterCommand, run: Run): void {
@@ -35,7 +41,19 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--user <name>', 'create a personal key, whose work belongs to this user')
     .choices('--scope <scope>', 'restrict the key to this API scope (default: all)', [...scopes])
     .duration('--expires <duration>', 'time until the key expires (default: never)')
+    .valueOrWord('--rate-limit <n>', 'maximum requests per minute (default: all)', rateLimit)
     .remoteAction(run(async () => (await actions()).createKey));
+
+  leaf(keys, 'limit <key>', "set an API key's request rate limit", [
+    ['muster keys limit ci --rate-limit 600', 'at most 600 requests per minute'],
+    ['muster keys limit ci --rate-limit all', 'remove the limit'],
+  ])
+    .valueOrWord(
+      '--rate-limit <n>',
+      'maximum requests per minute, or "all" for no limit',
+      rateLimit,
+    )
+    .remoteAction(run(async () => (await actions()).limitKey));
 
   leaf(keys, 'list', 'list API keys', [
     ['muster keys list', 'secret values are not shown'],
@@ -94,7 +112,7 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     ['muster users enable bob', 'the existing password and API keys work again'],
   ]).remoteAction(run(async () => (await actions()).setDisabled(false)));
 
-  leaf(users, 'limit <name>', "set a user's fair-share weight and quotas", [
+  leaf(users, 'limit <name>', "set a user's fair-share weight, quotas and request rate limit", [
     ['muster users limit ann --weight 2', 'twice the default share when the cluster is busy'],
     ['muster users limit bob --max-running 20', 'run at most 20 tasks concurrently'],
     [
@@ -122,6 +140,11 @@ function defineAccounts(program: MusterCommand, run: Run): void {
       word: 'all',
       parse: (text) => parseNumber(text, { min: 0, max: 1e6 }),
     })
+    .valueOrWord(
+      '--rate-limit <n>',
+      'maximum requests per minute for all keys and sessions together, or "all"',
+      rateLimit,
+    )
     .action(run(async () => (await actions()).limitUser));
 
   leaf(users, 'remove <name>', 'remove a user with their sessions and API keys', [

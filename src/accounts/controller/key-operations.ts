@@ -25,11 +25,14 @@ export function keyOperations({
         expiresInMs,
         user: user ?? userOf(caller),
         isPersonal: user !== undefined,
+        requestsPerMinute: request.requests_per_minute ?? null,
         maker: creatorOfCaller(caller),
       };
       const { record, key } = await keys.create(newKey, commit);
       return { ...keyView(record), key };
     },
+    setLimits: async ({ id, requests_per_minute: perMinute }, { commit }) =>
+      keyView(await keys.setRateLimit(id, perMinute, commit)),
     /**
      * Revokes a key and all credentials that were created with it. Rejects with CONFLICT if the
      * caller's own credential is among those created with the key.
@@ -64,6 +67,7 @@ function keyView(record: ApiKeyRecord): KeyView {
     scopes: record.scopes ?? null,
     user: record.user ?? null,
     is_personal: record.isPersonal ?? false,
+    requests_per_minute: record.requestsPerMinute ?? null,
     created_at: isoTime(record.createdAt),
     expires_at: isoTimeOrNull(record.expiresAt),
   };

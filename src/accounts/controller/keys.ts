@@ -47,6 +47,8 @@ export interface NewKey {
   readonly scopes?: readonly Scope[];
   /** Null if the key never expires. */
   readonly expiresInMs: number | null;
+  /** Request rate limit. Null or absent: no limit. */
+  readonly requestsPerMinute?: number | null;
   /** The account that creates the key. Null or absent if there is none. */
   readonly user?: string | null;
   /** Whether the key acts as `user`, who need not be its creator. */
@@ -129,6 +131,7 @@ export class Keys {
       ...(typeof request.user === 'string' && { user: request.user }),
       ...(request.isPersonal && { isPersonal: true }),
       ...(request.maker && { maker: request.maker }),
+      ...(request.requestsPerMinute && { requestsPerMinute: request.requestsPerMinute }),
       hash: hash('sha256', secret, 'hex'),
       createdAt,
       expiresAt: request.expiresInMs === null ? null : createdAt + request.expiresInMs,
@@ -152,6 +155,17 @@ export class Keys {
     if (record !== undefined) return record;
     const names = this.list().map(({ name }) => name);
     throw noSuch('key', idOrName, names);
+  }
+
+  /** Sets or, with null, removes the request rate limit of a key. Rejects with NOT_FOUND. */
+  async setRateLimit(
+    idOrName: string,
+    requestsPerMinute: number | null,
+    audit: AuditedCommit,
+  ): Promise<ApiKeyRecord> {
+    const record = { ...this.get(idOrName), requestsPerMinute };
+    await audit.commit(this.#deps.store, [], [this.#records.put(record.id, record)]);
+    return record;
   }
 
   /** Revokes a key, by id or name, with immediate effect. Rejects with NOT_FOUND. */

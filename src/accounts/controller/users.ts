@@ -125,7 +125,14 @@ export class Users {
     fields: Partial<
       Pick<
         UserRecord,
-        'role' | 'disabled' | 'weight' | 'maxRunning' | 'maxCpus' | 'maxMemoryBytes' | 'maxGpus'
+        | 'role'
+        | 'disabled'
+        | 'weight'
+        | 'maxRunning'
+        | 'maxCpus'
+        | 'maxMemoryBytes'
+        | 'maxGpus'
+        | 'requestsPerMinute'
       >
     >,
     audit: AuditedCommit,

@@ -33,6 +33,8 @@ export interface ApiKeyRecord {
   readonly maker?: Creator;
   /** A personal key acts as its `user`, who owns the work that it creates. */
   readonly isPersonal?: boolean;
+  /** Request rate limit. Absent or null: no limit. */
+  readonly requestsPerMinute?: number | null;
   /** SHA-256 of the secret, lower-case hex. */
   readonly hash: string;
   readonly createdAt: number;

@@ -155,6 +155,8 @@ export interface UserRecord {
   readonly maxCpus?: number | null;
   readonly maxMemoryBytes?: number | null;
   readonly maxGpus?: number | null;
+  /** Request rate limit for all keys and sessions of the account together. Absent or null: no limit. */
+  readonly requestsPerMinute?: number | null;
 }
 
 /** The allowed range of fair-share weights. */

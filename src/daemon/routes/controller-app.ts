@@ -152,6 +152,7 @@ export function serveController(options: ControllerServerOptions): ServedApp {
       identities: accounts.identities,
       refused: (source, what) => void accounts.signin.recordInvalidCredential(source, what),
     }),
+    rateLimits: accounts.requestRates,
     bodies,
     failedSignins,
     stopping: stopping.signal,

@@ -28,6 +28,7 @@ import {
   relayResponse,
 } from '../../platform/http/forwarder.ts';
 import { deviceStreamPath } from '../../platform/http/live-stream.ts';
+import { rateLimitedHeader } from '../../platform/http/model/rate-limit.ts';
 import {
   type ClusterAuthorities,
   caCertificateRoutes,
@@ -160,6 +161,10 @@ async function forwardUpgrade(
   if (response.kind === 'accepted') return joinSockets(upgradeOf(request, reply), response);
   const { statusCode = 502, headers } = response.response;
   reply.hijack();
+  for (const name of ['retry-after', rateLimitedHeader]) {
+    const value = headers[name];
+    if (value !== undefined) reply.raw.setHeader(name, value);
+  }
   reply.raw.writeHead(statusCode, { 'content-type': headers['content-type'] ?? 'text/plain' });
   await pipeline(response.response, reply.raw).catch(() => reply.raw.destroy());
 }

@@ -8,6 +8,7 @@ import Fastify, {
   type FastifyServerOptions,
 } from 'fastify';
 import { hasRole } from '../../accounts/model/roles.ts';
+import type { RateLimits } from '../../accounts/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { replacementForLegacyPath } from '../../lib/legacy-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -25,6 +26,7 @@ import { errorHandler } from './error-handler.ts';
 import { requireForwarderToken } from './forwarder.ts';
 import { controllersHeader } from './model/failover.ts';
 import { errorPage } from './page.ts';
+import { requireWithinRateLimit } from './rate-limit.ts';
 import { acceptJson, limitBodies } from './read-body.ts';
 import { contextOf, logRequest, requestIds } from './request-ids.ts';
 import { compileValidator } from './validation.ts';
@@ -35,6 +37,8 @@ const maxParamLength = 3 * taskLimits.pathLengthMax;
 export interface AppDeps {
   readonly authenticator: Authenticator;
   readonly bodies: BodyDeadline;
+  /** Absent on a node that forwards requests, because the controller enforces the limits. */
+  readonly rateLimits?: RateLimits;
   readonly clock: Clock;
   readonly log: Log;
   /** Whether successful reads are logged too, at debug level. Default: false. */
@@ -84,7 +88,7 @@ export function createApp(deps: AppDeps): App {
     reply.raw.setHeader(requestIdHeader, request.id);
     requireForwarderToken(request.raw);
     requireHost(request.raw);
-    authenticate(authenticator, request);
+    authenticate(deps, request, reply);
     const controllers = request.caller.principal === null ? [] : controllerAddresses();
     // Set it on the raw response, so that streamed responses have it too.
     if (controllers.length > 1) reply.raw.setHeader(controllersHeader, controllers.join(','));
@@ -129,7 +133,11 @@ function requireHost(raw: IncomingMessage): void {
 }
 
 /** Sets `request.caller`, and throws unless the caller may use the route. */
-function authenticate(authenticator: Authenticator, request: FastifyRequest): void {
+function authenticate(
+  { authenticator, rateLimits }: AppDeps,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): void {
   const { raw, server } = request;
   const { config, schema } = request.routeOptions;
   if (request.is404 || config.open) {
@@ -143,6 +151,7 @@ function authenticate(authenticator: Authenticator, request: FastifyRequest): vo
     isStillAuthorised: () => server.isStillAuthorised({ raw, caller }),
   };
   requireSignedIn(request.caller);
+  if (rateLimits) requireWithinRateLimit(rateLimits, request, reply);
   if (!config.checksScopes) requireScope(request.caller, schema?.tags?.[0]);
   if (!config.checksRole) requireAccess(request.caller, schema?.needs ?? 'admin');
 }

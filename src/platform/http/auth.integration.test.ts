@@ -160,6 +160,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/keys', 'admin'],
   ['POST', '/api/v1/keys', 'admin', { name: 'x', role: 'viewer' }],
   ['DELETE', '/api/v1/keys/none', 'admin'],
+  ['POST', '/api/v1/keys/none/limits', 'admin', { requests_per_minute: 60 }],
   ['GET', '/api/v1/users', 'admin'],
   ['POST', '/api/v1/users', 'admin', { name: 'x', role: 'viewer', password: 'x' }],
   ['POST', '/api/v1/users/none/role', 'admin', { role: 'viewer' }],
