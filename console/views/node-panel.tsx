@@ -8,6 +8,7 @@ import type {
   NodeView,
   TaskView,
 } from '../../src/client/client.ts';
+import { formatSize } from '../../src/lib/size.ts';
 import { request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useEndpoint, useLive } from '../api/live.ts';
@@ -126,6 +127,12 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
     ['Roles', node.roles.join(', ')],
     ['Drivers', node.drivers.join(', ')],
     ['MicroVMs', node.microvm ?? 'not available'],
+    [
+      'Transfer cap',
+      node.transfer_bytes_per_second === null
+        ? 'none'
+        : `${formatSize(node.transfer_bytes_per_second)}/s`,
+    ],
     ['Tags', node.tags.join(' ')],
     ['Tools', machine?.tools.join(' ')],
     ['Address', node.address],

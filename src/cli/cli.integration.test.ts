@@ -42,6 +42,7 @@ const nas = {
   tags: [],
   drivers: ['exec'],
   isolation_levels: [0, 1],
+  transfer_bytes_per_second: null,
   last_seen_at: '2026-01-01T00:00:00.000Z',
   joined_at: '2026-01-01T00:00:00.000Z',
   labels: {},

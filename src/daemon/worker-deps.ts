@@ -14,7 +14,9 @@ import { serviceKeysIn } from '../gateway/service-keys.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
+import { TransferCap } from '../lib/transfer-cap.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
+import { transferRateOf } from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
@@ -34,8 +36,11 @@ export async function createWorkerDeps(
   const files = new KernelFiles();
   const cache = new FileBlobs(join(home, 'cache'), clock);
   const { terminalNames, ...workloads } = await host.workloads(log);
+  const transferRate = transferRateOf(context.config);
+  const transferCap = transferRate === undefined ? undefined : new TransferCap(transferRate, clock);
   return {
     ...workloads,
+    transferCap,
     probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
     gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),
@@ -59,6 +64,8 @@ export async function createWorkerDeps(
         credentials,
         target,
         cache,
+        cap: transferCap,
+        nodeId: identity.nodeId,
         hasSeveralControllers: () => context.membership().controllers.length > 1,
       }),
     async queryTimeServer(server, signal) {

@@ -80,6 +80,11 @@ export interface ImageSource {
    */
   fetchFromPeerNode?(): Promise<SentImage | string>;
   /**
+   * Set if the node has a transfer cap. Resolves when the cap allows this many bytes from a registry. It
+   * remains usable after the pull, because attempts share downloads.
+   */
+  readonly pace?: (bytes: number) => Promise<void>;
+  /**
    * The account that owns the task. The image that another node supplies for a tag is trusted only
    * for this account.
    */

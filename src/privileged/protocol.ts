@@ -201,6 +201,7 @@ export const privilegedOperations = {
       isolationLevel: Count,
       hasPeers: Flag,
       ...optional({
+        isCapped: Flag,
         archiveSha256: matching('^[0-9a-f]{64}$'),
         account: Text,
         build: BuildOptions,
@@ -313,6 +314,7 @@ export const daemonOperations = {
   // `ImageSource`
   'image.progress': operation(trusted<{ pull: number; progress: string }>()).returns<void>(),
   'image.archive': operation(trusted<{ pull: number }>()).returns<WithBody>(),
+  'image.pace': operation(trusted<{ bytes: number }>()).returns<void>(),
   'image.fromPeer': operation(trusted<{ pull: number }>()).returns<SentImage | string>(),
 };
 

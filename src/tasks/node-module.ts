@@ -47,6 +47,7 @@ export function tasksModule(
     replicaStore: adapters.replicaStore,
     onServingChanged,
     files: client,
+    transferCap: adapters.transferCap,
     ports: adapters.ownPorts,
     clock,
     log,

@@ -679,6 +679,26 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     );
   await assert.rejects(bring(registry.name.replace(':1', ':2')), { code: 'NOT_FOUND' });
 
+  // With a transfer cap, the driver downloads the image itself, and only once.
+  let pacedBytes = 0;
+  const pace = async (bytes: number) => void (pacedBytes += bytes);
+  const capped = await startRegistry(
+    t,
+    await makeImage(t, { isOci: true, files: { capped: 'yes' } }),
+  );
+  const pullCapped = () =>
+    world.driver.pullImage({ name: capped.name, isolationLevel: 3, pace }, () => undefined);
+  const cappedImage = await pullCapped();
+  assert.ok(pacedBytes > 0);
+  assert.equal(
+    (await world.run(['cat', '/capped'], { ...base, image: cappedImage })).stdout,
+    'yes',
+  );
+  pacedBytes = 0;
+  assert.deepEqual([await pullCapped(), pacedBytes], [cappedImage, 0]);
+  capped.fault = 'busy';
+  assert.equal(await pullCapped(), cappedImage);
+
   // A locally built image can be transferred to another node that uses Podman.
   const id = String(base?.image);
   execFileSync('podman', ['tag', id, 'localhost/own/app:1'], { env });

@@ -17,6 +17,7 @@ const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   text: 'text',
   'gossip-key': 'base64; secret',
   size: 'size, e.g. `8g`',
+  rate: 'bytes per second, e.g. `500k`',
   'size-or-none': 'size, e.g. `8g`, or 0',
   duration: 'duration, e.g. `90s`',
   cpus: 'number, e.g. `1.5`',

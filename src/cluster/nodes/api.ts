@@ -82,6 +82,11 @@ export const Node = namedObject('Node', {
   tags: Texts,
   drivers: Texts,
   isolation_levels: Type.Array(Type.Integer()),
+  transfer_bytes_per_second: nullable(
+    Type.Integer({
+      description: 'the cap on transfers of inputs, outputs and images; null means none',
+    }),
+  ),
   microvm: Type.Optional(
     Type.Enum([...microvmModes], {
       description:

@@ -5,7 +5,12 @@ import { stripVTControlCharacters } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { type Download, downloadArchive, downloadFromPeer } from '../images/download.ts';
+import {
+  type Download,
+  downloadArchive,
+  downloadFromPeer,
+  downloadFromRegistry,
+} from '../images/download.ts';
 import {
   redactHostPaths,
   unusableImageError,
@@ -76,6 +81,7 @@ export class EngineImages {
     const skipsTlsVerify =
       engine.program === 'podman' && reference && isLoopbackRegistry(reference);
     try {
+      if (image.pace) return await this.#pullCapped(image, name, onProgress);
       await engine.follow(
         ['pull', ...(skipsTlsVerify ? ['--tls-verify=false'] : []), name],
         onLine,
@@ -86,11 +92,42 @@ export class EngineImages {
       const last = await idOf(engine, name);
       if (last !== null) return last;
       const output = toMusterError(error).details ?? '';
-      const problem = (reference && parsePullError(reference, output)) ?? error;
+      const problem =
+        (reference && !image.pace ? parsePullError(reference, output) : null) ?? error;
       return await this.#fetchFromPeer(image, onProgress, problem);
     }
     if (reference?.digest) void this.#documentsOf(reference, reference.digest);
     return (await idOf(engine, name)) ?? throwImageNotFound(name);
+  }
+
+  /**
+   * Downloads an image with Muster's registry client, because an engine cannot limit the rate of a pull.
+   * @param name The image's name in the engine.
+   */
+  async #pullCapped(
+    { abort, pace }: ImageSource,
+    name: string,
+    onProgress: (progress: string) => void,
+  ): Promise<string> {
+    const engine = this.#engine;
+    const reference = parseImageName(name) ?? throwImageNotFound(name);
+    const repository = new RegistryClient(reference, this.#clock);
+    const digest = await repository.resolve(abort);
+    let id =
+      (await idOf(engine, musterTag(digest))) ??
+      (await idOf(engine, `${repository.name}@${digest}`));
+    if (id === null) {
+      const download = downloadFromRegistry(repository, digest, pace);
+      const report = (progress: string) => onProgress(`fetching ${name}: ${progress}`);
+      const loaded = await this.#load(name, download, abort, report).catch((error: unknown) => {
+        throw redactHostPaths(error);
+      });
+      await this.#saveDocuments(digest, loaded.documents);
+      await engine.request(['tag', loaded.id, musterTag(digest)]);
+      id = loaded.id;
+    }
+    if (reference.digest === null) await engine.request(['tag', id, name]);
+    return id;
   }
 
   /**

@@ -88,7 +88,11 @@ export function downloadFromPeer({ digest, node, sizeBytes, body }: SentImage): 
   };
 }
 
-export function downloadFromRegistry(repository: RegistryClient, digest: string): Download {
+export function downloadFromRegistry(
+  repository: RegistryClient,
+  digest: string,
+  pace?: ImageSource['pace'],
+): Download {
   return async ({ directory, onProgress, stop }) => {
     const image = await repository.describe(digest, stop, { checksPlatform: true });
     const bounds = boundsOf(directory);
@@ -102,7 +106,7 @@ export function downloadFromRegistry(repository: RegistryClient, digest: string)
       const mismatch = new Error(`the registry response does not match ${layer.digest}`);
       let remaining = layer.size;
       const found = await save(
-        repository.readBlob(layer.digest, stop),
+        paced(repository.readBlob(layer.digest, stop), pace),
         directory,
         file,
         (bytes) => {
@@ -120,6 +124,16 @@ export function downloadFromRegistry(repository: RegistryClient, digest: string)
       return { documents: image.documents, config: image.config, layers };
     };
   };
+}
+
+async function* paced(
+  chunks: AsyncIterable<Buffer>,
+  pace: ImageSource['pace'],
+): AsyncGenerator<Buffer> {
+  for await (const chunk of chunks) {
+    await pace?.(chunk.length);
+    yield chunk;
+  }
 }
 
 /** Writes a new file and returns its digest. `count` may throw to reject a chunk. */

@@ -94,8 +94,12 @@ function ofPeer(image: SentImage): Origin {
   };
 }
 
-function ofRegistry(repository: RegistryClient, digest: string): Origin {
-  const download = downloadFromRegistry(repository, digest);
+function ofRegistry(
+  repository: RegistryClient,
+  digest: string,
+  pace?: ImageSource['pace'],
+): Origin {
+  const download = downloadFromRegistry(repository, digest, pace);
   return { id: idOf(digest), from: repository.name, isShared: true, download };
 }
 
@@ -185,7 +189,13 @@ export class ImageStore {
    * Resolves a name through its registry every time, because tags can move. If that fails, falls
    * back to the last known digest or to another node.
    */
-  async #ofName({ name, abort, fetchFromPeerNode, account = '' }: ImageSource): Promise<Origin> {
+  async #ofName({
+    name,
+    abort,
+    fetchFromPeerNode,
+    pace,
+    account = '',
+  }: ImageSource): Promise<Origin> {
     const reference = parseImageName(name);
     if (!reference) throw new Error('invalid image name');
     const repository = new RegistryClient(reference, this.#clock);
@@ -195,7 +205,7 @@ export class ImageStore {
     try {
       const digest = await repository.resolve(abort);
       await this.#recordDigest(reference, digest);
-      return ofRegistry(repository, digest);
+      return ofRegistry(repository, digest, pace);
     } catch (error) {
       const digest = await this.#recordedDigest(reference);
       if (this.#has(idOf(digest)) && toMusterError(error).code === 'UNAVAILABLE')

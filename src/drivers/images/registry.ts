@@ -171,7 +171,9 @@ export class Repository {
     const cancel = wait();
     try {
       const signal = AbortSignal.any([idle.signal, ...(this.#stop ? [this.#stop] : [])]);
-      const response = await fetch(url, { ...init, redirect: 'manual', signal });
+      // Disable Bun's own idle timeout, which a transfer cap could trigger by pausing the body.
+      const options = { ...init, redirect: 'manual', signal, timeout: false } as const;
+      const response = await fetch(url, options);
       const { status, headers, body } = response;
       return {
         status,

@@ -6,7 +6,7 @@ import { createHash } from 'node:crypto';
 import { open } from 'node:fs/promises';
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import { Agent, request } from 'node:https';
-import type { Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
@@ -17,6 +17,7 @@ import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel } from '../../lib/ports/network.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
+import type { TransferCap } from '../../lib/transfer-cap.ts';
 import type { Blobs } from '../../tasks/ports/blobs.ts';
 import type {
   ControllerClient,
@@ -32,6 +33,10 @@ interface ControllerFilesOptions {
   readonly target: () => ControllerTarget | null;
   /** The cache of input files, shared by all tasks on this node. */
   readonly cache: Blobs & { pathOf(sha256: string): string };
+  /** Limits the rate of inputs, outputs and images. Default: no limit. */
+  readonly cap?: TransferCap | undefined;
+  /** The id of this node. Transfers with a controller on the same node are not capped. */
+  readonly nodeId?: string;
   /** Default: false. */
   readonly hasSeveralControllers?: () => boolean;
   /** How long to wait for a stalled controller. Default: 30 s. */
@@ -84,7 +89,7 @@ export class HttpsControllerFiles implements ControllerClient {
     if ((await cache.stat(sha256)) === undefined) {
       const download = async () => {
         const body = await this.#call('GET', `/api/v1/blobs/${sha256}`);
-        await cache.put(sha256, body, sizeBytes);
+        await cache.put(sha256, this.#capped(body), sizeBytes);
       };
       await this.#acrossFailover(
         download,
@@ -113,7 +118,7 @@ export class HttpsControllerFiles implements ControllerClient {
     };
     const upload = async () => {
       if (await this.#has(sha256)) return;
-      const body = await read();
+      const body = this.#capped(await read());
       try {
         await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, body, headers);
       } finally {
@@ -125,8 +130,10 @@ export class HttpsControllerFiles implements ControllerClient {
     return sha256;
   }
 
-  openStdin(taskId: string, attempt: number): Promise<Readable> {
-    return this.#call('GET', `/internal/tasks/${taskId}/stdin?attempt=${attempt}`);
+  async openStdin(taskId: string, attempt: number): Promise<Readable> {
+    return this.#capped(
+      await this.#call('GET', `/internal/tasks/${taskId}/stdin?attempt=${attempt}`),
+    );
   }
 
   openBackup(name: string): Promise<Readable> {
@@ -138,13 +145,13 @@ export class HttpsControllerFiles implements ControllerClient {
     const header = (name: keyof typeof imageHeaders) =>
       String(body.headers[imageHeaders[name]] ?? '');
     const sizeBytes = Number(header('size')) || 0;
-    return { digest: header('digest'), node: header('node'), sizeBytes, body };
+    return { digest: header('digest'), node: header('node'), sizeBytes, body: this.#capped(body) };
   }
 
   async sendOutput(streamId: string, body: Readable, offsetBytes: number): Promise<void> {
     const headers = { 'content-type': 'application/octet-stream' };
     const path = `/internal/streams/${streamId}?offset_bytes=${offsetBytes}`;
-    await this.#drain('POST', path, body, headers);
+    await this.#drain('POST', path, this.#capped(body), headers);
   }
 
   /**
@@ -195,6 +202,34 @@ export class HttpsControllerFiles implements ControllerClient {
       await this.#changed.next();
       cancel();
     }
+  }
+
+  /** Returns the stream at the capped rate. Destroying the result destroys the source. */
+  #capped(source: Readable): Readable {
+    const { cap, nodeId, target } = this.#options;
+    if (cap === undefined || target()?.nodeId === nodeId) return source;
+    async function* read(limit: TransferCap) {
+      // A byte stream yields buffers or strings.
+      for await (const chunk of source as AsyncIterable<Buffer | string>)
+        yield* limit.slices(typeof chunk === 'string' ? Buffer.from(chunk) : chunk);
+    }
+    const chunks = read(cap);
+    // The consumer receives an early error of the source when it starts to read.
+    source.on('error', () => {});
+    // `Readable.from` is unsuitable: it cannot be destroyed while it waits for an idle source.
+    return new Readable({
+      highWaterMark: 0,
+      read() {
+        chunks.next().then(
+          (next) => this.push(next.done ? null : next.value),
+          (error: unknown) => this.destroy(toMusterError(error)),
+        );
+      },
+      destroy(error, done) {
+        source.destroy();
+        done(error);
+      },
+    });
   }
 
   async #has(sha256: string): Promise<boolean> {

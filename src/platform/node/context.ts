@@ -33,6 +33,7 @@ import type {
 } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
+import type { TransferCap } from '../../lib/transfer-cap.ts';
 import type { MemoryProcesses, RegionFiles } from '../../memory/ports.ts';
 import type { WatcherAdapters } from '../../observability/alerts/ports.ts';
 import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
@@ -114,6 +115,8 @@ export interface NodeWorkerDeps {
    */
   regionFiles(): Promise<RegionFiles>;
   readonly dial: DialLine;
+  /** Absent unless `worker.transfer_rate_max` is set. */
+  readonly transferCap?: TransferCap | undefined;
   /**
    * Creates the HTTPS client for the controller.
    * @param target Returns the connected controller, or null while the control link is down.

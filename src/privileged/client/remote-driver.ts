@@ -53,6 +53,8 @@ export class RemoteDriver implements WorkerDriver {
   #events: DriverEvents | undefined;
   #projectRoutes: NodeRoutes | undefined;
   #lastPull = 0;
+  /** The node's transfer cap, which a shared download uses after the pull that started it has ended. */
+  #pace: ImageSource['pace'];
 
   constructor(connection: PrivilegedConnection, clock: Clock) {
     this.#connection = connection;
@@ -70,6 +72,7 @@ export class RemoteDriver implements WorkerDriver {
       'image.archive': async ({ pull }) => ({
         body: await (this.#pulls.get(pull)?.image.archive?.fetch() ?? noPull()),
       }),
+      'image.pace': async ({ bytes }) => await this.#pace?.(bytes),
       'image.fromPeer': ({ pull }) =>
         this.#pulls.get(pull)?.image.fetchFromPeerNode?.() ?? noPull(),
     });
@@ -167,8 +170,10 @@ export class RemoteDriver implements WorkerDriver {
       hasPeers: image.fetchFromPeerNode !== undefined,
       ...(account !== undefined && { account }),
       ...(build && { build }),
+      ...(image.pace && { isCapped: true }),
       ...(archive && { archiveSha256: archive.sha256 }),
     };
+    this.#pace ??= image.pace;
     this.#pulls.set(pull, { image, onProgress });
     try {
       return await (await this.#connection.channel()).call('driver.pullImage', request, abort);

@@ -99,7 +99,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       return { body: await workloads.volumeJobs.run(resolved.job, body, resolved.share) };
     },
     'driver.removeCache': ({ name }) => driver.removeCache(name),
-    async 'driver.pullImage'({ pull, hasPeers, archiveSha256: sha256, ...image }, abort) {
+    async 'driver.pullImage'({ pull, hasPeers, isCapped, archiveSha256: sha256, ...image }, abort) {
       if (image.build)
         assertPrivilegesAllowed(await readApprovedRules(home, config), { privileged: true });
       const fetch = async () => withBody(await daemon.call('image.archive', { pull })).body;
@@ -114,6 +114,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
         abort,
         ...(sha256 !== undefined && { archive: { sha256, fetch } }),
         ...(hasPeers && { fetchFromPeerNode }),
+        ...(isCapped && { pace: (bytes: number) => daemon.call('image.pace', { bytes }) }),
       };
       return await driver.pullImage(source, (progress) =>
         notify('image.progress', { pull, progress }),

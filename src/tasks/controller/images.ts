@@ -20,6 +20,8 @@ import type { TaskOperations } from './tasks.ts';
 /** A transfer slower than 1 MiB per minute is aborted, because another node may have the image. */
 const progressIntervalMs = 60_000;
 const progressBytesMin = 1 << 20;
+/** On a node with a transfer cap, an image may get only this fraction of the cap. */
+const capShareMin = 1 / 64;
 /**
  * After a trusted node has offered the image, how long to wait for the responses of the other
  * nodes. The wait is limited because a stalled node never responds.
@@ -76,8 +78,26 @@ export class Images {
     const source = await this.#find(task, name, nodeId);
     return {
       ...source,
-      send: (onChunk, signal) => this.#send(source.node.id, name, onChunk, signal),
+      send: (onChunk, signal) =>
+        this.#send(
+          source.node.id,
+          name,
+          this.#progressIntervalMs([source.node.id, nodeId]),
+          onChunk,
+          signal,
+        ),
     };
+  }
+
+  /** Returns the time within which a transfer between these nodes must move `progressBytesMin`. */
+  #progressIntervalMs(nodeIds: readonly string[]): number {
+    const caps = nodeIds.map(
+      (id) => this.#deps.queue.dispatcher.node(id)?.policy.transfer_bytes_per_second ?? Infinity,
+    );
+    return Math.max(
+      progressIntervalMs,
+      (1000 * progressBytesMin) / (capShareMin * Math.min(...caps)),
+    );
   }
 
   /**
@@ -146,6 +166,7 @@ export class Images {
   async #send(
     nodeId: string,
     name: string,
+    intervalMs: number,
     onChunk: (chunk: Uint8Array) => Promise<void>,
     signal: AbortSignal,
   ): Promise<void> {
@@ -156,9 +177,9 @@ export class Images {
     const checkProgress = () => {
       if (bytes < progressBytesMin) slow.abort();
       bytes = 0;
-      cancel = clock.after(progressIntervalMs, checkProgress);
+      cancel = clock.after(intervalMs, checkProgress);
     };
-    let cancel = clock.after(progressIntervalMs, checkProgress);
+    let cancel = clock.after(intervalMs, checkProgress);
     const buildRequest = (id: string) =>
       ({ message_type: 'image_request', data: { name, stream_id: id } }) as const;
     try {

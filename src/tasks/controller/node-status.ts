@@ -36,6 +36,7 @@ export function nodeStatus(
       drivers: registration.drivers,
       isolationLevels: registration.isolation_levels,
       microvm: registration.policy?.microvm,
+      transferBytesPerSecond: registration.policy?.transfer_bytes_per_second,
     },
     capacity: live?.capacity ?? noResources,
     reserved: live?.reserved ?? noResources,

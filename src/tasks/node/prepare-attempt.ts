@@ -40,7 +40,7 @@ export interface Preparation {
 
 /** Fetches the inputs and starts the process. Rejects if the attempt is aborted or cannot start. */
 export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<Fetched> {
-  const { directories, files, driver } = deps;
+  const { directories, files, driver, transferCap } = deps;
   const { assignment, directory, abort, fetched, timer } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
   let archive: ImageSource['archive'];
@@ -97,7 +97,8 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   const { build } = assignment.spec;
   const origin = archive ? { archive, ...(build && { build }) } : { fetchFromPeerNode };
   const { account = '' } = assignment;
-  const source = { name: imageName ?? '', isolationLevel, abort, account, ...origin };
+  const capped = transferCap && { pace: (bytes: number) => transferCap.pace(bytes) };
+  const source = { name: imageName ?? '', isolationLevel, abort, account, ...origin, ...capped };
   const pull = () => unlessAborted(abort, driver.pullImage(source, reportProgress));
   const image =
     imageName === undefined ? undefined : (fetched.image ?? (await timer.measure('image', pull)));

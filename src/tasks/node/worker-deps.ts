@@ -7,6 +7,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
+import type { TransferCap } from '../../lib/transfer-cap.ts';
 import type { RegionAccess, RegionFiles } from '../../memory/ports.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Lending } from '../model/executor.ts';
@@ -21,6 +22,8 @@ export interface WorkerDeps {
   readonly replicaStore: ReplicaStore;
   readonly ports: LocalPorts;
   readonly files: ControllerFiles;
+  /** Limits downloads from registries. `files` applies the same cap itself. */
+  readonly transferCap?: TransferCap | undefined;
   readonly clock: Clock;
   readonly log: Log;
   /** If absent, the output of services is not forwarded. */

@@ -12,7 +12,12 @@ import {
   routeMetadata,
   uploadBody,
 } from '../../platform/http/route-schema.ts';
-import { abortOnPermissionLoss, sendChunks, streamingRoutes } from '../../platform/http/streams.ts';
+import {
+  abortOnPermissionLoss,
+  disableIdleTimeout,
+  sendChunks,
+  streamingRoutes,
+} from '../../platform/http/streams.ts';
 import type { FileOperations } from '../controller/files.ts';
 import { taskLimits } from '../limits.ts';
 import { Sha256 } from '../model/spec.ts';
@@ -154,6 +159,8 @@ export function blobRoutes(app: App, files: FileOperations): void {
     },
     async (request, reply) => {
       const blob = await files.openBlob(authenticatedCaller(request.caller), request.params.sha256);
+      // A node with a transfer cap can take minutes to drain the socket's buffer.
+      if (request.caller.principal?.kind === 'node') disableIdleTimeout(request.raw);
       abortOnPermissionLoss(reply);
       return reply.header('content-length', blob.sizeBytes).type(octetStreamType).send(blob.stream);
     },

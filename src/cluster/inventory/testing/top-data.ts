@@ -17,6 +17,7 @@ export function testNode(name: string, usage: number): NodeView {
     roles: ['worker'],
     address: null,
     gateway_port: null,
+    transfer_bytes_per_second: null,
     trusted: true,
     version: null,
     platform: null,

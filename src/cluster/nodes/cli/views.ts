@@ -110,6 +110,7 @@ const nodeFields: Fields<NodeView> = {
   tags: {},
   drivers: {},
   isolation_levels: {},
+  transfer_bytes_per_second: { title: 'transfer cap', as: (bytes) => `${formatSize(bytes)}/s` },
   microvm: {},
   labels: {
     value: ({ labels }) =>

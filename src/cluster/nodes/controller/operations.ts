@@ -382,6 +382,7 @@ export function nodeView(node: NodeStatus): NodeView {
     tags: node.profile?.tags ?? [],
     drivers: node.profile?.drivers ?? [],
     isolation_levels: node.profile?.isolationLevels ?? [],
+    transfer_bytes_per_second: node.profile?.transferBytesPerSecond ?? null,
     ...(node.profile?.microvm && { microvm: node.profile.microvm }),
     last_seen_at: isoTimeOrNull(node.lastSeenAt),
     joined_at: isoTime(node.joinedAt),

@@ -5,6 +5,7 @@ import { microvmModes } from '../../../drivers/microvm/model/microvm.ts';
 import { hostNetworkRules, networkFeatures } from '../../../drivers/network/model/network-mode.ts';
 import { ociFeatures } from '../../../drivers/oci/model/oci-features.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
+import { transferBytesPerSecondMin } from '../../../lib/transfer-cap.ts';
 
 export const NodePolicy = Type.Object({
   /** The lowest role whose tasks the node runs. */
@@ -20,5 +21,9 @@ export const NodePolicy = Type.Object({
   ),
   /** How the node runs microVMs. Absent: it runs none. */
   microvm: Type.Optional(Type.Enum([...microvmModes])),
+  /** The cap on the node's bulk transfers. Absent: there is none. */
+  transfer_bytes_per_second: Type.Optional(
+    Type.Integer({ minimum: transferBytesPerSecondMin, maximum: Number.MAX_SAFE_INTEGER }),
+  ),
 });
 export type NodePolicy = Static<typeof NodePolicy>;

@@ -149,6 +149,7 @@ const unknown: DeviceView = {
   tags: [],
   drivers: [],
   isolation_levels: [],
+  transfer_bytes_per_second: null,
   last_seen_at: null,
   joined_at: isoTime(0),
   labels: {},

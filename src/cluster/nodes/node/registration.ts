@@ -6,7 +6,13 @@ import { apiRoles } from '../../../accounts/model/roles.ts';
 import { hostNetworkRuleOf } from '../../../drivers/network/model/network-mode.ts';
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/version.ts';
-import { type Config, listOf, textOf, timingOf } from '../../../platform/config/model/config.ts';
+import {
+  type Config,
+  listOf,
+  textOf,
+  timingOf,
+  transferRateOf,
+} from '../../../platform/config/model/config.ts';
 import {
   gatewayAuthFeature,
   pingFeature,
@@ -107,12 +113,14 @@ export function policyOf(
   roles: readonly string[],
 ): NodePolicy {
   const defaultRole = !ownUid && roles.includes('controller') ? 'admin' : 'submitter';
+  const transferRate = transferRateOf(config);
   return {
     min_role: apiRoles.find((role) => role === config['worker.min_role'].text) ?? defaultRole,
     host_network: hostNetworkRuleOf(textOf(config, 'worker.host_network')),
     network_features: [...networkFeatures],
     ...(ociFeatures && { oci_features: [...ociFeatures] }),
     ...(microvm && { microvm }),
+    ...(transferRate !== undefined && { transfer_bytes_per_second: transferRate }),
   };
 }
 

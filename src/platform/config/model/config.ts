@@ -13,6 +13,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { ipToBytes } from '../../../lib/ip-address.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
+import { transferBytesPerSecondMin } from '../../../lib/transfer-cap.ts';
 import { defaultTiming } from '../../../tasks/model/timing.ts';
 import { isPostgresUrl, parsePostgresUrl } from '../../store/model/postgres-url.ts';
 import { type Setting, type SettingKey, settings } from './settings.ts';
@@ -212,6 +213,8 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
       return text.trim() === '0' ? null : sizeProblem(text);
     case 'size':
       return sizeProblem(text);
+    case 'rate':
+      return sizeProblem(text, transferBytesPerSecondMin, '500k');
     case 'duration':
       return durationProblem(text);
     case 'gossip-key':
@@ -315,11 +318,15 @@ function parseCommand(text: string): readonly string[] | null {
   }
 }
 
-function sizeProblem(text: string): string | null {
+function sizeProblem(
+  text: string,
+  bytesMin: number = lendable.memoryBytesMin,
+  example = '8g',
+): string | null {
   try {
-    return parseSize(text) >= lendable.memoryBytesMin
+    return parseSize(text) >= bytesMin
       ? null
-      : `it must be at least ${formatSize(lendable.memoryBytesMin)}, such as 8g`;
+      : `it must be at least ${formatSize(bytesMin)}, such as ${example}`;
   } catch (error) {
     return error instanceof Error ? error.message : String(error);
   }
@@ -342,6 +349,12 @@ function invalid(setting: Setting, value: ConfigValue, problem: string): MusterE
       : `${value.origin}: ${JSON.stringify(value.text).slice(0, 120)}`,
     suggestion: setting.description,
   });
+}
+
+/** Returns `worker.transfer_rate_max` in bytes per second, or undefined if there is no cap. */
+export function transferRateOf(config: Config): number | undefined {
+  const { text } = config['worker.transfer_rate_max'];
+  return text === null ? undefined : parseSize(text);
 }
 
 /** The timing of a node's three liveness mechanisms: the control link, gossip and beacons. */

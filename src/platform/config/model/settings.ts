@@ -24,6 +24,8 @@ export type SettingKind =
   | 'size'
   /** A size, or 0. */
   | 'size-or-none'
+  /** Bytes per second, written as a size. */
+  | 'rate'
   /** A duration such as 90s or 5m. */
   | 'duration'
   /** A number of CPUs, which may be fractional. */
@@ -375,6 +377,12 @@ const table = [
     default: '1m',
     description:
       'maximum grace period that a task can request (`--grace`) to save its work before it is killed',
+  },
+  {
+    key: 'worker.transfer_rate_max',
+    kind: 'rate',
+    description:
+      'bytes per second that this node transfers for inputs, outputs, logs and images, in both directions together; default: no limit',
   },
   {
     key: 'console.url',

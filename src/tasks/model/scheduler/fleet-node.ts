@@ -98,6 +98,7 @@ export interface NodeProfile {
   readonly drivers: readonly string[];
   readonly isolationLevels: readonly number[];
   readonly microvm?: MicrovmMode | undefined;
+  readonly transferBytesPerSecond?: number | undefined;
 }
 
 /**
