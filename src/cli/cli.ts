@@ -93,7 +93,7 @@ export class Cli {
     const { connect } = await import('../client/connect.ts');
     let hasReportedLimit = false;
     const onRateLimit = (error: MusterError) => {
-      if (!hasReportedLimit) void this.note(`waiting: ${errorText(error)}`);
+      if (!hasReportedLimit) void this.note(`waiting: ${errorText(error)}`).catch(() => {});
       hasReportedLimit = true;
     };
     this.#remote ??= await connect({ ...options, onRateLimit });

@@ -1,6 +1,10 @@
 /** Limits the combined rate of a node's bulk transfers. */
-import type { Clock } from './ports/clock.ts';
 import { TokenBucket } from './rate-limit.ts';
+
+interface Clock {
+  now(): number;
+  after(delayMs: number, run: () => void): unknown;
+}
 
 /** The lowest cap. Below it, concurrent transfers could be idle for long enough to time out. */
 export const transferBytesPerSecondMin = 16 << 10;

@@ -85,6 +85,11 @@ test('an API key is shown once, is limited to its scopes and can be revoked', as
     );
   assert.equal(await status('/api/v1/tasks'), 200);
   assert.equal(await status('/api/v1/nodes'), 403);
+  await row('ci').getByRole('button', { name: 'Rate limit…' }).click();
+  await page.getByLabel('Max. requests per minute').fill('1');
+  await button('Save').click();
+  await row('ci').getByRole('cell', { name: '1', exact: true }).waitFor();
+  assert.deepEqual([await status('/api/v1/tasks'), await status('/api/v1/tasks')], [200, 429]);
   await row('ci').getByRole('button', { name: 'Revoke…' }).click();
   await button('Revoke').click();
   await page.getByText('No API keys').waitFor();
