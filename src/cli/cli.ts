@@ -92,8 +92,8 @@ export class Cli {
     const options = await this.#defaultOptions();
     const { connect } = await import('../client/connect.ts');
     let hasReportedLimit = false;
-    const onRateLimit = (error: MusterError) => {
-      if (!hasReportedLimit) void this.note(`waiting: ${errorText(error)}`).catch(() => {});
+    const onRateLimit = (cause: MusterError) => {
+      if (!hasReportedLimit) void this.note(`waiting: ${errorText(cause)}`).catch(() => {});
       hasReportedLimit = true;
     };
     this.#remote ??= await connect({ ...options, onRateLimit });
