@@ -124,7 +124,8 @@ export class EngineImages {
       });
       await this.#saveDocuments(digest, loaded.documents);
       await engine.request(['tag', loaded.id, musterTag(digest)]);
-      id = loaded.id;
+      // `load` and `inspect` differ in whether the id has the prefix `sha256:`.
+      id = (await idOf(engine, musterTag(digest))) ?? throwImageNotFound(name);
     }
     if (reference.digest === null) await engine.request(['tag', id, name]);
     return id;
