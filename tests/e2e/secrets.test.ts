@@ -5,6 +5,7 @@ import { readdir, readFile, rename } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import type { SecretView } from '../../src/services/secrets/api.ts';
+import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
 
@@ -86,6 +87,28 @@ describe('secrets', () => {
       stdin: 'mine',
     });
     assert.match(overwritten.stderr, /operator/);
+  });
+
+  test('a grantee’s service receives a secret, and stops when the grant is revoked', async () => {
+    const createKey = ['keys', 'create', '--name', 'friend', '--role', 'submitter', '--quiet'];
+    const { stdout: key } = await controller.muster(createKey);
+    const server = `https://${bed.lan.addressOf(controller.machine)}:7443`;
+    const env = { MUSTER_API_KEY: key.trim(), MUSTER_SERVER: server };
+    await set('SHARED', 'abc');
+    await controller.expect('secrets', 'grant', 'SHARED', 'key:friend');
+    const script = command('test "$SHARED" = abc && exec sleep 1000');
+    const deployed = await controller.muster(
+      ['deploy', 'borrower', '--secret', 'SHARED', ...script],
+      { env },
+    );
+    assert.equal(deployed.exitCode, 0, deployed.stderr);
+    const client = await controller.client();
+    const show = () => client.request('GET /services/:id', { id: 'borrower' });
+    await until('the replica is ready', async () => (await show()).ready === 1);
+    await controller.expect('secrets', 'grant', 'SHARED', 'key:friend', '--revoke');
+    await until('the replica has ended', async () => (await show()).tasks?.length === 0);
+    const started = await controller.muster(['services', 'start', 'borrower'], { env });
+    assert.match(started.stderr, /key:friend no longer has read access to the secret SHARED/);
   });
 
   test('secrets are restored from a backup', async () => {
