@@ -94,7 +94,11 @@ const keyFields: Fields<KeyView> = {
   created_at: {},
   expires_at: { title: 'expires', as: fromNow, none: 'never' },
   user: [],
-  is_personal: { title: 'acts as', value: (key) => (key.is_personal ? key.user : null) },
+  is_personal: {
+    title: 'acts as',
+    isDroppable: true,
+    value: (key) => (key.is_personal ? key.user : null),
+  },
 };
 const keyView = viewOf<KeyView>('id', keyFields);
 
