@@ -193,13 +193,15 @@ describe('microVMs', { skip }, () => {
   });
 
   test('a guest that panics, exhausts its memory or lacks its command has a clear reason', async () => {
-    const [panicked, exhausted, unknown] = await Promise.all([
+    const [panicked, exhausted, filled, unknown] = await Promise.all([
       run([], 'echo c >/proc/sysrq-trigger'),
       run(['--memory', '16m'], 'exec busybox dd if=/dev/zero of=/dev/null bs=64M count=1'),
+      run(['--memory', '16m'], 'exec busybox dd if=/dev/zero of=/big bs=4k count=50000'),
       node.muster(['run', ...vm, '--', 'nothing']),
     ]);
     assert.match(panicked.stderr, /the microVM crashed: Kernel panic/);
-    assert.match(exhausted.stderr, /OOM killed: the attempt used more than its 16 MiB/);
+    for (const { stderr } of [exhausted, filled])
+      assert.match(stderr, /OOM killed: the attempt used more than its 16 MiB/);
     assert.match(unknown.stderr, /the image has no program nothing/);
     assert.equal(unknown.exitCode, 127);
   });

@@ -147,7 +147,21 @@ run_main() {
   echo 1 >$group/cgroup.kill
   wait $copiers
   sync
-  report "exit $status $(counter memory.events oom_kill) $(counter pids.events max)"
+  oom_kills=$(counter memory.events oom_kill)
+  [ -e /run/thrashed ] && oom_kills=$((oom_kills + 1))
+  report "exit $status $oom_kills $(counter pids.events max)"
+}
+
+# The kernel does not kill a task whose memory is full of files in tmpfs while it can still evict the pages of
+# the task's programs. The task then stalls, so this function acts as the OOM killer.
+kill_if_thrashing() {
+  local average
+  read -r _ average _ <$group/memory.pressure || return
+  average=${average#*=}
+  [ "${average%.*}" -ge 20 ] || return
+  [ $(($(counter memory.stat anon) + $(counter memory.stat shmem))) -gt $((memory_bytes / 10 * 9)) ] || return
+  echo >/run/thrashed
+  echo 1 >$group/cgroup.kill
 }
 
 device_of() {
@@ -249,6 +263,7 @@ serve() {
     close) read -r pid <"/run/session-$slot" && echo >"/run/session-$slot" && kill -KILL "-$pid" ;;
     esac 2>/dev/null
     [ "$ports" ] && watch_ports
+    kill_if_thrashing 2>/dev/null
     report alive
   done
 }
