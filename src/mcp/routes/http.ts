@@ -7,7 +7,7 @@ import { cappedCaller, requireRole } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import { requestAbortSignal } from '../../platform/http/streams.ts';
-import type { ToolContext } from './tools.ts';
+import type { ToolContext } from './tool.ts';
 
 const path = '/mcp';
 const hide = true;

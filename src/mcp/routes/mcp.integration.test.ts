@@ -18,7 +18,7 @@ import type { Caller } from '../../platform/http/api/caller.ts';
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import { mcpLimits } from '../limits.ts';
-import { lines } from './tools.ts';
+import { lines } from './tool.ts';
 
 const admin: Caller = {
   principal: { kind: 'local', actor: 'local', role: 'admin' },
@@ -306,4 +306,64 @@ test('environment variable values are hidden from assistants', async () => {
     assert.match(text, /"TOKEN"/);
     assert.doesNotMatch(text, /s3cret/);
   }
+});
+
+test('an assistant sends an input file, and reads a part of an output file', async () => {
+  const client = await connectAs('operator');
+  const files = [{ path: 'run.sh', text: 'echo hello', executable: true }];
+  const args = { command: ['./run.sh'], input_files: files, outputs: ['copy'], wait_seconds: 0 };
+  const { id } = JSON.parse((await call(client, 'run_command', args)).text);
+  const attempt = await worker.run();
+  const [input] =
+    (await cluster.endpoints.invoke('GET /tasks/:id', { id }, contextForCaller(admin))).spec
+      ?.inputs ?? [];
+  assert.ok(input);
+  assert.deepEqual([input.path, input.size_bytes, input.mode], ['run.sh', 10, 0o755]);
+  worker.end(attempt, { outputs: [{ ...input, path: 'copy' }] });
+  await call(client, 'wait_for_task', { task: id });
+  const read = await call(client, 'read_output_file', { task: id, path: 'copy', offset_bytes: 5 });
+  assert.match(read.text, /5 of 10 bytes from offset 5.*\]\nhello$/);
+  assert.equal((await call(client, 'read_output_file', { task: id, path: 'x' })).isError, true);
+});
+
+test('an assistant runs a job array and reads its results', async () => {
+  const client = await connectAs('submitter');
+  const running = call(client, 'run_job_array', {
+    command: ['echo', '{}'],
+    items: ['a'],
+    wait_seconds: 50,
+  });
+  worker.end(await worker.run(), { stdout: outputTail('a\n'), stderr: outputTail('') });
+  const [array = '', , result = ''] = (await running).texts;
+  assert.partialDeepStrictEqual(JSON.parse(array), { state: 'completed', done: 1 });
+  assert.partialDeepStrictEqual(JSON.parse(result), { rank: 1, exit_code: 0 });
+  assert.match(JSON.parse(result).stdout, /^a/);
+  assert.equal(JSON.parse((await call(client, 'list_job_arrays')).text).total, 1);
+  assert.equal((await call(client, 'run_job_array', { command: ['true'] })).isError, true);
+});
+
+test('an assistant manages its own schedules and services, and no others', async () => {
+  const [owner, other] = [await connectAs('submitter'), await connectAs('submitter')];
+  const schedule = { cron: '0 0 1 1 *' };
+  const created = await call(owner, 'create_schedule', { command: ['true'], schedule });
+  const pause = { schedule: JSON.parse(created.text).id, action: 'pause' };
+  assert.match((await call(other, 'control_schedule', pause)).text, /^PERMISSION_DENIED/);
+  assert.match((await call(owner, 'control_schedule', pause)).text, /"is_paused":true/);
+  await call(owner, 'control_schedule', { ...pause, action: 'remove' });
+  assert.equal(JSON.parse((await call(owner, 'list_schedules')).text).total, 0);
+
+  const web = { service: 'web', command: ['serve'], env: { TOKEN: 's3cret' }, replicas: 0 };
+  const deployed = await call(owner, 'deploy_service', web);
+  assert.equal(deployed.isError, false, deployed.text);
+  const shown = await call(owner, 'show_service', { service: 'web' });
+  assert.match(shown.text, /"TOKEN"/);
+  assert.doesNotMatch(deployed.text + shown.text, /s3cret/);
+  const remove = { service: 'web', action: 'remove' };
+  assert.match((await call(other, 'control_service', remove)).text, /^PERMISSION_DENIED/);
+  assert.equal(
+    (await call(owner, 'scale_service', { service: 'web', replicas: 0 })).isError,
+    false,
+  );
+  await call(owner, 'control_service', remove);
+  assert.equal(JSON.parse((await call(owner, 'list_services')).text).total, 0);
 });
