@@ -46,14 +46,14 @@ export async function endAttempt(
   launched.resolve();
   const endedAt = Math.min(end.endedAt, attempt.wallNow(clock));
   try {
-    const unreadBytes = stdin?.unreadBytes() ?? 0;
+    const stdinUsage = stdin?.usage() ?? {};
     await stdin?.close();
     await clear(deps, attempt, end);
     const { pipes } = attempt.facts.record;
     // The output can be finalised only now that all writers have exited.
     if (pipes !== undefined) await deps.outputs?.finish(pipes);
     const metered = readMeter(deps, attempt);
-    return await settleAttempt(attempt, end.report, endedAt, metered, unreadBytes);
+    return await settleAttempt(attempt, end.report, endedAt, metered, stdinUsage);
   } catch (error) {
     logFailure('attempt cleanup failed')(error);
     return fallbackExit(attempt, { ...end, endedAt });

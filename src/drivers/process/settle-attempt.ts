@@ -15,6 +15,7 @@ import type { Attempt } from './attempt.ts';
 import type { LaunchRecord } from './launch-script.ts';
 import { unwrittenFile } from './output-protocol.ts';
 import { type RunnerReport, runnerDirectory } from './runner.ts';
+import type { StdinUsage } from './stdin-stream.ts';
 
 /** Maximum length of a shell or bwrap error message that is included in a reason. */
 const errorBytesMax = 500;
@@ -38,7 +39,7 @@ export async function settleAttempt(
   report: RunnerReport | undefined,
   endedAt: number,
   metered: UidMeter | undefined,
-  unreadBytes: number,
+  stdinUsage: StdinUsage,
 ): Promise<DriverExit> {
   const { directory, record, group: limited } = attempt.facts;
   using files = Directory.open(directory);
@@ -83,7 +84,8 @@ export async function settleAttempt(
     usage: {
       ...finalUsage(attempt, group?.cpuMs ?? cpuMs ?? countedCpuMs(attempt, report), group),
       ...(oomKills === 0 ? {} : { oom_kills: oomKills }),
-      ...(unreadBytes === 0 ? {} : { stdin_unread_bytes: unreadBytes }),
+      // QEMU reads the input whether or not the guest's command does.
+      ...(record.isolationLevel !== microvmLevel && stdinUsage),
     },
   });
 }

@@ -7,6 +7,7 @@ import { Writable } from 'node:stream';
 import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import type { Usage } from '../../tasks/model/outcome.ts';
 
 const run = promisify(execFile);
 
@@ -17,6 +18,8 @@ const run = promisify(execFile);
 export const stdinCompleteFile = 'stdin.complete';
 /** The capacity of a FIFO. */
 const pipeBytes = 64 << 10;
+
+export type StdinUsage = Pick<Usage, 'stdin_read' | 'stdin_unread_bytes'>;
 
 /**
  * The daemon's end of an attempt's stdin FIFO. The process sees EOF when the writer ends the
@@ -65,18 +68,16 @@ export class StdinStream {
     );
   }
 
-  /**
-   * After the attempt has ended, returns the size of its input if it read none of it, and otherwise
-   * 0.
-   */
-  unreadBytes(): number {
-    if (this.#unreadFd === undefined || this.#fedBytes > pipeBytes) return 0;
+  /** After the attempt has ended, returns what is known about whether it read its input. */
+  usage(): StdinUsage {
+    if (this.#unreadFd === undefined || this.#fedBytes === 0) return {};
+    if (this.#fedBytes > pipeBytes) return { stdin_read: true };
     try {
       const left = readSync(this.#unreadFd, Buffer.allocUnsafe(pipeBytes));
-      return left === this.#fedBytes ? left : 0;
+      return left === this.#fedBytes ? { stdin_unread_bytes: left } : { stdin_read: true };
     } catch {
       // The pipe is empty, and the write end has not finished closing.
-      return 0;
+      return { stdin_read: true };
     }
   }
 

@@ -1,6 +1,6 @@
 /** Follows one task for `muster run`: streams its output and stdin, and handles Ctrl-C. */
-import { fstatSync } from 'node:fs';
-import type { Readable } from 'node:stream';
+import { fstatSync, statSync } from 'node:fs';
+import { Readable } from 'node:stream';
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { onInterrupt } from '../../cli/environment.ts';
@@ -283,11 +283,36 @@ interface StdinTransfer {
   readonly done: Promise<void>;
   /** Aborts the upload once the task has ended, without waiting for the rest of stdin. */
   stop(): void;
+  /** After `stop`, the number of bytes that this process has taken from stdin. */
+  takenBytes(): number;
+}
+
+/**
+ * Returns whether the parent process has the same stdin, as in a shell loop that reads a pipe. In a
+ * plain pipeline it does not. Returns true if that cannot be determined.
+ */
+export function isStdinShared(): boolean {
+  try {
+    const [own, parent] = [fstatSync(0), statSync(`/proc/${process.ppid}/fd/0`)];
+    return own.dev === parent.dev && own.ino === parent.ino;
+  } catch {
+    return true;
+  }
 }
 
 export function sendStdin(client: MusterClient, id: string, source: Readable): StdinTransfer {
   const stopped = new AbortController();
-  const done = client.sendStdin(id, source, stopped.signal).then(
+  let takenBytes = 0;
+  async function* counted(): AsyncGenerator<Buffer> {
+    // A stream without a text encoding yields buffers.
+    const chunks: AsyncIterable<Buffer> = source;
+    for await (const chunk of chunks) {
+      takenBytes += chunk.length;
+      yield chunk;
+    }
+  }
+  const content = Readable.from(counted(), { objectMode: false }).on('error', () => {});
+  const done = client.sendStdin(id, content, stopped.signal).then(
     () => {},
     (error: unknown) => {
       // A task may end, or be cancelled, without reading all of its stdin.
@@ -300,7 +325,9 @@ export function sendStdin(client: MusterClient, id: string, source: Readable): S
     done,
     stop() {
       stopped.abort();
+      takenBytes += source.readableLength;
       source.destroy();
     },
+    takenBytes: () => takenBytes,
   };
 }

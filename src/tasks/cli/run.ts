@@ -7,7 +7,7 @@ import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { requireTerminal, stayAttachedToTask } from '../terminals/cli/actions.ts';
-import { sendStdin, stdinSource, TaskFollower, takesStdin } from './follow-task.ts';
+import { isStdinShared, sendStdin, stdinSource, TaskFollower, takesStdin } from './follow-task.ts';
 import {
   endNotice,
   forgottenFiles,
@@ -86,13 +86,7 @@ export async function run(
   const { files, unmatched } = selectOutputs(end.outputs, globs);
   await fetchOutputs(cli, client, end.id, { files, directory, globs });
   if (spec.memory_outputs) await printOutputRegions(cli, client, end.id);
-  const unreadBytes = end.usage?.stdin_unread_bytes ?? 0;
-  // Unread input is lost only if it came from a pipe. A file is read without moving its offset.
-  if (unreadBytes > 0 && stdinSource() === 'pipe') {
-    await cli.note(
-      `muster: the task ignored ${formatSize(unreadBytes)} read from stdin; in a shell loop, use --no-stdin`,
-    );
-  }
+  await warnAboutLostInput(cli, end, transfer?.takenBytes() ?? 0, options);
   const notice = endNotice(end);
   for (const glob of unmatched) {
     if (!notice?.includes(glob)) await cli.note(`muster: no output file matches ${glob}`);
@@ -112,6 +106,26 @@ export async function run(
   return following.interrupted && !end.exit_code && !end.signal
     ? signalExitCode('SIGINT')
     : taskExitCode(end);
+}
+
+/** Warns if input that a shell loop expects may have gone to the task instead, even with `--quiet`. */
+async function warnAboutLostInput(
+  cli: Cli,
+  { usage }: TaskView,
+  takenBytes: number,
+  { stdin: isRequested }: RunOptions,
+): Promise<void> {
+  // Unread input is lost only if it came from a pipe. A file is read without moving its offset.
+  if (stdinSource() !== 'pipe' || usage?.stdin_read) return;
+  const advice = 'in a shell loop, use --no-stdin';
+  if (usage?.stdin_unread_bytes) {
+    const size = formatSize(usage.stdin_unread_bytes);
+    await cli.err.write(`muster: the task ignored ${size} read from stdin; ${advice}\n`);
+  } else if (takenBytes > 0 && !isRequested && isStdinShared()) {
+    // The task ended before its input arrived, or its node cannot tell whether it read any.
+    const size = formatSize(takenBytes);
+    await cli.err.write(`muster: the task may have ignored ${size} read from stdin; ${advice}\n`);
+  }
 }
 
 async function runEvery(

@@ -16,6 +16,8 @@ export const Usage = Type.Object({
   oom_kills: Type.Optional(Count),
   /** Size of the standard input, if the attempt read none of it. */
   stdin_unread_bytes: Type.Optional(Count),
+  /** Present if the attempt is known to have read some of its standard input. */
+  stdin_read: Type.Optional(Type.Literal(true)),
 });
 export type Usage = Static<typeof Usage>;
 
