@@ -61,7 +61,7 @@ export async function readMachineFacts(
       findPrograms(Object.keys(installers)),
       readDisk(home),
       trySandbox(),
-      isWritable('/sys/fs/cgroup'),
+      hasCgroups(),
       readText('/proc/driver/nvidia/version'),
       findGpuProblems(),
       defaultDropChains(),
@@ -90,6 +90,14 @@ export async function readMachineFacts(
     gpuProblems,
     defaultDropChains: chains,
   };
+}
+
+/** An empty directory at /sys/fs/cgroup is writable too, so this also checks the mounts. */
+async function hasCgroups(): Promise<boolean> {
+  const mounts = (await readText('/proc/self/mounts')) ?? '';
+  const paths = [...mounts.matchAll(/^\S+ (\/sys\/fs\/cgroup\S*) cgroup2? /gm)];
+  const checks = paths.map(([, path = '']) => isWritable(join(path, 'cgroup.procs')));
+  return (await Promise.all(checks)).includes(true);
 }
 
 /** Looks for a container engine as the daemon does. Only nodes that run as root use containers. */
