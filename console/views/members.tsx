@@ -1,5 +1,7 @@
 /** The Members page: gossip members and other machines discovered on the LAN. */
+
 import type { MemberView, NetworkView, UnknownPeerView } from '../../src/client/client.ts';
+import { countedNames } from '../../src/lib/counted-names.ts';
 import { useEndpoint } from '../api/live.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { ListBar } from '../components/list-bar.tsx';
@@ -7,7 +9,7 @@ import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
 import { type Column, Table } from '../components/table.tsx';
 import { shownRows, viewState } from '../components/view-state.ts';
-import { count, duration, plural, sanitise } from '../model/format.ts';
+import { duration, plural, sanitise } from '../model/format.ts';
 
 /** Lists gossip members as seen by the responding node, followed by discovered non-members. */
 export function Members() {
@@ -132,7 +134,7 @@ const columns: readonly PlainColumn<UnknownPeerView>[] = [
   },
   { title: 'Cluster', cell: ({ cluster }) => (cluster === null ? '–' : sanitise(cluster)) },
   { title: 'Address', cell: ({ address }) => sanitise(address) },
-  { title: 'GPUs', cell: ({ gpus }) => (gpus === 0 ? '–' : count(gpus)) },
+  { title: 'GPUs', cell: ({ gpu_models: models }) => sanitise(countedNames(models)) || '–' },
   {
     title: 'Last seen',
     cell: ({ age_ms: ms }) => `${duration(Math.floor(ms / 1000) * 1000)} ago`,

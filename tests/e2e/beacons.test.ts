@@ -159,7 +159,7 @@ describe('beacons on a LAN', () => {
       peers.some(({ kind, name, gpus }) => kind === 'unsigned' && name === 'rig' && gpus === 1),
     );
     assert.equal((await first.nodes()).length, 3);
-    assert.match(await first.expect('network'), /rig +CoreLink, unsigned/);
+    assert.match(await first.expect('network'), /rig +CoreLink, unsigned.*GeForce RTX 3090/);
   });
 
   test('a node stays responsive under 10,000 garbage packets per second', async (t) => {

@@ -6,6 +6,7 @@ import type { Tone } from '../../cli/output.ts';
 import { columnsOf, type View, viewOf } from '../../cli/render/column.ts';
 import type { BackupView } from '../../daemon/api.ts';
 import type { MigratedStore } from '../../daemon/model/store-migration.ts';
+import { countedNames } from '../../lib/counted-names.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -331,6 +332,7 @@ interface NetworkRow {
   readonly cluster: string | null;
   readonly address: string;
   readonly gpus: number;
+  readonly gpu_models: readonly string[];
   readonly age_ms: number;
 }
 
@@ -351,6 +353,7 @@ function networkRows({ nodes, unknown_peers: peers }: NetworkView): readonly Net
       what: node.state === 'online' ? 'member' : 'member, not responding',
       tone: node.state === 'online' ? ('ok' as const) : ('warning' as const),
       cluster: null,
+      gpu_models: [],
     })),
     ...peers.map((peer) => ({
       ...peer,
@@ -366,6 +369,7 @@ const networkView = viewOf<NetworkRow>('id', {
   cluster: { mayShrink: true },
   address: {},
   gpus: { align: 'right' },
+  gpu_models: { title: 'models', as: countedNames, mayShrink: true },
   age_ms: {
     title: 'last seen',
     as: (ms) => `${formatDuration(Math.floor(ms / 1000) * 1000)} ago`,

@@ -54,6 +54,9 @@ const UnknownPeer = Type.Object({
   https_port: nullable(Type.Integer()),
   roles: Texts,
   gpus: Count,
+  gpu_models: Type.Array(Type.String(), {
+    description: 'one entry per GPU, with its PCIe bottleneck, e.g. `GeForce RTX 3090 (3.0 x 16)`',
+  }),
   age_ms: AgeMs,
 });
 export type UnknownPeerView = Wire<typeof UnknownPeer>;

@@ -281,7 +281,7 @@ describe('Beacon', () => {
     assert.ok(peer);
     assert.deepEqual(
       [peer.kind, peer.name, peer.gpus, peer.host],
-      ['unsigned', 'rig<script>', 1, '10.0.0.7'],
+      ['unsigned', 'rig<script>', heartbeat.gpus, '10.0.0.7'],
     );
   });
 

@@ -102,8 +102,11 @@ export function encodeBeacon(
 function wireForm(beacon: BeaconMessage): JsonObject {
   const header = { type: beacon.type, v: beaconVersion, ...beacon.from };
   switch (beacon.type) {
-    case 'heartbeat':
-      return { ...header, ...recordForm(beacon.record) };
+    case 'heartbeat': {
+      // CoreLink displays `node_id`, so a heartbeat carries the name there, and the id in `id`.
+      const { name = '', ...record } = recordForm(beacon.record);
+      return { ...header, ...record, id: beacon.from.node_id, node_id: name };
+    }
     case 'digest_req': {
       const { target, seq, nonce, card } = beacon;
       return { ...header, target, digest: { [target]: seq }, nonce, card };
@@ -147,7 +150,9 @@ function optionalHex(value: Json | undefined, bytes: number): string | undefined
 }
 
 /** Validates a message. Returns undefined if a field is invalid. Does not check the signature. */
-export function decodeBeacon(message: JsonObject): BeaconMessage | undefined {
+export function decodeBeacon(wire: JsonObject): BeaconMessage | undefined {
+  const { id, node_id: name = null } = wire;
+  const message = id === undefined ? wire : { ...wire, node_id: id, name };
   const from = senderOf(message);
   if (from === undefined) return undefined;
   switch (message['type']) {
@@ -289,7 +294,7 @@ type OpenedBeacon =
    * A heartbeat in the format of the CoreLink project. It is unauthenticated, so anyone can send
    * one.
    */
-  | { readonly kind: 'unsigned'; readonly name: string; readonly gpus: number }
+  | { readonly kind: 'unsigned'; readonly name: string; readonly gpus: readonly BeaconGpu[] }
   | { readonly kind: 'dropped'; readonly problem: BeaconDropReason };
 
 interface OpenOptions {
@@ -348,7 +353,10 @@ function openUnsigned(message: JsonObject): OpenedBeacon {
   const name = textField(message['node_id'], 255);
   const { gpus } = message;
   if (message['type'] !== 'heartbeat' || name === undefined) return dropped('malformed');
-  return { kind: 'unsigned', name, gpus: isList(gpus) ? gpus.length : 0 };
+  const listed = isList(gpus) ? gpus.slice(0, clusterLimits.beaconGpusMax) : [];
+  // Older versions of CoreLink omit `limit`.
+  const known = listed.map((gpu, id) => gpuOf({ id, limit: '', ...(isObject(gpu) && gpu) }));
+  return { kind: 'unsigned', name, gpus: known.filter((gpu) => gpu !== undefined) };
 }
 
 function bytesOf(value: unknown, length: number): Uint8Array | undefined {

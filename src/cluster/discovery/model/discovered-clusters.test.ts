@@ -12,7 +12,7 @@ const peer = (changes: Partial<UnknownPeer>): UnknownPeer => ({
   host: '10.0.0.1',
   roles: ['worker'],
   ports: { https: 7443, link: 0, gossip: 7946 },
-  gpus: 0,
+  gpus: [],
   lastSeenMs: 100,
   intervalMs: 5000,
   ...changes,

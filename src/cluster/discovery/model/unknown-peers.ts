@@ -5,7 +5,7 @@ import { addressGroup, FairShare } from '../../../lib/fair-share.ts';
 import { addressText } from '../../../lib/ip-address.ts';
 import { clusterLimits } from '../../limits.ts';
 import type { SenderStatus } from './codec.ts';
-import type { BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';
+import type { BeaconGpu, BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';
 import { presenceAfter } from './timing.ts';
 
 /**
@@ -35,7 +35,7 @@ export interface UnknownPeer {
   readonly host: string;
   readonly roles: readonly string[];
   readonly ports: BeaconPorts;
-  readonly gpus: number;
+  readonly gpus: readonly BeaconGpu[];
   /** Monotonic ms of the last beacon. */
   readonly lastSeenMs: number;
   readonly intervalMs: number;
@@ -57,14 +57,14 @@ export class UnknownPeers {
       host: reachableHost(host, record.addr),
       roles: record.roles,
       ports: record.ports,
-      gpus: record.gpus.length,
+      gpus: record.gpus,
       lastSeenMs: now,
       intervalMs: record.every_ms,
     });
   }
 
   /** Records a peer that sent an unsigned heartbeat. Returns false if a limit is reached. */
-  recordUnsigned(now: number, name: string, gpus: number, host: string): boolean {
+  recordUnsigned(now: number, name: string, gpus: readonly BeaconGpu[], host: string): boolean {
     return this.#store(now, {
       kind: 'unsigned',
       id: name,

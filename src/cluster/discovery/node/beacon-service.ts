@@ -240,7 +240,8 @@ function unknownPeerView(peer: UnknownPeer, now: number): UnknownPeerView {
     address: host,
     https_port: ports.https || null,
     roles,
-    gpus,
+    gpus: gpus.length,
+    gpu_models: gpus.map(({ model, limit }) => (limit === '' ? model : `${model} (${limit})`)),
     age_ms: Math.round(now - peer.lastSeenMs),
   };
 }

@@ -1,0 +1,8 @@
+/** Summarises a list that may contain duplicates. */
+
+/** Returns a text such as `2 × RTX 3090, RTX 4090`, or the empty string for an empty list. */
+export function countedNames(names: readonly string[]): string {
+  return [...Map.groupBy(names, (name) => name)]
+    .map(([name, { length }]) => (length === 1 ? name : `${length} × ${name}`))
+    .join(', ');
+}
