@@ -8,7 +8,7 @@ const seconds = 3;
 const requestsMax = 1_000_000;
 
 /**
- * Listing 254 machines over HTTPS. Requests `/text/devices` and pages of `/api/v1/devices`, with 0
+ * Listing 254 machines over HTTPS. Requests `/text/devices` and pages of `/api/v1/nodes`, with 0
  * and with 8 GPUs per machine. One client measures latency and 20 measure throughput. On a shared
  * machine, server CPU time per response is the most reliable figure.
  */
@@ -17,8 +17,8 @@ export async function run(): Promise<void> {
     const fleet = await startFleet({ nodes, gpusPerNode });
     for (const path of [
       '/text/devices',
-      '/api/v1/devices?page_size=20',
-      '/api/v1/devices?page_size=100',
+      '/api/v1/nodes?page_size=20',
+      '/api/v1/nodes?page_size=100',
     ]) {
       const request = `GET ${path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${fleet.key}\r\n\r\n`;
       const load = { port: fleet.port, request, requestsMax };

@@ -82,7 +82,7 @@ class Viewer {
     socket.once('secureConnect', () => {
       const encoding = isPacked ? 'accept-encoding: gzip\r\n' : '';
       socket.write(
-        `GET /stream/devices HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n${encoding}\r\n`,
+        `GET /stream/nodes HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n${encoding}\r\n`,
       );
     });
     socket.on('data', (chunk: Buffer) => this.#onData(chunk));

@@ -204,7 +204,7 @@ const fieldDefaults = {
 
 /** Subscribes to the fleet. `fleet` is null until the first snapshot arrives. */
 export function useFleet(): { readonly fleet: LiveFleet | null; readonly error: ApiError | null } {
-  const { tables, error } = useTables('/stream/devices');
+  const { tables, error } = useTables('/stream/nodes');
   if (tables.value === null) return { fleet: null, error: error.value };
   const { rows, knownBy } = tables.value;
   // The stream's schema defines the row type of each table.

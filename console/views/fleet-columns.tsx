@@ -4,7 +4,7 @@ import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';
 import { NodeState } from '../components/state.tsx';
 import type { Column } from '../components/table.tsx';
-import { ago, gibibytes, kilobits, linkSpeed, sanitise } from '../model/format.ts';
+import { ago, duration, gibibytes, kilobits, linkSpeed, sanitise } from '../model/format.ts';
 import { meanOf } from '../model/sparkline.ts';
 import {
   driftLevel,
@@ -15,6 +15,7 @@ import {
   linkLevel,
   memoryShare,
   temperatureLevel,
+  uptimeMsOf,
   usersText,
   userText,
   warningsOf,
@@ -180,6 +181,15 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     isGroupLevel: true,
     value: ({ node }) => node.muster_network_bytes_per_s,
     cell: ({ node }) => kilobits(node.muster_network_bytes_per_s),
+  },
+  {
+    key: 'uptime',
+    title: 'Uptime',
+    tooltip: 'Time since the machine booted.',
+    isNumber: true,
+    isGroupLevel: true,
+    value: ({ node }) => uptimeMsOf(node),
+    cell: ({ node }) => duration(uptimeMsOf(node)),
   },
   {
     key: 'seen',

@@ -165,3 +165,15 @@ export function temperatureLevel(temperature: number | null | undefined): Level 
   if (temperature === null || temperature === undefined || temperature < 80) return undefined;
   return temperature < 90 ? 'warning' : 'danger';
 }
+
+/** Null unless the node is online, because its last sample may be from an earlier boot. */
+export function uptimeMsOf({ state, uptime_s: seconds }: NodeView): number | null {
+  return state === 'online' && seconds !== null ? seconds * 1000 : null;
+}
+
+/** Returns Muster's own traffic in bytes per second, summed over the online nodes. */
+export function lanTrafficOf(nodes: readonly NodeView[]): number {
+  return nodes
+    .filter(({ state }) => state === 'online')
+    .reduce((sum, node) => sum + (node.muster_network_bytes_per_s ?? 0), 0);
+}

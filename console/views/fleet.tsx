@@ -8,9 +8,15 @@ import { ListBar, QuickFilters } from '../components/list-bar.tsx';
 import { State } from '../components/state.tsx';
 import { isNarrow, Table } from '../components/table.tsx';
 import { shownRows, viewState } from '../components/view-state.ts';
-import { count, duration, ownerName, plural, sanitise } from '../model/format.ts';
+import { count, duration, kilobits, ownerName, plural, sanitise } from '../model/format.ts';
 import { columnsWithoutGpus, fleetColumns } from './fleet-columns.tsx';
-import { type FleetRow, fleetFields, fleetQuickFilters, fleetRows } from './fleet-row.ts';
+import {
+  type FleetRow,
+  fleetFields,
+  fleetQuickFilters,
+  fleetRows,
+  lanTrafficOf,
+} from './fleet-row.ts';
 import { GroupProgress, groupHref } from './groups.tsx';
 import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
@@ -49,6 +55,12 @@ export function Fleet({ nodeId }: { readonly nodeId: string | undefined }) {
           {quickFilters.some(({ filter }) => filter === view.filter) ? null : (
             <span class="muted">{plural(nodeCount, 'node')}</span>
           )}
+          <span
+            class="muted"
+            title="Network traffic of Muster itself, summed over all online nodes"
+          >
+            LAN saturation {kilobits(lanTrafficOf(fleet.nodes))} kbit/s
+          </span>
         </div>
         <ListBar
           name="fleet"

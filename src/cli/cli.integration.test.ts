@@ -44,6 +44,7 @@ const nas = {
   isolation_levels: [0, 1],
   transfer_bytes_per_second: null,
   last_seen_at: '2026-01-01T00:00:00.000Z',
+  uptime_s: null,
   joined_at: '2026-01-01T00:00:00.000Z',
   labels: {},
 };

@@ -201,7 +201,7 @@ export class MusterClient {
    * more often while a client is subscribed.
    */
   followDevices(options: ReconnectOptions = {}): AsyncGenerator<FollowedDevices> {
-    return followDevices(this.#transport, '/stream/devices', options);
+    return followDevices(this.#transport, '/stream/nodes', options);
   }
 
   /** Submits a job array. Resolves once it is on stable storage. */

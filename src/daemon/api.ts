@@ -1,5 +1,5 @@
 /**
- * API schemas and endpoints for controlling the local daemon: shutdown, leave, lending and backup.
+ * API schemas and endpoints for controlling the local daemon: shutdown, restart, leave, lending and backup.
  */
 import { LendingChange } from '../cluster/lending/model/rules.ts';
 import { Lending } from '../cluster/nodes/api.ts';
@@ -56,6 +56,15 @@ export const host = defineEndpoints('node', {
       action: 'node.shutdown',
       subject: killTasks ? 'with its tasks' : 'daemon',
     }),
+  }),
+  restart: endpoint({
+    route: 'POST /node/restart',
+    summary: 'Restart the daemon',
+    description:
+      'The daemon keeps its process id, flags and environment, and reads `muster.toml` again. Tasks keep running.',
+    role: 'local',
+    output: refTo(Shutdown),
+    audit: () => ({ action: 'node.restart', subject: 'daemon' }),
   }),
   leave: endpoint({
     route: 'POST /node/leave',

@@ -3,6 +3,7 @@
  * process, and then replaces the current process with an unprivileged one. The pid does not change, so
  * systemd and shells keep track of the daemon.
  */
+import { readFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { socketGroupId } from '../drivers/unix-accounts.ts';
@@ -17,7 +18,7 @@ import {
   gpuGroups,
   unprivilegedCommand,
 } from '../lib/system/unprivileged-command.ts';
-import { type Config, textOf } from '../platform/config/model/config.ts';
+import { type Config, redirectsToConsole, textOf } from '../platform/config/model/config.ts';
 import { freeSpaceForStartup, storePath } from '../platform/store/data-directory.ts';
 import {
   assertNotPlanted,
@@ -52,7 +53,7 @@ export async function dropPrivileges(
     {
       uid: serviceUids.daemon,
       groups: [...gpuGroups(), ...(socketGid === undefined ? [] : [socketGid])],
-      bindsLowPorts: hasLowPort(config),
+      bindsLowPorts: hasLowPort(config) || (redirectsToConsole(config) && canBindLowPorts()),
       home,
     },
     [...program, ...next],
@@ -76,7 +77,7 @@ export async function dropPrivileges(
 }
 
 /**
- * Repeats root's part of the start for a daemon that has stopped its node after an upgrade, and that
+ * Repeats root's part of the start for a daemon that has stopped its node, and that
  * restarts as soon as its privileged process exits.
  */
 export async function prepareRestart(
@@ -98,7 +99,15 @@ export async function prepareRestart(
 }
 
 function hasLowPort(config: Config): boolean {
-  const names = ['https', 'link', 'gossip', 'beacon', 'agent_rpc'] as const;
+  const names = ['https', 'link', 'gossip', 'beacon', 'agent_rpc', 'hypercore'] as const;
   const ports = names.map((name) => Number(config[`ports.${name}`].text));
   return ports.some((port) => port > 0 && port < firstUnprivilegedPort);
+}
+
+/** Root may lack the capability in a container, which must not prevent the start. */
+function canBindLowPorts(): boolean {
+  const [, mask = '0'] =
+    /^CapEff:\s*(\w+)/m.exec(readFileSync('/proc/self/status', 'latin1')) ?? [];
+  // CAP_NET_BIND_SERVICE is capability 10 (linux/capability.h).
+  return (BigInt(`0x${mask}`) & (1n << 10n)) !== 0n;
 }

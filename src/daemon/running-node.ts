@@ -39,6 +39,7 @@ export class RunningNode {
   readonly #local: LocalController;
   #api: { readonly server: ApiServer; readonly options: ApiServerOptions } | null = null;
   #stopping: Promise<void> | null = null;
+  #hypercoreServer: { stop(): void } | null = null;
   #isRestarting = false;
 
   constructor(deps: RunningNodeDeps) {
@@ -98,6 +99,7 @@ export class RunningNode {
       ports.https = this.#api.server.port;
       await saveControllerAddress(context, controllerAddressOf(context));
       await startInOrder(Object.values(this.#node.modules));
+      await this.#openHypercoreServer();
       this.#local.watch();
       log.info('the node is up', { node: membership().node.name, id: identity.nodeId, version });
     } catch (error) {
@@ -120,6 +122,7 @@ export class RunningNode {
     const { gossip, ...others } = this.#node.modules;
     const modules = Object.entries<NodeModule>(others).toReversed();
     const steps = {
+      hypercoreServer: () => this.#hypercoreServer?.stop(),
       ...Object.fromEntries(modules.map(([name, module]) => [name, () => module.stop?.()])),
       // The last commits of an elected controller reach the other controllers through the API server.
       electedController: () => (this.#local.isElected ? this.#local.stop() : undefined),
@@ -183,6 +186,15 @@ export class RunningNode {
     const { openAgentServer } = await import('../cluster/gossip/agent-rpc/server.ts');
     const authKey = await readOrCreateSecret(join(home, 'agent-rpc.key'), context.random);
     return await openAgentServer({ ...context, agent, port: Number(port), authKey, authFailed });
+  }
+
+  /** Starts the plaintext gRPC listener if it is configured. Rejects if the port is in use. */
+  async #openHypercoreServer(): Promise<void> {
+    const { home, context } = this.#deps;
+    const port = context.config['ports.hypercore'].text;
+    if (port === null) return;
+    const { openPlaintextServer } = await import('../compat/hypercore/plaintext-server.ts');
+    this.#hypercoreServer = await openPlaintextServer(Number(port), nodeSocketPath(home));
   }
 
   #credentialsChanged(): void {

@@ -9,6 +9,7 @@ import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
 import { InputPresence } from '../cluster/lending/user-activity.ts';
 import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
 import { openNetworkAccess } from '../drivers/network/network-access.ts';
+import { createConsoleRedirect } from '../gateway/console-redirect.ts';
 import { gatewayFilesIn } from '../gateway/gateway-files.ts';
 import { serviceKeysIn } from '../gateway/service-keys.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
@@ -16,7 +17,7 @@ import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { TransferCap } from '../lib/transfer-cap.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
-import { transferRateOf } from '../platform/config/model/config.ts';
+import { redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
@@ -53,6 +54,13 @@ export async function createWorkerDeps(
     gpuMemories: detachedProcesses(home, 'gpu', host.servers),
     regionFiles: async () => (await import('../client/region-files.ts')).regionFiles,
     serviceKeys: serviceKeysIn(join(home, 'services')),
+    consoleRedirect: redirectsToConsole(context.config)
+      ? createConsoleRedirect({
+          ...context,
+          host: textOf(context.config, 'bind'),
+          consolePort: () => context.ports.https,
+        })
+      : undefined,
     gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
     archives: workerArchives(home, context.membership().cluster.id, context.config),

@@ -283,8 +283,8 @@ async function listenHttps(
   gateway: Gateway,
   { place, takesOver, published }: Listen,
 ): Promise<void> {
-  const { host, port, ownPorts } = place;
-  const otherPorts = { ownPorts, published };
+  const { host, port, ownPorts, consolePort = 0 } = place;
+  const otherPorts = { ownPorts, published, consolePort };
   if (takesOver !== null) return await gateway.listen(host, takesOver, otherPorts);
   for (const candidate of port === null ? defaultPorts : [port]) {
     // Test the port first, because listening with SO_REUSEPORT would succeed despite a conflict.

@@ -13,7 +13,7 @@ import { NodeGateway, serviceCertificate } from './node.ts';
 
 export function gatewayModule(
   context: NodeContext,
-  { gateways, serviceKeys, gatewayStore, driver }: NodeWorkerDeps,
+  { gateways, serviceKeys, gatewayStore, consoleRedirect, driver }: NodeWorkerDeps,
   { link, worker }: { readonly link: LinkClient; readonly worker: Worker },
 ) {
   const { config, clock, log, credentials, identity } = context;
@@ -34,6 +34,7 @@ export function gatewayModule(
   };
   const gateway: NodeGateway = new NodeGateway({
     store: gatewayStore,
+    consoleRedirect,
     servingPort: (key, routedPort) => worker.servingPort(key, routedPort),
     clock,
     log,
@@ -44,6 +45,7 @@ export function gatewayModule(
     listenAddress: {
       host: textOf(config, 'bind'),
       ownPorts: reservedPorts(config),
+      consolePort: Number(textOf(config, 'ports.https')),
       port: port === null ? null : Number(port),
     },
     certify: (service) => prefetch.get(service),
@@ -91,5 +93,10 @@ function reservedPorts(config: Config): readonly number[] {
   const always = (['ports.https', 'ports.link', 'ports.gossip'] as const).map((key) =>
     Number(textOf(config, key)),
   );
-  return [...always, memory === null ? defaultMemoryPort : Number(memory)];
+  const { text: hypercore } = config['ports.hypercore'];
+  return [
+    ...always,
+    ...(hypercore === null ? [] : [Number(hypercore)]),
+    memory === null ? defaultMemoryPort : Number(memory),
+  ];
 }

@@ -23,6 +23,7 @@ import {
   withLocalReplicas,
 } from './model/routes.ts';
 import type {
+  ConsoleRedirect,
   FromGateway,
   GatewayConfig,
   GatewayListenAddress,
@@ -50,6 +51,7 @@ export interface NodeGatewayDeps {
   readonly nodeId: string;
   readonly version: string;
   readonly listenAddress: GatewayListenAddress;
+  readonly consoleRedirect?: ConsoleRedirect | undefined;
   credentials(): TlsCredentials;
   /** Returns the certificate for a service. Rejects if none is available at the moment. */
   certify(service: string): Promise<ServiceCertificate>;
@@ -148,6 +150,7 @@ export class NodeGateway {
   stop(): void {
     this.#isStopped = true;
     this.#cancelRetry();
+    this.#deps.consoleRedirect?.close();
     for (const gateway of this.#all) gateway.release();
   }
 
@@ -187,8 +190,9 @@ export class NodeGateway {
       const routes = this.#currentRoutes();
       if (this.#current !== null) this.#current.send({ kind: 'routes', routes });
       if (routes.services.length === 0 && !routes.links?.length && !routes.projects?.length)
-        this.#retire();
-      else if (this.#current === null) await this.#launch(null);
+        return await this.#retire(routes);
+      this.#deps.consoleRedirect?.close();
+      if (this.#current === null) await this.#launch(null);
     });
   }
 
@@ -233,6 +237,7 @@ export class NodeGateway {
 
   credentialsChanged(): void {
     const credentials = this.#deps.credentials();
+    this.#deps.consoleRedirect?.credentialsChanged();
     // Include draining gateways: they may still have a connection from a node that was removed.
     for (const gateway of this.#all) gateway.send({ kind: 'credentials', credentials });
   }
@@ -254,14 +259,16 @@ export class NodeGateway {
 
   #isUpToDate({ version, place }: Hello): boolean {
     const { version: ownVersion, listenAddress: own } = this.#deps;
-    return version === ownVersion && place?.host === own.host && place.port === own.port;
+    const isSamePlace = place?.host === own.host && place.port === own.port;
+    return version === ownVersion && isSamePlace && place.consolePort === own.consolePort;
   }
 
   /** Drains the gateway, so that a cluster without services spends no resources on it. */
-  #retire(): void {
-    this.#current?.send({ kind: 'retire', isReplaced: false });
-    this.#current = null;
+  async #retire({ is_tunnel_only: isUntrusted }: ServiceRoutes): Promise<void> {
     this.#port = 0;
+    await this.#releasePorts();
+    if (isUntrusted || this.#isStopped) this.#deps.consoleRedirect?.close();
+    else await this.#deps.consoleRedirect?.open();
   }
 
   async #replace(old: GatewayProcess, hello: Hello): Promise<void> {
@@ -272,8 +279,8 @@ export class NodeGateway {
   }
 
   /**
-   * Makes the current gateway close its listeners and drain. SO_REUSEPORT works only between sockets of one
-   * user, so connections are refused until the replacement listens.
+   * Makes the current gateway close its listeners and drain. Connections are refused until another
+   * process listens. SO_REUSEPORT would avoid that, but works only between sockets of one user.
    */
   async #releasePorts(): Promise<void> {
     this.#current?.send({ kind: 'retire', isReplaced: false });

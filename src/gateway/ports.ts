@@ -28,6 +28,16 @@ export interface GatewayListenAddress {
    * down.
    */
   readonly ownPorts: readonly number[];
+  /** The port to which requests for the node's own name are redirected. Absent or 0 disables that. */
+  readonly consolePort?: number;
+}
+
+/** The daemon's listener on port 443, which is open only while there is no gateway. */
+export interface ConsoleRedirect {
+  /** Does nothing if the port is unavailable. Idempotent, and never rejects. */
+  open(): Promise<void>;
+  close(): void;
+  credentialsChanged(): void;
 }
 
 /** What a client failed to authenticate for: a tunnel between gateways, or a service with `--auth`. */

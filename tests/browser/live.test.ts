@@ -78,7 +78,7 @@ test('a rejected stream shows the error and is retried until it succeeds', async
     details: null,
     suggestion: null,
   };
-  await page.route('**/stream/devices*', (route) =>
+  await page.route('**/stream/nodes*', (route) =>
     route.fulfill({
       status: 429,
       contentType: 'application/json',
@@ -87,7 +87,7 @@ test('a rejected stream shows the error and is retried until it succeeds', async
   );
   await page.goto(`${controller.origin}/fleet`);
   await page.getByText('too many clients are streaming this list').waitFor();
-  await page.unroute('**/stream/devices*');
+  await page.unroute('**/stream/nodes*');
   await page.getByText('2 of 2').waitFor();
 });
 

@@ -151,6 +151,7 @@ export const stages = [
     root: true,
     needs: ['bubblewrap', 'iproute2', 'nftables', 'util-linux'],
     wants: [
+      'actionlint',
       'age',
       'bindfs',
       'restic',
@@ -163,6 +164,7 @@ export const stages = [
       'faketime',
       'g++',
       'golang-go',
+      'grpcurl',
       'linux-image-amd64',
       'nginx',
       'openssl',

@@ -17,6 +17,7 @@ import { run } from './run.js';
  * also works on distributions that name the package differently.
  */
 export const systemPackages = /** @type {const} */ ({
+  actionlint: 'actionlint',
   age: 'age',
   bindfs: 'bindfs',
   bubblewrap: 'bwrap',
@@ -36,6 +37,7 @@ export const systemPackages = /** @type {const} */ ({
   'g++': 'g++',
   garage: 'garage',
   'golang-go': 'go',
+  grpcurl: 'grpcurl',
   haproxy: 'haproxy',
   iproute2: 'ip',
   jupyterlab: 'jupyter-lab',
@@ -75,9 +77,11 @@ export const systemPackages = /** @type {const} */ ({
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
 const condaPackages = new Set([
+  'actionlint',
   'cosign',
   'docker-compose',
   'garage',
+  'grpcurl',
   'jupyterlab',
   'llama.cpp=*=cpu*',
   'mlflow',

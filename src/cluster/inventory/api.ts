@@ -42,7 +42,7 @@ export const Device = named(
 );
 export type DeviceView = Wire<typeof Device>;
 
-/** A GPU as a separate row in `/stream/devices`. */
+/** A GPU as a separate row in `/stream/nodes`. */
 export interface LiveGpuView extends DeviceGpuView {
   readonly node_id: string;
 }

@@ -1,4 +1,4 @@
-/** Controller handlers that list nodes with their GPUs and stream live changes to that list. */
+/** Streams live changes to the nodes and their GPUs. */
 import { compareNames } from '../../lib/compare-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
@@ -12,7 +12,7 @@ import { taskTitle } from '../../tasks/model/records.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import { type NodeView, nodeColumns } from '../nodes/api.ts';
 import type { NodeMetrics } from '../nodes/controller/metrics.ts';
-import { type NodeFilter, nodeView } from '../nodes/controller/operations.ts';
+import { nodeView } from '../nodes/controller/operations.ts';
 import {
   type DeviceView,
   type GpuUserView,
@@ -42,7 +42,7 @@ interface CachedDevices {
 }
 const cacheTtlMs = 250;
 
-/** Serves the nodes and their GPUs as a single list and as a live feed. */
+/** Serves the nodes and their GPUs as a live feed. */
 export class DeviceOperations {
   readonly #deps: DeviceOperationsDeps;
   readonly #feed: LiveFeed;
@@ -65,14 +65,6 @@ export class DeviceOperations {
         gpus: feedTable(gpus, () => this.#live.flatMap(liveGpus)),
       },
     });
-  }
-
-  /** Lists the matching devices, sorted by name. */
-  list({ state, role }: NodeFilter): readonly DeviceView[] {
-    if (state === undefined && role === undefined) return this.#all();
-    return this.#all()
-      .filter((node) => state === undefined || node.state === state)
-      .filter((node) => role === undefined || node.roles.some((one) => one === role));
   }
 
   /**
@@ -131,6 +123,7 @@ export function deviceView(node: NodeStatus, userOf: (taskId: string) => GpuUser
     temperature: roundToStep(view.temperature, 1),
     clock_drift_s: view.clock_drift_s === null ? null : Math.round(view.clock_drift_s * 10) / 10,
     muster_network_bytes_per_s: twoDigits(view.muster_network_bytes_per_s),
+    uptime_s: roundToStep(view.uptime_s, 60),
     last_seen_at: isoTimeOrNull(
       node.lastSeenAt && Math.floor(node.lastSeenAt / lastSeenStepMs) * lastSeenStepMs,
     ),

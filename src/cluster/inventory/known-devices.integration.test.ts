@@ -34,7 +34,7 @@ after(async () => {
   await cluster.stop();
 });
 
-const stream = '/stream/devices?limit=1';
+const stream = '/stream/nodes?limit=1';
 
 test('a recently authenticated client gets the local view while no controller is reachable', async () => {
   isReachable = true;

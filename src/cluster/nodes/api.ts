@@ -93,6 +93,7 @@ export const Node = namedObject('Node', {
         'how the node runs microVMs; `testing` until its first test boot has ended; absent if it runs none',
     }),
   ),
+  uptime_s: nullable(Type.Number({ description: 'time since the machine booted, latest sample' })),
   last_seen_at: nullable(Time),
   joined_at: Time,
   labels: Type.Record(Type.String(), Type.String()),

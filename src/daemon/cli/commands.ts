@@ -27,7 +27,7 @@ export function addDaemonOptions(command: MusterCommand): MusterCommand {
     .option('-d, --detach', 'run in the background and return once the node is ready');
 }
 
-/** Defines `up`, `join`, `down`, `leave`, `upgrade`, `signing-key`, `uninstall`, `lab` and `daemon`. */
+/** Defines `up`, `join`, `down`, `restart` and the other commands for the local node. */
 export function define(program: MusterCommand, run: Run): void {
   addDaemonOptions(
     leaf(program, 'up', 'start the local node; the first start creates a cluster', [
@@ -60,6 +60,12 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--kill-tasks', 'also stop the tasks running on this node')
     .duration('--timeout <duration>', 'how long to wait for the node to stop (default: 30s)')
     .action(run(async () => (await import('./up-down.ts')).down));
+
+  leaf(program, 'restart', 'restart the local node; its tasks keep running', [
+    ['muster restart', 'apply changes in muster.toml; the flags and the environment stay the same'],
+  ])
+    .duration('--timeout <duration>', 'how long to wait for the node (default: 2m)')
+    .action(run(async () => (await import('./up-down.ts')).restart));
 
   leaf(program, 'leave', 'permanently remove this machine from its cluster', [
     ['muster leave', 'prompt for confirmation; fails if tasks are running'],

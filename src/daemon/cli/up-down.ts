@@ -1,4 +1,4 @@
-/** Handlers for `muster up`, `down` and `leave`, and the welcome message. */
+/** Handlers for `muster up`, `down`, `restart` and `leave`, and the welcome message. */
 import { existsSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
 import { join as joinPath } from 'node:path';
@@ -181,6 +181,36 @@ export async function down(
     .catch(nothingToStop);
   await waitForExit(lockPath, daemon, options.timeout ?? downTimeoutMs);
   await cli.note(['the node is down', ...leftRunning(running)].join('; '));
+}
+
+export async function restart(
+  cli: Cli,
+  _: Arguments,
+  options: { timeout?: number },
+): Promise<void> {
+  const client = await cli.localClient();
+  // An invalid file would stop the node from starting again.
+  await (await cli.daemonCode.config()).readConfig(cli.home, { configPath: null });
+  const lockPath = joinPath(cli.home, lockName);
+  const daemon = await daemonOf(lockPath);
+  const lockedAt = async () => (await stat(lockPath).catch(() => undefined))?.mtimeMs;
+  const before = await lockedAt();
+  resume(daemon);
+  await client.request('POST /node/restart').catch((error: unknown) => {
+    if (toMusterError(error).code !== 'UNAVAILABLE') throw error;
+    throw reworded(error, { suggestion: `start the node with: ${commandName()} up` });
+  });
+  const deadline = performance.now() + (options.timeout ?? upTimeoutMs);
+  const suggestion = `check the node's log, by default ${joinPath(cli.home, 'logs', 'muster.log')}`;
+  // The daemon keeps its pid, but writes the lock file again. It serves its members without a controller.
+  while ((await lockedAt()) === before || !(await succeeds(client.request('GET /members')))) {
+    if (daemon !== undefined && !(await isRunning(daemon)))
+      throw new MusterError('UNAVAILABLE', 'the node stopped, and failed to start', { suggestion });
+    if (performance.now() > deadline)
+      throw new MusterError('TIMEOUT', 'timed out waiting for the node to restart', { suggestion });
+    await delay(pollMs);
+  }
+  await cli.note('the node has restarted');
 }
 
 export async function leave(

@@ -32,6 +32,8 @@ export interface Host {
    * Stops the daemon. The promise resolves before the daemon stops, so that a response can be sent.
    */
   shutdown(options: { readonly killTasks: boolean }): Promise<ShutdownView>;
+  /** Like `shutdown`, but the daemon then starts again. */
+  restart(): ShutdownView;
   localWork(): LocalWork;
   /** Returns the lending state. Throws CONFLICT if the node is not a worker. */
   lending(): LendingState;
@@ -52,6 +54,7 @@ export interface Host {
 export function hostOperations(host: Host): Operations<typeof hostEndpoints, unknown> {
   return {
     shutdown: ({ kill_tasks: killTasks = false }) => host.shutdown({ killTasks }),
+    restart: () => host.restart(),
     leave: ({ force = false }) => host.leave({ force }),
     lending: () => lendingView(host.lending()),
     lend: async (change) => lendingView(await host.changeLending(change)),

@@ -77,10 +77,18 @@ export class Node implements Host {
 
   async shutdown({ killTasks }: { readonly killTasks: boolean }): Promise<ShutdownView> {
     if (killTasks) await this.modules.worker.endWorkloads?.();
+    return this.#stopSoon(() => this.#deps.stopDaemon());
+  }
+
+  restart(): ShutdownView {
+    return this.#stopSoon(() => this.#deps.upgrader.restart());
+  }
+
+  #stopSoon(stop: () => void): ShutdownView {
     const { activeCount = 0, exclusiveCount = 0 } = this.worker?.tasks.worker ?? {};
     // Defer the stop, so that the response is sent first. The API server waits for the response
     // before it closes.
-    setImmediate(() => this.#deps.stopDaemon());
+    setImmediate(stop);
     return { tasks_left_running: activeCount, exclusive_tasks: exclusiveCount };
   }
 

@@ -8,7 +8,7 @@ import { addEnrolmentRoutes } from '../../cluster/enrolment/routes.ts';
 import { addInventoryRoutes } from '../../cluster/inventory/routes.ts';
 import { addClusterRoutes } from '../../cluster/routes.ts';
 import { addHypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
-import { addTextRoutes } from '../../compat/retire-cluster/routes.ts';
+import { addRetireClusterRoutes } from '../../compat/retire-cluster/routes/add-routes.ts';
 import { addGatewayRoutes } from '../../gateway/routes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
@@ -114,7 +114,12 @@ export function createControllerApp(deps: ControllerAppDeps): App {
     modules.policy.policies,
     modules.observer.states,
   );
-  addTextRoutes(context, metrics);
+  addRetireClusterRoutes(context, {
+    ...modules.tasks.operations,
+    metrics,
+    events: modules.eventLog.operations,
+    commands: modules.web.operations,
+  });
   return app;
 }
 

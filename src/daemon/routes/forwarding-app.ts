@@ -23,6 +23,7 @@ import { type EndpointDispatcher, endpointRoutes } from '../../platform/http/end
 import { success } from '../../platform/http/envelope.ts';
 import {
   type Forwarder,
+  isDuplex,
   joinSockets,
   localRoleHeader,
   relayResponse,
@@ -114,8 +115,9 @@ async function forward(
   const response = await forwarder.send(request.raw, source, addedHeaders(request), signal);
   reply.hijack();
   // If the controller responded early, it does not need the rest of the body.
-  bodies.discard(request.raw);
+  if (!isDuplex(response)) bodies.discard(request.raw);
   await relayResponse(response, reply.raw).catch(() => reply.raw.destroy());
+  if (isDuplex(response)) bodies.discard(request.raw);
   return response.statusCode;
 }
 

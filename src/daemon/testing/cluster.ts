@@ -291,6 +291,7 @@ function hostOf(calls: string[]) {
       calls.push(`backup ${directory}`);
       return { directory, files: ['store.sqlite'] };
     },
+    restart: () => ({ tasks_left_running: 2 }),
     shutdown: async ({ killTasks }: { readonly killTasks: boolean }) => {
       calls.push(`shutdown ${killTasks}`);
       return { tasks_left_running: 2 };

@@ -2,6 +2,7 @@
 import type { Upgrader } from '../../install/ports.ts';
 import { installedPath } from '../../install/remote-upgrade.ts';
 import { platforms } from '../../lib/executable.ts';
+import { subprocessArguments } from '../../lib/subprocess.ts';
 import type { DaemonArguments } from '../config.ts';
 import type { Host } from '../host.ts';
 
@@ -41,6 +42,7 @@ export async function restartInPlace(
   const given = Object.entries({ ...flags, '--config': configPath ?? undefined });
   const args = given.flatMap(([flag, value]) => (value === undefined ? [] : [flag, value]));
   if (process.execve === undefined) throw new Error('the runtime has no execve');
+  const command = [installedPath, ...subprocessArguments('__daemon', import.meta.url), ...args];
   // oxlint-disable-next-line eslint/no-restricted-properties -- the new daemon reads its settings there
-  return process.execve(installedPath, [installedPath, '__daemon', ...args], { ...process.env });
+  return process.execve(installedPath, command, { ...process.env });
 }

@@ -26,6 +26,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetworks, Loopback } from '../../lib/ports/network.ts';
 import { gatewayLimits } from '../limits.ts';
 import type { GatewayReport } from '../model/access-log.ts';
+import { consoleLocation } from '../model/console-location.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
@@ -77,6 +78,8 @@ interface OtherPorts {
   readonly ownPorts: readonly number[];
   /** The published ports of the gateway that this one replaces. */
   readonly published: readonly number[];
+  /** See `GatewayListenAddress`. */
+  readonly consolePort: number;
 }
 
 interface OpenClient {
@@ -117,6 +120,7 @@ export class Gateway {
   #cancelSweep: (() => void) | null = null;
   #onDrained: (() => void) | null = null;
   #isTunnelOnly = false;
+  #consolePort = 0;
   #acmeThumbprint: string | undefined;
 
   constructor(deps: GatewayDeps) {
@@ -151,8 +155,7 @@ export class Gateway {
       udp: this.#udp,
       failed: deps.publishFailed,
       isPortTaken: deps.isPortTaken,
-      isOwnHost: (host) =>
-        new X509Certificate(this.#credentials.certificatePem).checkHost(host) !== undefined,
+      isOwnHost: (host) => this.#isOwnHost(host),
       handOverToGateway: (browser, received) => {
         browser.pause().unshift(received);
         if (this.#server?.emit('connection', browser) !== true) browser.destroy();
@@ -178,8 +181,9 @@ export class Gateway {
   async listen(
     host: string,
     port: number,
-    { ownPorts = [], published = [] }: Partial<OtherPorts> = {},
+    { ownPorts = [], published = [], consolePort = 0 }: Partial<OtherPorts> = {},
   ): Promise<void> {
+    this.#consolePort = consolePort;
     const server = createTlsServer({
       clock: this.#deps.clock,
       credentials: this.#credentials,
@@ -325,7 +329,11 @@ export class Gateway {
   ): AdmittedRequest | AnsweredRequest {
     const route = this.replicas.routeOfHost(request.host);
     const accessRecord = this.#beginAccessRecord(route?.name ?? null, request, address);
-    if (route === undefined) return { accessRecord, response: this.#notFoundError(request.host) };
+    if (route === undefined)
+      return {
+        accessRecord,
+        response: this.#consoleRedirect(request) ?? this.#notFoundError(request.host),
+      };
     if (!isSecure) return { accessRecord, response: this.#plainResponse(request) };
     const { name: service, auth } = route;
     if (auth === undefined) return { service, request, accessRecord, client: { address } };
@@ -357,6 +365,20 @@ export class Gateway {
 
   finishAccessRecord(record: AccessRecord): void {
     this.accessLog.add(record, this.now());
+  }
+
+  /** Returns whether the node's certificate covers the host name. */
+  #isOwnHost(host: string): boolean {
+    return new X509Certificate(this.#credentials.certificatePem).checkHost(host) !== undefined;
+  }
+
+  /** Redirects a request for the node's own name without a port. Returns null for other requests. */
+  #consoleRedirect({ host, target }: RequestHead): ProxyError | null {
+    const location = consoleLocation(host, target, this.#consolePort);
+    if (location === null || this.#consolePort === 0 || host.includes(':')) return null;
+    return this.#isOwnHost(host)
+      ? { status: 303, message: 'The console has its own port', location }
+      : null;
   }
 
   #notFoundError(host: string): ProxyError {

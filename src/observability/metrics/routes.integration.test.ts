@@ -20,7 +20,7 @@ test('a viewer key can read the metrics at both paths', async () => {
   for (const path of ['/metrics', '/text/metrics']) {
     const { status, headers, text } = await client.call('GET', path, { key });
     assert.equal(status, 200);
-    assert.equal(headers['content-type'], 'text/plain; version=0.0.4; charset=utf-8');
+    assert.match(String(headers['content-type']), /^text\/plain; (version=0.0.4; )?charset=utf-8$/);
     assert.match(text, /^muster_build_info\{version="1.2.3"\} 1$/m);
   }
 });

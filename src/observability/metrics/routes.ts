@@ -77,8 +77,13 @@ export interface MetricsRoutesDeps {
   readonly requests: RequestMetrics;
 }
 
-/** Registers `/metrics` under the app's prefix. See docs/reference/metrics.md. */
-export function metricsRoutes(app: App, { prometheus, requests }: MetricsRoutesDeps) {
+/** Returns all metrics in Prometheus's text format. */
+export async function metricsText({ prometheus, requests }: MetricsRoutesDeps): Promise<string> {
+  return exposition([...(await prometheus.samples()), ...requests.samples()]);
+}
+
+/** Registers `/metrics`. See docs/reference/metrics.md. */
+export function metricsRoutes(app: App, deps: MetricsRoutesDeps) {
   app.get(
     '/metrics',
     {
@@ -87,9 +92,6 @@ export function metricsRoutes(app: App, { prometheus, requests }: MetricsRoutesD
         response: contentResponses('Prometheus text format 0.0.4', expositionType),
       },
     },
-    async (_request, reply) => {
-      const samples = await prometheus.samples();
-      return reply.type(expositionType).send(exposition([...samples, ...requests.samples()]));
-    },
+    async (_request, reply) => reply.type(expositionType).send(await metricsText(deps)),
   );
 }

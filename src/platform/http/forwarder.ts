@@ -283,13 +283,19 @@ function exchange(
       content.pipe(sent);
       content.once('error', (error) => sent.destroy(error));
       // After an early response, the controller does not need the rest of the body.
-      for (const over of ['response', 'close']) sent.once(over, () => content.destroy());
+      sent.once('response', (upstream) => isDuplex(upstream) || content.destroy());
+      sent.once('close', () => content.destroy());
     };
     sent.once('socket', (socket) => {
       if (sent.reusedSocket) begin();
       else socket.once('secureConnect', begin);
     });
   });
+}
+
+/** Whether the request body may continue after this response has started, as in a gRPC stream. */
+export function isDuplex({ headers }: IncomingMessage): boolean {
+  return headers['content-type'] === 'application/grpc';
 }
 
 function timedOut(): MusterError {

@@ -15,7 +15,7 @@ const paths = [
   '/api/v1/status',
   '/api/v1/devices',
   '/api/v1/tasks/none/logs',
-  '/stream/devices',
+  '/stream/nodes',
   '/text/devices',
   '/metrics',
 ];

@@ -21,7 +21,7 @@ const { cluster, client } = await startCluster({
 });
 
 test('a stream sends heartbeats and ends when its key is revoked', async () => {
-  for (const path of ['/stream/devices', '/stream/tasks', '/stream/events']) {
+  for (const path of ['/stream/nodes', '/stream/tasks', '/stream/events']) {
     const key = await cluster.key('viewer');
     const { body } = await client.open('GET', path, { key });
     body.on('error', () => {});
@@ -74,9 +74,9 @@ test('a stalled reader is disconnected and does not delay other readers', async 
   });
   await once(socket, 'secureConnect');
   socket.on('error', () => {});
-  socket.write(`GET /stream/devices HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n\r\n`);
+  socket.write(`GET /stream/nodes HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${key}\r\n\r\n`);
   await once(socket, 'readable');
-  const { body } = await client.open('GET', '/stream/devices', { key });
+  const { body } = await client.open('GET', '/stream/nodes', { key });
   body.on('error', () => {});
   // Continue until only the active reader is left.
   for await (const { event } of readSse(body)) {

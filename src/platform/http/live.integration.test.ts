@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { constants, createGunzip } from 'node:zlib';
 import { readSse } from '../../client/sse.ts';
 import { TableMirror } from '../../client/table-mirror.ts';
-import type { DeviceView, LiveGpuView } from '../../cluster/inventory/api.ts';
+import type { LiveGpuView } from '../../cluster/inventory/api.ts';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
 import type { NodeView } from '../../cluster/nodes/api.ts';
 import { testForwardingServer } from '../../daemon/testing/cluster.ts';
@@ -32,7 +32,7 @@ worker.reportMetrics({ system_metrics: { cpu_usage: 12.3 }, gpus: [gpu] });
 /** Opens the device stream. `next` returns its events one at a time. */
 async function open(from = client, headers: Readonly<Record<string, string>> = {}) {
   const disconnect = new AbortController();
-  const path = '/stream/devices';
+  const path = '/stream/nodes';
   const response = await from.open('GET', path, { key, headers, signal: disconnect.signal });
   assert.equal(response.statusCode, 200);
   const isGzip = response.headers['content-encoding'] === 'gzip';
@@ -132,11 +132,11 @@ test('a stream resumes from Last-Event-ID, or reports a gap if it cannot', async
 });
 
 test('a stream ends after `limit` events', async () => {
-  const { text } = await client.call('GET', '/stream/devices?limit=1', { key });
+  const { text } = await client.call('GET', '/stream/nodes?limit=1', { key });
   assert.equal(text.match(/^event: /gm)?.length, 1);
   assert.match(text, /^event: snapshot\nid: \w+-\d+\ndata: \{"at"/);
-  assert.equal((await client.call('GET', '/stream/devices')).status, 401);
-  assert.equal((await client.call('GET', '/stream/devices?limit=x', { key })).status, 400);
+  assert.equal((await client.call('GET', '/stream/nodes')).status, 401);
+  assert.equal((await client.call('GET', '/stream/nodes?limit=x', { key })).status, 400);
 });
 
 test('a non-controller node forwards the stream', async () => {
@@ -171,22 +171,14 @@ test('a GPU lists the tasks and other processes that use it', async () => {
     system_metrics: {},
     gpus: gpus.map((each) => ({ ...each, processes })),
   });
-  const { json } = await client.call('GET', '/api/v1/devices?page_size=100', { key });
-  const device = (json.data as DeviceView[]).find(({ name }) => name === 'rig');
+  const { next, close } = await open();
+  const { rows } = new TableMirror<LiveGpuView>((await next()).json.tables.gpus);
+  close();
   const otherProcess = { task_id: null, name: 'blender', owner: null };
   const user = { task_id: id, name: `${script.slice(0, 100)}…`, owner };
-  const usedBy = device?.gpus.map((each) => each.used_by).toSorted((a, b) => a.length - b.length);
+  const usedBy = rows
+    .filter((each) => each.node_id === rig.nodeId)
+    .map((each) => each.used_by)
+    .toSorted((a, b) => a.length - b.length);
   assert.deepEqual(usedBy, [[otherProcess], [user, otherProcess]]);
-});
-
-test('devices are listed with their GPUs, paginated', async () => {
-  const { json } = await client.call('GET', '/api/v1/devices?page_size=1&page=3', { key });
-  const [device] = json.data as DeviceView[];
-  assert.equal(device?.name, 'pi');
-  assert.equal(device?.gpus[0]?.memory_used_bytes, 2 ** 30);
-  const online = await client.call('GET', '/api/v1/devices?state=online', { key });
-  assert.deepEqual(
-    (online.json.data as DeviceView[]).map(({ name }) => name),
-    ['pi', 'rig'],
-  );
 });

@@ -12,7 +12,8 @@ export function acceptJson(scope: App): void {
   scope.addContentTypeParser(
     'application/json',
     { parseAs: 'string' },
-    async (_request: FastifyRequest, text: string) => parseJson(text),
+    // Many clients send this content type with every request, also without a body.
+    async (_request: FastifyRequest, text: string) => (text === '' ? undefined : parseJson(text)),
   );
 }
 
@@ -80,7 +81,7 @@ function parseJson(text: string): unknown {
   } catch (error) {
     if (error instanceof MusterError) throw error;
     throw new MusterError('INVALID_ARGUMENT', 'the body is not valid JSON', {
-      details: text === '' ? 'the body is empty' : (toMusterError(error).details ?? ''),
+      details: toMusterError(error).details ?? '',
       suggestion: 'check quotes, commas and brackets',
     });
   }

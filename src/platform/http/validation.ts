@@ -3,7 +3,6 @@
  */
 
 import { MusterError } from '../../lib/errors.ts';
-import { replacementForLegacyField } from '../../lib/legacy-names.ts';
 import type { JsonSchema, TSchema } from '../../lib/schema.ts';
 import { mostSimilar } from '../../lib/suggestions.ts';
 import { findViolation, type Violation } from '../../lib/validate.ts';
@@ -77,7 +76,7 @@ function validationError(fault: Violation, partName: string): MusterError {
     const known = Object.keys(schema.properties ?? {});
     // The field may be present under a misspelt name.
     const names = Object.keys(value ?? {}).slice(0, typoCandidatesMax);
-    const misspelt = names.find((one) => !known.includes(one) && suggestionFor(one, known));
+    const misspelt = names.find((one) => !known.includes(one) && mostSimilar(one, known));
     if (misspelt !== undefined) return unknownField(field, misspelt, schema);
     return invalid(`the field ${field(name)} is missing`, fieldHint(schema.properties?.[name]));
   }
@@ -112,19 +111,12 @@ function unknownField(
   { properties = {} }: JsonSchema,
 ): MusterError {
   const known = Object.keys(properties);
-  const similar = suggestionFor(name, known);
+  const similar = mostSimilar(name, known);
   const shownName = name.slice(0, valueLengthMax);
   return invalid(
     `unknown field ${field(shownName)}`,
     known.length > 0 ? `allowed fields: ${known.join(', ')}` : 'no fields are allowed here',
     similar === undefined ? undefined : `did you mean ${similar}?`,
-  );
-}
-
-function suggestionFor(name: string, known: readonly string[]): string | undefined {
-  return (
-    (known.includes('command') ? replacementForLegacyField(name) : undefined) ??
-    mostSimilar(name, known)
   );
 }
 

@@ -19,7 +19,12 @@ import type {
   SnapshotFile,
 } from '../../cluster/inventory/ports.ts';
 import type { Terminals, VolumeJobs, WorkerDriver } from '../../drivers/ports.ts';
-import type { GatewayProcesses, GatewayStore, ServiceKeys } from '../../gateway/ports.ts';
+import type {
+  ConsoleRedirect,
+  GatewayProcesses,
+  GatewayStore,
+  ServiceKeys,
+} from '../../gateway/ports.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogTap, NodeLog } from '../../lib/ports/log.ts';
 import type {
@@ -107,6 +112,8 @@ export interface NodeWorkerDeps {
   readonly gateways: GatewayProcesses;
   readonly serviceKeys: ServiceKeys;
   readonly gatewayStore: GatewayStore;
+  /** Absent if the redirect is turned off. */
+  readonly consoleRedirect?: ConsoleRedirect | undefined;
   readonly memories: MemoryProcesses;
   readonly gpuMemories: MemoryProcesses;
   /**

@@ -27,7 +27,9 @@ export function upgradeHandlers(
       }
     },
     async 'upgrade.restart'() {
-      if (state !== 'installed') throw new MusterError('CONFLICT', 'no upgrade has been installed');
+      // `muster restart` needs no installed upgrade. A daemon gains nothing by it: the owner's
+      // configuration is read again, as after an exit under a service manager.
+      if (state === 'installing') throw new MusterError('CONFLICT', 'an upgrade is in progress');
       state = 'installing';
       await runUpgradeStep(['restart', ...daemonArguments]);
     },

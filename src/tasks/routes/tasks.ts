@@ -113,7 +113,7 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
           'tasks',
           'Stream one page of the task list, newest first',
           'viewer',
-          'Server-sent events as in `/stream/devices`: one `snapshot` of the `tasks` and `totals` ' +
+          'Server-sent events as in `/stream/nodes`: one `snapshot` of the `tasks` and `totals` ' +
             'tables, then `task_update`. For the events of all tasks, use `/stream/events`.',
         ),
         querystring: FollowQuery,

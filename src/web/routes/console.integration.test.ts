@@ -93,7 +93,7 @@ test('an unknown path returns an HTML page to browsers and a JSON error to other
     assert.match(String(page.headers['content-type']), /^text\/html/);
     assert.match(page.text, /no endpoint exists at this path[^]*href="\/"/);
     assert.equal((await client.call('GET', '/nowhere')).json['error_code'], 'NOT_FOUND');
-    const legacy = await client.call('GET', '/api/v1/cluster/status');
+    const legacy = await client.call('GET', '/api/v1/cluster/health');
     assert.equal(legacy.json['suggestion'], 'GET /api/v1/status', name);
   }
 });

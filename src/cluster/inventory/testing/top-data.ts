@@ -39,6 +39,7 @@ export function testNode(name: string, usage: number): NodeView {
     drivers: [],
     isolation_levels: [],
     last_seen_at: null,
+    uptime_s: null,
     joined_at: '',
     labels: {},
     price: null,

@@ -134,6 +134,7 @@ const nodeFields: Fields<NodeView> = {
   nic_max_mbps: [],
   clock_drift_s: [],
   muster_network_bytes_per_s: [],
+  uptime_s: [],
 };
 export const nodeView = viewOf<NodeView>('name', nodeFields);
 

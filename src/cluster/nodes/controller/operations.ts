@@ -57,7 +57,7 @@ export interface NodeOperationsDeps {
 }
 
 /** Filter for node lists. */
-export interface NodeFilter {
+interface NodeFilter {
   readonly state?: string | undefined;
   readonly role?: string | undefined;
 }
@@ -384,6 +384,7 @@ export function nodeView(node: NodeStatus): NodeView {
     isolation_levels: node.profile?.isolationLevels ?? [],
     transfer_bytes_per_second: node.profile?.transferBytesPerSecond ?? null,
     ...(node.profile?.microvm && { microvm: node.profile.microvm }),
+    uptime_s: node.metrics.uptime ?? null,
     last_seen_at: isoTimeOrNull(node.lastSeenAt),
     joined_at: isoTime(node.joinedAt),
     labels: node.labels,

@@ -109,6 +109,7 @@ export class KnownFleet {
       temperature: metrics.temperature ?? null,
       clock_drift_s: metrics.clock_drift_s ?? null,
       muster_network_bytes_per_s: metrics.muster?.network_bytes_per_s ?? null,
+      uptime_s: metrics.uptime ?? null,
       last_seen_at: isoTime(this.#deps.clock.wallNow()),
     };
   }
@@ -150,6 +151,7 @@ const unknown: DeviceView = {
   drivers: [],
   isolation_levels: [],
   transfer_bytes_per_second: null,
+  uptime_s: null,
   last_seen_at: null,
   joined_at: isoTime(0),
   labels: {},

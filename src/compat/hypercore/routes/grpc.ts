@@ -4,11 +4,13 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import text from './cluster.proto' with { type: 'text' };
 
 /** `keepCase` keeps field names in snake_case, so that they match the JSON routes. */
-const { root } = protobuf.parse(text, { keepCase: true });
-const service = root.lookupService('cluster.services.api.ClusterService');
-service.resolveAll();
+export const { root: clusterRoot } = protobuf.parse(text, { keepCase: true });
+export const serviceName = 'cluster.services.api.ClusterService';
+const service = clusterRoot.lookupService(serviceName);
+clusterRoot.resolveAll();
 
-const prefixBytes = 5;
+/** Each message starts with a compression flag and its length. */
+export const prefixBytes = 5;
 
 /**
  * Decodes the request of a unary call.
@@ -40,8 +42,12 @@ export function decodeRequest(rpc: string, body: Buffer): object {
  * Encodes the response of a unary call. `response` must match the method's type in `cluster.proto`.
  */
 export function encodeGrpcResponse(rpc: string, response: object): Buffer {
-  const type = typeOf(rpc, 'resolvedResponseType');
-  const message = type.encode(type.fromObject(response)).finish();
+  return framed(typeOf(rpc, 'resolvedResponseType'), response);
+}
+
+/** Encodes a message with its prefix. */
+export function framed(type: protobuf.Type, value: object): Buffer {
+  const message = type.encode(type.fromObject(value)).finish();
   const prefix = Buffer.alloc(prefixBytes);
   prefix.writeUInt32BE(message.length, 1);
   return Buffer.concat([prefix, message]);

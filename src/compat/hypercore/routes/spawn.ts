@@ -5,27 +5,33 @@
 
 import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { InputOf, OutputOf, Route } from '../../../api.ts';
 import type { SignedStates } from '../../../cluster/nodes/controller/signed-states.ts';
-import { errorMeanings, MusterError } from '../../../lib/errors.ts';
+import { errorMeanings, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
-import type { ControllerEndpoints } from '../../../platform/controller/module.ts';
-import {
-  type AuthenticatedCaller,
-  authenticatedCaller,
-} from '../../../platform/http/api/caller.ts';
 import { closed, type RoleRequirement } from '../../../platform/http/api/endpoint.ts';
 import type { App } from '../../../platform/http/app-types.ts';
 import { requireSameOriginForAnyMethod } from '../../../platform/http/browser-security.ts';
 import { type ErrorSender, errorHandler } from '../../../platform/http/error-handler.ts';
 import type { RouteContext } from '../../../platform/http/route-context.ts';
-import { requestAbortSignal } from '../../../platform/http/streams.ts';
+import {
+  requestAbortSignal,
+  streamingRoutes,
+  writeWithBackpressure,
+} from '../../../platform/http/streams.ts';
 import type { Policies, PolicyStatus } from '../../../policy/controller/policies.ts';
 import type { ServiceView } from '../../../services/api.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
+import {
+  type CompatContext,
+  compatContext,
+  readOutput,
+  unpaged,
+} from '../../routes/compat-context.ts';
+import { assertBody } from '../../routes/request-body.ts';
+import { mappingsOf, portsOf } from '../model/ports.ts';
 import { attestationOf, proofOf } from './attestation.ts';
 
 /**
@@ -68,7 +74,6 @@ const WorkloadRequest = Type.Object({ id: Type.String({ maxLength: 128 }) }, clo
 interface WorkloadDeps {
   readonly operations: {
     readonly logs: LogOperations;
-    readonly endpoints: ControllerEndpoints;
     readonly policies: Pick<Policies, 'statusOn'>;
     readonly states: SignedStates;
   };
@@ -81,14 +86,13 @@ interface WorkloadDeps {
  */
 class Workloads {
   readonly #deps: WorkloadDeps;
-  readonly #caller: AuthenticatedCaller;
-  readonly #signal: AbortSignal;
+  readonly #context: CompatContext;
+  readonly #call: CompatContext['call'];
 
-  /** @param signal Aborts when the client disconnects or this node shuts down. */
-  constructor(deps: WorkloadDeps, caller: AuthenticatedCaller, signal: AbortSignal) {
+  constructor(deps: WorkloadDeps, context: CompatContext) {
     this.#deps = deps;
-    this.#caller = caller;
-    this.#signal = signal;
+    this.#context = context;
+    this.#call = context.call;
   }
 
   /**
@@ -100,9 +104,13 @@ class Workloads {
   async spawn(request: SpawnRequest) {
     const { dry_run: dryRun = false } = request;
     const name = newName(request.image_ref);
+    const { items: nodes } = await this.#call('GET /nodes', unpaged);
+    const gatewayPorts = nodes.flatMap(({ gateway_port: port }) => port ?? []);
+    const spec = specOf(request, gatewayPorts);
+    assertBody(TaskSpec, spec);
     const service = await this.#call('POST /services', {
       name,
-      spec: specOf(request),
+      spec,
       ...(dryRun && { dry_run: true }),
     });
     const { url } = dryRun ? service : await this.#ready(service);
@@ -162,26 +170,15 @@ class Workloads {
     const { logs } = this.#deps.operations;
     const { tasks = [] } = await this.#call('GET /services/:id', { id });
     const started = tasks.filter(({ node }) => node !== null);
-    const chunks: Buffer[] = [];
-    for (const one of started) {
-      const logQuery = {
-        taskId: one.id,
+    const tailBytes = Math.floor(taskLimits.tailBytesMax / 2 / started.length);
+    let text = '';
+    for (const { id: taskId } of started)
+      text += await readOutput(this.#context, logs, {
+        taskId,
         streams: ['stdout', 'stderr'],
-        attempt: null,
-        follow: false,
-        tailBytes: Math.floor(taskLimits.tailBytesMax / 2 / started.length),
-        resume: null,
-      } as const;
-      const task = await logs.find(one.id, this.#caller);
-      await logs.read(
-        this.#caller,
-        task,
-        logQuery,
-        async (event) => void (event.kind === 'output' && chunks.push(event.bytes)),
-        this.#signal,
-      );
-    }
-    return Buffer.concat(chunks).toString();
+        tailBytes,
+      });
+    return text;
   }
 
   async #ready(service: ServiceView): Promise<ServiceView> {
@@ -189,11 +186,11 @@ class Workloads {
     const { clock } = this.#deps;
     const deadlineMs = clock.now() + readyTimeoutMs;
     let now = service;
-    while (now.state === 'starting' && clock.now() < deadlineMs && !this.#signal.aborted) {
+    while (now.state === 'starting' && clock.now() < deadlineMs && !this.#context.signal.aborted) {
       await new Promise<void>((resolve) => clock.after(pollIntervalMs, resolve));
       now = await this.#call('GET /services/:id', { id });
     }
-    if (now.state !== 'failing' && !this.#signal.aborted) return now;
+    if (now.state !== 'failing' && !this.#context.signal.aborted) return now;
     await this.#call('DELETE /services/:id', { id });
     throw new MusterError('CONFLICT', 'the workload did not become ready', {
       details: now.reason ?? 'the request was cancelled before the workload was ready',
@@ -207,15 +204,8 @@ class Workloads {
       return { name, view: { id, ip: address ?? '' } };
     });
   }
-
-  #call<Where extends Route>(at: Where, input: InputOf<Where>): Promise<OutputOf<Where>> {
-    const { endpoints } = this.#deps.operations;
-    return endpoints.invoke(at, input, { caller: this.#caller, abortSignal: () => this.#signal });
-  }
 }
 
-/** Query that requests a whole list in one page. Used only for lists whose size is bounded. */
-const unpaged = { page_size: Number.MAX_SAFE_INTEGER };
 const noNode = { id: '', ip: '' };
 
 /**
@@ -228,14 +218,11 @@ function newName(image: string): string {
   return `${words.join('-').slice(0, 40)}-${randomBytes(3).toString('hex')}`;
 }
 
-function specOf({ cores = 0, memory = 0, image_ref: image, ports = {}, env = [] }: SpawnRequest) {
-  const [number, ...others] = new Set(Object.values(ports));
-  if (others.length > 0) {
-    throw new MusterError('INVALID_ARGUMENT', 'a workload can publish only one container port', {
-      details: `the request has ${others.length + 1} container ports: ${[number, ...others].join(', ')}`,
-      suggestion: 'specify one port, or use muster deploy, which supports several',
-    });
-  }
+function specOf(
+  { cores = 0, memory = 0, image_ref: image, ports: mappings = {}, env = [] }: SpawnRequest,
+  gatewayPorts: readonly number[],
+) {
+  const ports = portsOf(mappings, gatewayPorts);
   return {
     command: [],
     image,
@@ -245,7 +232,7 @@ function specOf({ cores = 0, memory = 0, image_ref: image, ports = {}, env = [] 
       ...(cores > 0 && { cpus: cores }),
       ...(memory > 0 && { memory_bytes: memory * 2 ** 20 }),
     },
-    ...(number !== undefined && { ports: { http: { number } } }),
+    ...(Object.keys(ports).length > 0 && { ports }),
   };
 }
 
@@ -259,14 +246,13 @@ function splitAt(line: string, at: number): [string, string] {
  */
 function placementsOf({ name: id, spec, tasks = [], url }: ServiceView) {
   const { cpus = 0, memory_bytes: memoryBytes = 0 } = spec?.resources ?? {};
-  const [port] = Object.values(spec?.ports ?? {});
   const workload = {
     id,
     source_request: {
       cores: Math.ceil(cpus),
       memory: Math.ceil(memoryBytes / 2 ** 20),
       image_ref: spec?.image ?? '',
-      ports: port?.number === undefined ? {} : { [portOf(url)]: port.number },
+      ports: mappingsOf(spec?.ports ?? {}, url),
       env: Object.keys(spec?.env ?? {}),
     },
   };
@@ -285,10 +271,6 @@ function policyContextOf({ names, rules, isEnforced, isNodeExcluded }: PolicySta
     tags: rules,
     enforcement_level: isNodeExcluded ? 'DENY' : level,
   };
-}
-
-function portOf(url: string | null): number {
-  return Number(/:(\d+)$/.exec(url ?? '')?.[1] ?? 443);
 }
 
 const grpcType = 'application/grpc';
@@ -335,7 +317,7 @@ const rpcs: readonly Rpc[] = [
   }),
 ];
 
-type Deps = WorkloadDeps & { readonly stopping: AbortSignal };
+type Deps = WorkloadDeps & Pick<RouteContext, 'endpoints' | 'stopping'>;
 
 /** Registers the gRPC and HTTP routes of Hypercore's cluster API. */
 export function addHypercoreRoutes(
@@ -344,19 +326,14 @@ export function addHypercoreRoutes(
   policies: Pick<Policies, 'statusOn'>,
   states: SignedStates,
 ): void {
-  const deps = { operations: { endpoints, logs, policies, states }, clock, stopping };
+  const deps = { operations: { logs, policies, states }, endpoints, clock, stopping };
   app.register(async (scope: App) => httpRoutes(scope, deps));
   for (const one of rpcs) app.register(async (scope: App) => grpcRoute(scope, one, deps));
+  streamingRoutes(app, (scope) => reflectionRoutes(scope, stopping));
 }
 
 function handleCall({ handler }: Rpc, deps: Deps, request: FastifyRequest, reply: FastifyReply) {
-  const { body, query, caller } = request;
-  const workloads = new Workloads(
-    deps,
-    authenticatedCaller(caller),
-    requestAbortSignal(reply, deps.stopping),
-  );
-  return handler(workloads, body ?? query);
+  return handler(new Workloads(deps, compatContext(deps, reply)), request.body ?? request.query);
 }
 
 /** Registers the HTTP routes. `/spawn` takes a JSON body; the others take query parameters. */
@@ -401,37 +378,63 @@ function grpcRoute(app: App, one: Rpc, deps: Deps): void {
       },
     },
     async (request, reply) => {
-      const { encodeGrpcResponse: encodeAnswer } = await import('./grpc.ts');
+      const { encodeGrpcResponse } = await import('./grpc.ts');
       const result = await handleCall(one, deps, request, reply);
-      const message = encodeAnswer(name, typeof result === 'string' ? { logs: result } : result);
-      return end(reply, 0, {}, message);
+      const message = encodeGrpcResponse(
+        name,
+        typeof result === 'string' ? { logs: result } : result,
+      );
+      begin(reply);
+      reply.raw.write(message);
+      end(reply);
+      return reply;
     },
   );
+}
+
+/** Registers the bidirectional stream of gRPC server reflection. */
+function reflectionRoutes(app: App, stopping: AbortSignal): void {
+  app.setErrorHandler(errorHandler(sendGrpcError));
+  const schema = { hide: true, tags: ['services'], needs: 'viewer' } as const;
+  for (const version of ['v1', 'v1alpha']) {
+    const path = `/grpc.reflection.${version}.ServerReflection/ServerReflectionInfo`;
+    app.post(path, { schema }, async (request, reply) => {
+      const { reflect } = await import('./reflection.ts');
+      const signal = requestAbortSignal(reply, stopping);
+      signal.addEventListener('abort', () => request.raw.destroy());
+      begin(reply);
+      try {
+        for await (const message of reflect(request.raw.iterator({ destroyOnReturn: false })))
+          await writeWithBackpressure(reply.raw, message, signal);
+        end(reply);
+      } catch (error) {
+        end(reply, toMusterError(error));
+      }
+      return reply;
+    });
+  }
 }
 
 const sendJsonError: ErrorSender = (reply, error) => void reply.send({ error: errorText(error) });
 
 const sendGrpcError: ErrorSender = (reply, error) => {
-  const { grpcStatus } = errorMeanings[error.code];
-  end(reply, grpcStatus, { 'grpc-message': encodeURIComponent(errorText(error)) });
+  begin(reply);
+  end(reply, error);
 };
 
-/**
- * Ends a gRPC call. The HTTP status is always 200; the `grpc-status` trailer carries the result.
- */
-function end(
-  reply: FastifyReply,
-  status: number,
-  trailers: Readonly<Record<string, string>>,
-  message?: Buffer,
-): FastifyReply {
+/** Starts a gRPC response. The HTTP status is always 200; the `grpc-status` trailer carries the result. */
+function begin(reply: FastifyReply): void {
   reply.hijack();
-  const { raw } = reply;
-  raw.writeHead(200, { 'content-type': grpcType, trailer: 'grpc-status' }).flushHeaders();
-  if (message !== undefined) raw.write(message);
-  raw.addTrailers({ 'grpc-status': String(status), ...trailers });
+  reply.raw.writeHead(200, { 'content-type': grpcType, trailer: 'grpc-status' }).flushHeaders();
+}
+
+function end({ raw }: FastifyReply, error?: MusterError): void {
+  if (raw.destroyed) return;
+  raw.addTrailers({
+    'grpc-status': String(error ? errorMeanings[error.code].grpcStatus : 0),
+    ...(error && { 'grpc-message': encodeURIComponent(errorText(error)) }),
+  });
   raw.end();
-  return reply;
 }
 
 function errorText({ message, details, suggestion }: MusterError): string {

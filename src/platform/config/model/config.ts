@@ -418,3 +418,8 @@ export function gossipKeys(
 export function isKeyPinned(config: Config): boolean {
   return textOf(config, 'gossip.encryption') === 'off' || config['gossip.key'].text !== null;
 }
+
+/** Whether the daemon uses port 443 for redirects to the console while no gateway is running. */
+export function redirectsToConsole(config: Config): boolean {
+  return config['console.redirect'].text === 'on' && config['ports.gateway'].text === null;
+}

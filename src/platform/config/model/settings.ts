@@ -186,6 +186,13 @@ const table = [
       'port for the Serf agent RPC on 127.0.0.1; the `serf` CLI expects 7373; default: off',
   },
   {
+    key: 'ports.hypercore',
+    variable: 'MUSTER_HYPERCORE_PORT',
+    kind: 'port',
+    description:
+      'port on 127.0.0.1 for Hypercore’s plaintext gRPC API, on which every local user has the local role of the node; Hypercore’s CLI expects 8000; default: off',
+  },
+  {
     key: 'profile',
     kind: { oneOf: ['normal', 'metered'] },
     default: 'normal',
@@ -389,6 +396,13 @@ const table = [
     kind: 'origin',
     description:
       'URL under which browsers reach the console, used in links and for signing in to services; default: the address of the controller',
+  },
+  {
+    key: 'console.redirect',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'on',
+    description:
+      'whether a node that was started as root listens on port 443 even without services, to redirect `https://NODE.local/` to the console; has no effect if `ports.gateway` is set',
   },
   {
     key: 'gateway.domain',

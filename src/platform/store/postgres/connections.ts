@@ -4,7 +4,7 @@
  * transaction mode works.
  */
 import { readFile } from 'node:fs/promises';
-import { errorText, MusterError } from '../../../lib/errors.ts';
+import { errorText, MusterError, succeeds } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { describeAddress, type PostgresAddress } from '../model/postgres-url.ts';
 import type { Cell } from '../rows.ts';
@@ -161,11 +161,7 @@ function connect({ host, port, database, user, password, sslMode, caPem }: Serve
     connection: { application_name: 'muster', client_encoding: 'UTF8' },
     // The client reconnects by itself. If this statement fails, the caller's statement fails too.
     onconnect: (error) => {
-      if (!error)
-        client
-          .unsafe(enableKeepalives)
-          .simple()
-          .catch(() => {});
+      if (!error) void succeeds(client.unsafe(enableKeepalives).simple());
     },
   });
   return client;

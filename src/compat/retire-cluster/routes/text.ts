@@ -5,59 +5,60 @@
 
 import { stringify } from 'csv-stringify/sync';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { InputOf, Route } from '../../api.ts';
-import type { StatusView } from '../../cluster/api.ts';
-import type { GpuView, NodeView } from '../../cluster/nodes/api.ts';
-import { nodeStates } from '../../cluster/nodes/model/liveness.ts';
-import { formatDuration } from '../../lib/duration.ts';
-import type { MusterError } from '../../lib/errors.ts';
-import { printable } from '../../lib/printable.ts';
-import { Type } from '../../lib/schema.ts';
-import type { AlertView } from '../../observability/alerts/model/alert.ts';
-import type { EventView } from '../../observability/events/api.ts';
-import { type MetricsRoutesDeps, metricsRoutes } from '../../observability/metrics/routes.ts';
-import type { ControllerEndpoints } from '../../platform/controller/module.ts';
-import { closed } from '../../platform/http/api/endpoint.ts';
-import type { App } from '../../platform/http/app-types.ts';
-import type { ErrorSender } from '../../platform/http/error-handler.ts';
-import { errorHandler } from '../../platform/http/error-handler.ts';
-import type { RouteContext } from '../../platform/http/route-context.ts';
-import { contentResponses, pageFields, routeMetadata } from '../../platform/http/route-schema.ts';
-import { State, type TaskView } from '../../tasks/api/tasks.ts';
+import type { GpuView } from '../../../cluster/nodes/api.ts';
+import { formatDuration } from '../../../lib/duration.ts';
+import type { MusterError } from '../../../lib/errors.ts';
+import { printable } from '../../../lib/printable.ts';
+import { Type } from '../../../lib/schema.ts';
+import type { AlertView } from '../../../observability/alerts/model/alert.ts';
+import type { EventView } from '../../../observability/events/api.ts';
+import { type MetricsRoutesDeps, metricsText } from '../../../observability/metrics/routes.ts';
+import { closed } from '../../../platform/http/api/endpoint.ts';
+import type { App } from '../../../platform/http/app-types.ts';
+import { type ErrorSender, errorHandler } from '../../../platform/http/error-handler.ts';
+import type { RouteContext } from '../../../platform/http/route-context.ts';
+import {
+  contentResponses,
+  pageFields,
+  routeMetadata,
+} from '../../../platform/http/route-schema.ts';
+import { State, type TaskView } from '../../../tasks/api/tasks.ts';
+import { compatContext, unpaged } from '../../routes/compat-context.ts';
+import {
+  DeviceQuery,
+  deviceOf,
+  levelOf,
+  listNodes,
+  logEntryOf,
+  readStatusFigures,
+  rounded,
+  type StatusFigures,
+} from './views.ts';
 
-const DeviceQuery = Type.Object({ status: Type.Optional(Type.Enum([...nodeStates])) }, closed);
 const TaskQuery = Type.Object({ ...pageFields, state: Type.Optional(State) }, closed);
 const LogQuery = Type.Object(
   { limit: Type.Integer({ minimum: 1, maximum: 1000, default: 100 }) },
   closed,
 );
 
-/** Query that requests a whole list in one page. Used only for lists whose size is bounded. */
-const unpaged = { page_size: Number.MAX_SAFE_INTEGER };
-
 /** Sends an error as plain text, for shell clients. */
 const sendPlainTextError: ErrorSender = (reply, error) =>
   void reply.type(textFormats.text).send(errorLines(error));
 
 /** Adds the routes under `/text`, which report errors as plain text. */
-export function addTextRoutes(
-  { app, endpoints, stopping }: RouteContext,
-  metrics: MetricsRoutesDeps,
-): void {
-  app.register(
+export function addTextRoutes(context: RouteContext, metrics: MetricsRoutesDeps): void {
+  context.app.register(
     async (scope: App) => {
       scope.setErrorHandler(errorHandler(sendPlainTextError));
-      textRoutes(scope, endpoints, stopping);
-      metricsRoutes(scope, metrics);
+      textRoutes(scope, context);
+      metricsRoute(scope, context, metrics);
     },
     { prefix: '/text' },
   );
 }
 
 /** Registers `/text/*`, for shell scripts and text browsers. */
-function textRoutes(app: App, endpoints: ControllerEndpoints, stopping: AbortSignal): void {
-  const call = <Where extends Route>(request: FastifyRequest, at: Where, input: InputOf<Where>) =>
-    endpoints.invoke(at, input, { caller: request.caller, abortSignal: () => stopping });
+function textRoutes(app: App, context: RouteContext): void {
   const schemaOf = (summary: string) => ({
     ...routeMetadata('text', summary, 'viewer', 'Use the Accept header to request CSV or TSV.'),
     response: contentResponses('lines', ...Object.values(textFormats)),
@@ -66,10 +67,7 @@ function textRoutes(app: App, endpoints: ControllerEndpoints, stopping: AbortSig
     '/status',
     { schema: schemaOf('Show a six-line cluster summary') },
     async (request, reply) => {
-      const figures = statusFigures(
-        await call(request, 'GET /status', {}),
-        (await call(request, 'GET /nodes', unpaged)).items,
-      );
+      const figures = await readStatusFigures(compatContext(context, reply));
       const isPlain = formatFor(request.headers.accept) === 'text';
       if (isPlain) return reply.type(textFormats.text).send(statusLines(figures));
       return sendRows(request, reply, statusColumns, [figures]);
@@ -79,39 +77,75 @@ function textRoutes(app: App, endpoints: ControllerEndpoints, stopping: AbortSig
     '/devices',
     { schema: { ...schemaOf('List the nodes'), querystring: DeviceQuery } },
     async (request, reply) => {
-      const { status: state } = request.query;
-      const filter = state === undefined ? {} : { state };
-      const { items } = await call(request, 'GET /nodes', { ...filter, ...unpaged });
-      return sendRows(request, reply, deviceColumns, items);
+      const nodes = await listNodes(compatContext(context, reply), request.query);
+      return sendRows(request, reply, deviceColumns, nodes.map(deviceOf));
     },
   );
   app.get(
     '/tasks',
     { schema: { ...schemaOf('List tasks, newest first'), querystring: TaskQuery } },
     async (request, reply) => {
-      const { items } = await call(request, 'GET /tasks', request.query);
+      const { items } = await compatContext(context, reply).call('GET /tasks', request.query);
       return sendRows(request, reply, taskColumns, items);
     },
   );
   app.get('/gpus', { schema: schemaOf('List the GPUs') }, async (request, reply) =>
-    sendRows(request, reply, gpuColumns, (await call(request, 'GET /gpus', unpaged)).items),
+    sendRows(
+      request,
+      reply,
+      gpuColumns,
+      (await compatContext(context, reply).call('GET /gpus', unpaged)).items,
+    ),
   );
   app.get(
     '/alerts',
     { schema: schemaOf('List firing, pending and resolved alerts') },
     async (request, reply) =>
-      sendRows(request, reply, alertColumns, await call(request, 'GET /alerts', {})),
+      sendRows(
+        request,
+        reply,
+        alertColumns,
+        await compatContext(context, reply).call('GET /alerts', {}),
+      ),
   );
   app.get(
     '/logs',
     { schema: { ...schemaOf('List events, oldest first'), querystring: LogQuery } },
     async (request, reply) => {
-      const events = await call(request, 'GET /events', request.query);
+      const events = await compatContext(context, reply).call('GET /events', request.query);
       const isPlain = formatFor(request.headers.accept) === 'text';
       if (isPlain) return reply.type(textFormats.text).send(events.map(logLine).join(''));
       return sendRows(request, reply, logColumns, events);
     },
   );
+}
+
+/** Registers `/text/metrics`: Retire-Cluster's five gauges, followed by Muster's own metrics. */
+function metricsRoute(app: App, context: RouteContext, metrics: MetricsRoutesDeps): void {
+  const schema = {
+    ...routeMetadata('metrics', 'Get cluster metrics with Retire-Cluster’s gauges', 'viewer'),
+    response: contentResponses('Prometheus text format', textFormats.text),
+  };
+  app.get('/metrics', { schema }, async (_request, reply) => {
+    const figures = await readStatusFigures(compatContext(context, reply));
+    const gauges = [
+      ['cluster_devices_total', 'Number of nodes', figures.total],
+      ['cluster_devices_online', 'Number of online nodes', figures.online],
+      ['cluster_cpu_usage_percent', 'CPU usage of the online nodes', figures.cpuPercent],
+      ['cluster_memory_usage_percent', 'Memory usage of the online nodes', figures.memoryPercent],
+      ['cluster_tasks_active', 'Number of waiting and running tasks', figures.tasksActive],
+    ] as const;
+    const lines = gauges.map(
+      ([name, help, value]) =>
+        `# HELP ${name} ${help}\n# TYPE ${name} gauge\n${name} ${value ?? 'NaN'}\n`,
+    );
+    return reply.type(textFormats.text).send(lines.join('') + (await metricsText(metrics)));
+  });
+}
+
+function logLine(event: EventView): string {
+  const { timestamp, level, message } = logEntryOf(event);
+  return `[${timestamp}] ${level}: ${printable(message)}\n`;
 }
 
 function sendRows<Row>(
@@ -124,14 +158,6 @@ function sendRows<Row>(
   return reply.type(textFormats[format]).send(renderRows(format, columns, rows));
 }
 
-/** Formats an event as `[timestamp] LEVEL: message`. */
-function logLine(event: EventView): string {
-  const { at, type, node, task_id, cause } = event;
-  const words = [type, task_id, node === null ? null : `on ${node}`].filter((it) => it !== null);
-  const message = words.join(' ') + (cause === null ? '' : `: ${cause}`);
-  return `[${at}] ${levelOf(event)}: ${printable(message)}\n`;
-}
-
 function errorLines({ code, message, details, suggestion }: MusterError): string {
   const lines = [`ERROR: ${message}`, `Code: ${code}`];
   if (details !== undefined) lines.push(`Details: ${details}`);
@@ -139,58 +165,14 @@ function errorLines({ code, message, details, suggestion }: MusterError): string
   return `${lines.map(printable).join('\n')}\n`;
 }
 
-/** The figures in the cluster summary. */
-interface StatusFigures {
-  readonly status: 'healthy' | 'degraded';
-  readonly online: number;
-  readonly total: number;
-  readonly cpus: number;
-  /**
-   * Latest CPU usage of the online nodes, weighted by core count. Null if no node has reported it.
-   */
-  readonly cpuPercent: number | null;
-  readonly memoryBytes: number;
-  readonly memoryPercent: number | null;
-  readonly tasksActive: number;
-  readonly tasksCompleted: number;
-  readonly uptimeMs: number;
-}
-
-function statusFigures(status: StatusView, nodes: readonly NodeView[]): StatusFigures {
-  const online = nodes.filter(({ state }) => state === 'online');
-  const { tasks } = status;
-  const allNodesUp = status.nodes.suspect === 0 && status.nodes.offline === 0;
-  return {
-    status: status.store.healthy && allNodesUp ? 'healthy' : 'degraded',
-    online: status.nodes.online,
-    total: status.nodes.total,
-    cpus: status.resources.cpus_total,
-    cpuPercent: meanOf(
-      online,
-      ({ cpus }) => cpus,
-      (node) => node.cpu_usage,
-    ),
-    memoryBytes: status.resources.memory_total_bytes,
-    memoryPercent: meanOf(
-      online,
-      (node) => node.memory_bytes,
-      (node) => node.memory_usage,
-    ),
-    tasksActive: tasks.pending + tasks.queued + tasks.assigned + tasks.running,
-    tasksCompleted: tasks.completed,
-    uptimeMs: status.uptime_ms,
-  };
-}
-
 /** Formats the cluster summary as the six lines that Retire-Cluster scripts expect. */
 function statusLines(figures: StatusFigures): string {
-  const { status, online, total, cpus, memoryBytes, tasksActive, tasksCompleted } = figures;
-  const gib = Math.round((10 * memoryBytes) / 2 ** 30) / 10;
+  const { status, online, total, cpus, memoryGib, tasksActive, tasksCompleted } = figures;
   return [
     `STATUS: ${status}`,
     `NODES: ${online}/${total} online`,
     `CPU: ${cpus} cores (${percent(figures.cpuPercent)} utilized)`,
-    `MEMORY: ${gib}GB (${percent(figures.memoryPercent)} used)`,
+    `MEMORY: ${memoryGib}GB (${percent(figures.memoryPercent)} used)`,
     `TASKS: ${tasksActive} active, ${tasksCompleted} completed`,
     `UPTIME: ${formatDuration(figures.uptimeMs)}`,
     '',
@@ -214,39 +196,13 @@ function percent(value: number | null): string {
   return value === null ? '?' : `${value}%`;
 }
 
-/** Returns the weighted mean over the nodes that report a value, or null if none does. */
-function meanOf(
-  nodes: readonly NodeView[],
-  weightOf: (node: NodeView) => number,
-  valueOf: (node: NodeView) => number | null,
-): number | null {
-  let sum = 0;
-  let weights = 0;
-  for (const node of nodes) {
-    const value = valueOf(node);
-    if (value === null) continue;
-    sum += value * weightOf(node);
-    weights += weightOf(node);
-  }
-  return weights === 0 ? null : Math.round((10 * sum) / weights) / 10;
-}
-
-/** Rounds to one decimal place. A missing value becomes null. */
-function rounded(value: number | null | undefined): number | null {
-  return value === null || value === undefined ? null : Math.round(value * 10) / 10;
-}
-
 /**
  * The columns of the node list that Retire-Cluster scripts expect: `id|status|cpu|memory|tasks`,
  * with usage in percent.
  */
-const deviceColumns: readonly Column<NodeView>[] = [
-  { key: 'id', value: ({ name }) => name },
-  { key: 'status', value: ({ state }) => state },
-  { key: 'cpu', value: (node) => rounded(node.cpu_usage) },
-  { key: 'memory', value: (node) => rounded(node.memory_usage) },
-  { key: 'tasks', value: (node) => node.tasks_running },
-];
+const deviceColumns = (['id', 'status', 'cpu', 'memory', 'tasks'] as const).map(
+  (key): Column<ReturnType<typeof deviceOf>> => ({ key, value: (device) => device[key] }),
+);
 
 const taskColumns: readonly Column<TaskView>[] = [
   { key: 'id', value: ({ id }) => id },
@@ -291,12 +247,6 @@ const alertColumns: readonly Column<AlertView>[] = [
   { key: 'since', value: ({ since }) => since },
   { key: 'text', value: ({ text }) => text },
 ];
-
-const warningEvents = /\.(failed|timeout|suspect|offline|lost|rejected|firing)$/;
-
-function levelOf({ type }: EventView): string {
-  return warningEvents.test(type) ? 'WARNING' : 'INFO';
-}
 
 export type Value = string | number | null;
 

@@ -1,8 +1,8 @@
 /** Tests of the `/text/*` routes and their plain text, CSV and TSV formats. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { startCluster } from '../../daemon/testing/setup.ts';
-import { type Column, renderRows } from './routes.ts';
+import { startCluster } from '../../../daemon/testing/setup.ts';
+import { type Column, renderRows } from './text.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');

@@ -1,0 +1,77 @@
+/** Tests of Retire-Cluster's JSON routes: task types, commands and bad input. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { test } from 'node:test';
+import { startCluster } from '../../../daemon/testing/setup.ts';
+import { argumentsOf } from '../model/command.ts';
+import { resultDataOf, specOf } from '../model/task-types.ts';
+
+const { cluster, client } = await startCluster();
+const key = await cluster.key('submitter');
+const post = (path: string, json: object) => client.call('POST', `/api/v1/${path}`, { key, json });
+
+test('each task type runs, and returns the result that Retire-Cluster documents', () => {
+  const cases = [
+    ['echo', { text: '%d "a"' }, { echo: { text: '%d "a"' } }],
+    ['sleep', { duration: 0.01 }, { slept_for: 0.01 }],
+    ['python_eval', { expression: '[1, "a"]' }, { result: [1, 'a'], expression: '[1, "a"]' }],
+    ['command', { command: 'echo a' }, { return_code: 0, stdout: 'a\n', stderr: '' }],
+    ['system_info', {}, { platform: 'linux' }],
+    ['http_request', { url: 'data:,hello' }, { content: 'hello' }],
+  ] as const;
+  for (const [name, payload, expected] of cases) {
+    const { command, env } = specOf({ task_type: name, payload });
+    const options = { encoding: 'utf8', env: { PATH: '/usr/bin:/bin', ...env } } as const;
+    const { stdout, stderr, status } = spawnSync('env', command, options);
+    const result = resultDataOf(name, { command, exitCode: status, stdout, stderr });
+    assert.partialDeepStrictEqual(result, expected, `${name}: ${stderr}`);
+  }
+});
+
+test('requirements select nodes, and device roles become tags', () => {
+  const requirements = { min_cpu_cores: 2, min_memory_gb: 1.5, required_role: 'compute' };
+  assert.deepEqual(specOf({ task_type: 'system_info', requirements }).requirements, {
+    node: 'cpus>=2 memory>=1.5g',
+    tags: ['general_compute', 'script_execution'],
+  });
+});
+
+test('an invalid task is rejected with the field that is wrong', async () => {
+  for (const [json, expected] of [
+    [{ task_type: 'constructor' }, /unknown task type.*python_eval/],
+    [{ task_type: 7 }, /task_type/],
+    [{ task_type: 'python_eval', payload: {} }, /expression is missing/],
+    [{ task_type: 'sleep', payload: { seconds: 1 } }, /unknown field seconds/],
+    [{ task_type: 'command', payload: { command: 'a\0' } }, /command/],
+    [{ task_type: 'echo', requirements: { required_role: 'a b' } }, /tags/],
+  ] as const) {
+    const { status, text } = await post('tasks', json);
+    assert.equal(status, 400, text);
+    assert.match(text, expected);
+  }
+});
+
+test('a task with the same task_id is created once, and has no result while it waits', async () => {
+  const submit = () => post('tasks', { task_type: 'echo', task_id: 'abc' });
+  const ids = [await submit(), await submit()].map(
+    ({ text }) => /"task_id":"(\w+)"/.exec(text)?.[1],
+  );
+  assert.ok(ids[0] !== undefined && ids[0] === ids[1], String(ids));
+  const path = `/api/v1/tasks/${ids[0]}`;
+  assert.equal((await client.call('GET', `${path}/result`, { key })).status, 404);
+  const headers = { 'content-type': 'application/json' };
+  assert.equal((await client.call('POST', `${path}/cancel`, { key, headers })).status, 200);
+  assert.match((await client.call('GET', `${path}/result`, { key })).text, /"status":"cancelled"/);
+});
+
+test('commands are translated, and the arguments of a task stay unchanged', () => {
+  for (const [line, format, expected] of [
+    ['devices list --status=online', 'text', 'nodes list --state=online'],
+    ['export tasks --format=csv', 'json', 'tasks list --format=csv'],
+    ['cluster health', 'json', '--format json status'],
+    ["muster run -- x --status '|'", 'text', 'run -- x --status |'],
+  ] as const)
+    assert.equal(argumentsOf(line, format).join(' '), expected);
+  for (const line of ['devices list | grep a', "devices 'list"])
+    assert.throws(() => argumentsOf(line, 'text'), /not valid/);
+});

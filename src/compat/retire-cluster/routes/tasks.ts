@@ -1,0 +1,138 @@
+/** Retire-Cluster's task routes: submission by task type, status, result and statistics. */
+import type { FastifyReply, FastifyRequest } from 'fastify';
+import { MusterError } from '../../../lib/errors.ts';
+import { authenticatedCaller } from '../../../platform/http/api/caller.ts';
+import { success } from '../../../platform/http/envelope.ts';
+import type { RouteContext } from '../../../platform/http/route-context.ts';
+import { IdParams } from '../../../platform/http/route-schema.ts';
+import type { OutputStreamName } from '../../../tasks/api/logs.ts';
+import type { TaskView } from '../../../tasks/api/tasks.ts';
+import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
+import type { TaskOperations } from '../../../tasks/controller/tasks.ts';
+import { taskLimits } from '../../../tasks/limits.ts';
+import { TaskSpec } from '../../../tasks/model/spec.ts';
+import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
+import { type CompatContext, compatContext, readOutput } from '../../routes/compat-context.ts';
+import { assertBody } from '../../routes/request-body.ts';
+import {
+  payloadSchemaOf,
+  resultDataOf,
+  specOf,
+  TaskRequest,
+  taskTypeNames,
+} from '../model/task-types.ts';
+
+export interface TaskRoutesDeps {
+  readonly tasks: TaskOperations;
+  readonly logs: LogOperations;
+}
+
+/** Handles `POST /api/v1/tasks` with a `task_type`. Resolves with the response body. */
+export async function submitTask(
+  { tasks }: TaskRoutesDeps,
+  request: FastifyRequest,
+  reply: FastifyReply,
+): Promise<object> {
+  const { body, caller, headers } = request;
+  assertBody(TaskRequest, body);
+  assertBody(payloadSchemaOf(body.task_type), body.payload ?? {});
+  const spec = specOf(body);
+  assertBody(TaskSpec, spec);
+  const key = body.task_id ?? headers['idempotency-key']?.toString();
+  const task = await tasks.submit(authenticatedCaller(caller), spec, key);
+  reply.code(201);
+  return success(request, {
+    ...task,
+    task_id: task.id,
+    task: statusOf(task),
+    submitted_at: task.created_at,
+  });
+}
+
+export function addTaskRoutes(context: RouteContext, { logs }: TaskRoutesDeps): void {
+  const schema = { hide: true, tags: ['tasks'], needs: 'viewer' } as const;
+  const byId = { schema: { ...schema, params: IdParams } };
+  context.api((app) => {
+    app.get('/tasks/types', { schema }, async (request) =>
+      success(request, {
+        supported_types: taskTypeNames,
+        builtin_types: taskTypeNames,
+        custom_types: [],
+        total_count: taskTypeNames.length,
+      }),
+    );
+    app.get('/tasks/statistics', { schema }, async (request, reply) => {
+      const { tasks } = await compatContext(context, reply).call('GET /status', {});
+      const { completed, ...others } = tasks;
+      return success(request, {
+        queue_stats: {
+          total_tasks: Object.values(tasks).reduce((sum, count) => sum + count, 0),
+          by_status: { ...others, success: completed },
+        },
+        current_load: { pending_tasks: tasks.pending + tasks.queued, running_tasks: tasks.running },
+      });
+    });
+    app.get('/tasks/:id/status', byId, async (request, reply) => {
+      const { call } = compatContext(context, reply);
+      return success(request, statusOf(await call('GET /tasks/:id', request.params)));
+    });
+    app.get('/tasks/:id/result', byId, async (request, reply) =>
+      success(request, await resultOf(compatContext(context, reply), logs, request.params.id)),
+    );
+  });
+}
+
+function statusName(state: TaskState): string {
+  return state === 'completed' ? 'success' : state;
+}
+
+function statusOf(task: TaskView) {
+  return {
+    task_id: task.id,
+    task_type: task.name,
+    status: statusName(task.state),
+    priority: task.priority,
+    created_at: task.created_at,
+    assigned_device_id: task.node,
+    started_at: task.started_at,
+    completed_at: task.ended_at,
+    execution_time_seconds: task.execution_ms === null ? null : task.execution_ms / 1000,
+    retry_count: task.retries,
+    is_terminal: isTerminal(task.state),
+  };
+}
+
+/** Rejects with NOT_FOUND until the task has ended, as Retire-Cluster does. */
+async function resultOf(context: CompatContext, logs: LogOperations, id: string) {
+  const task = await context.call('GET /tasks/:id', { id });
+  if (!isTerminal(task.state)) {
+    throw new MusterError('NOT_FOUND', `task ${task.id} has no result yet`, {
+      suggestion: `wait for it: GET /api/v1/tasks/${task.id}/wait`,
+    });
+  }
+  const read = async (stream: OutputStreamName) => {
+    const query = { taskId: task.id, streams: [stream], tailBytes: taskLimits.tailBytesMax };
+    return task[`${stream}_bytes`] === 0 ? '' : await readOutput(context, logs, query);
+  };
+  const [stdout, stderr] = [await read('stdout'), await read('stderr')];
+  const { command, exit_code: exitCode, usage } = task;
+  const isCompleted = task.state === 'completed';
+  return {
+    ...statusOf(task),
+    worker_device_id: task.node,
+    result_data: isCompleted
+      ? resultDataOf(task.name, { command, exitCode, stdout, stderr })
+      : null,
+    error_message: isCompleted ? null : task.reason,
+    error_traceback: isCompleted ? null : stderr,
+    // This is the format of the `task_result` message.
+    result: {
+      output: stdout.replace(/\n$/, ''),
+      exit_code: exitCode,
+      metrics: {
+        cpu_time: usage?.cpu_ms === undefined ? null : usage.cpu_ms / 1000,
+        memory_peak: usage?.memory_peak_bytes ?? null,
+      },
+    },
+  };
+}
