@@ -156,7 +156,7 @@ describe('beacon codec', () => {
     const whole = JSON.parse(goldenHeartbeat);
     assert.ok(decodeBeacon(whole));
     const invalid: Record<string, Json> = {
-      node_id: 'x',
+      id: 'x',
       cluster: 7,
       boot: '',
       pub: '00',
@@ -169,7 +169,7 @@ describe('beacon codec', () => {
       ports: { https: 65_536, link: 1, gossip: 1 },
       card: 'zz',
       addr: ['nowhere'],
-      name: 'n'.repeat(platformLimits.nodeNameLengthMax + 1),
+      node_id: 'n'.repeat(platformLimits.nodeNameLengthMax + 1),
       type: 'heartbeats',
     };
     for (const [key, value] of Object.entries(invalid)) {
