@@ -66,6 +66,13 @@ export const host = defineEndpoints('node', {
     output: refTo(Shutdown),
     audit: () => ({ action: 'node.restart', subject: 'daemon' }),
   }),
+  ready: endpoint({
+    route: 'GET /node/ready',
+    summary: 'Wait until the daemon has started',
+    description: 'The local socket accepts requests before all parts of the node have started.',
+    role: 'local',
+    output: Type.Null(),
+  }),
   leave: endpoint({
     route: 'POST /node/leave',
     summary: 'Leave the cluster permanently',

@@ -37,6 +37,7 @@ export class RunningNode {
   readonly #node: Node;
   readonly #stopped = Promise.withResolvers<void>();
   readonly #local: LocalController;
+  readonly #started = Promise.withResolvers<void>();
   #api: { readonly server: ApiServer; readonly options: ApiServerOptions } | null = null;
   #stopping: Promise<void> | null = null;
   #hypercoreServer: { stop(): void } | null = null;
@@ -71,7 +72,10 @@ export class RunningNode {
       fetchProvedSet: async (claimant) =>
         (await import('../cluster/controllers/set-proof.ts')).fetchProvedSet(context, claimant),
       stopDaemon: () => void this.stop(),
+      started: this.#started.promise,
     });
+    // The caller of `start` handles the error, and usually no request is waiting.
+    this.#started.promise.catch(() => {});
   }
 
   /** Resolves when the node has stopped for any reason. */
@@ -102,7 +106,9 @@ export class RunningNode {
       await this.#openHypercoreServer();
       this.#local.watch();
       log.info('the node is up', { node: membership().node.name, id: identity.nodeId, version });
+      this.#started.resolve();
     } catch (error) {
+      this.#started.reject(error);
       await this.stop();
       throw error;
     }

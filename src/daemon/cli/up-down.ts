@@ -202,8 +202,8 @@ export async function restart(
   });
   const deadline = performance.now() + (options.timeout ?? upTimeoutMs);
   const suggestion = `check the node's log, by default ${joinPath(cli.home, 'logs', 'muster.log')}`;
-  // The daemon keeps its pid, but writes the lock file again. It serves its members without a controller.
-  while ((await lockedAt()) === before || !(await succeeds(client.request('GET /members')))) {
+  // The daemon keeps its pid, but writes the lock file again.
+  while ((await lockedAt()) === before || !(await succeeds(client.request('GET /node/ready')))) {
     if (daemon !== undefined && !(await isRunning(daemon)))
       throw new MusterError('UNAVAILABLE', 'the node stopped, and failed to start', { suggestion });
     if (performance.now() > deadline)

@@ -33,7 +33,9 @@ export interface Host {
    */
   shutdown(options: { readonly killTasks: boolean }): Promise<ShutdownView>;
   /** Like `shutdown`, but the daemon then starts again. */
-  restart(): ShutdownView;
+  restart(): Promise<ShutdownView>;
+  /** Resolves when all modules have started. Rejects if the start fails. */
+  started(): Promise<void>;
   localWork(): LocalWork;
   /** Returns the lending state. Throws CONFLICT if the node is not a worker. */
   lending(): LendingState;
@@ -55,6 +57,7 @@ export function hostOperations(host: Host): Operations<typeof hostEndpoints, unk
   return {
     shutdown: ({ kill_tasks: killTasks = false }) => host.shutdown({ killTasks }),
     restart: () => host.restart(),
+    ready: () => host.started().then(() => null),
     leave: ({ force = false }) => host.leave({ force }),
     lending: () => lendingView(host.lending()),
     lend: async (change) => lendingView(await host.changeLending(change)),

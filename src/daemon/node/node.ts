@@ -14,6 +14,7 @@ import type { WorkerModules } from './worker-modules.ts';
 interface Deps extends NodeModulesDeps {
   backup(directory: string): Promise<BackupView>;
   promote(request: PromotionRequest): Promise<PromotionView>;
+  readonly started: Promise<void>;
 }
 
 /** The local node: its modules, and the operations that the machine's owner can perform on it. */
@@ -75,12 +76,19 @@ export class Node implements Host {
     });
   }
 
+  started(): Promise<void> {
+    return this.#deps.started;
+  }
+
   async shutdown({ killTasks }: { readonly killTasks: boolean }): Promise<ShutdownView> {
+    // Otherwise the remaining modules would start after the stop, and no task would be found.
+    await this.started();
     if (killTasks) await this.modules.worker.endWorkloads?.();
     return this.#stopSoon(() => this.#deps.stopDaemon());
   }
 
-  restart(): ShutdownView {
+  async restart(): Promise<ShutdownView> {
+    await this.started();
     return this.#stopSoon(() => this.#deps.upgrader.restart());
   }
 

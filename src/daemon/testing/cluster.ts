@@ -291,7 +291,8 @@ function hostOf(calls: string[]) {
       calls.push(`backup ${directory}`);
       return { directory, files: ['store.sqlite'] };
     },
-    restart: () => ({ tasks_left_running: 2 }),
+    restart: async () => ({ tasks_left_running: 2 }),
+    started: async () => {},
     shutdown: async ({ killTasks }: { readonly killTasks: boolean }) => {
       calls.push(`shutdown ${killTasks}`);
       return { tasks_left_running: 2 };
