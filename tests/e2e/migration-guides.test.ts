@@ -118,9 +118,8 @@ describe('guides for other systems', () => {
     await writeFile(join(worker.home, 'muster.toml'), await blocksOf(page, 'toml'));
     await succeed(worker, 'muster restart');
     await untilOnline(controller, 2);
-    const output = await succeed(worker, await blocksOf(page, 'sh'), {
-      IMAGE: await serveSite(t),
-    });
+    const image = await serveSite(t);
+    const output = await succeed(worker, await blocksOf(page, 'sh'), { IMAGE: image });
     assert.match(output, /rpc Spawn \( \.cluster\.services\.api\.VmSpawnRequest \)/);
     assert.match(output, /"ports": \{\s+"443": 8080,\s+"9443": 9090/);
     assert.match(output, /^cluster\.services\.api\.ClusterService$/m);
@@ -132,6 +131,12 @@ describe('guides for other systems', () => {
     // The gateway has taken over port 443 from the daemon.
     const toConsole = "-w '%{redirect_url}' -o /dev/null --resolve worker.local:443:127.0.0.1";
     assert.equal(await read(`${toConsole} https://worker.local/a`), 'https://worker.local:7443/a');
+
+    const request = JSON.stringify({ image_ref: image, memory: 64, ports: { 5000: 8080 } });
+    const spawn = `grpcurl -plaintext -d '${request}' 127.0.0.1:8000 cluster.services.api.ClusterService/Spawn`;
+    // The image registry listens on port 5000.
+    const { stderr } = await shell(worker.machine, spawn, {});
+    assert.match(stderr, /cannot publish port 5000 on node \w+: the port is already in use/);
   });
 
   test('the plaintext port is closed to other machines, sandboxes and browsers', {

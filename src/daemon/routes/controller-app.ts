@@ -108,12 +108,12 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addTerminalRoutes(context, modules.terminals);
   metricsRoutes(app, metrics);
   addMcpRoutes(context, modules.tasks.operations);
-  addHypercoreRoutes(
-    context,
-    modules.tasks.operations.logs,
-    modules.policy.policies,
-    modules.observer.states,
-  );
+  addHypercoreRoutes(context, {
+    logs: modules.tasks.operations.logs,
+    policies: modules.policy.policies,
+    states: modules.observer.states,
+    gateways: modules.gateway.gateways,
+  });
   addRetireClusterRoutes(context, {
     ...modules.tasks.operations,
     metrics,

@@ -469,7 +469,9 @@ export class ServiceOperations {
       const [problem = null] = publishedPortsOf(service.spec).flatMap(
         (port) => taken.get(portText(port)) ?? [],
       );
-      return { ...view, reason: view.reason ?? problem };
+      // A pending certificate must not hide the problem.
+      const isFirst = problem !== null && view.state === 'running';
+      return { ...view, reason: isFirst ? problem : (view.reason ?? problem) };
     });
   }
 

@@ -2,7 +2,7 @@
 import { MusterError } from '../../../lib/errors.ts';
 import type { TaskSpec } from '../../../tasks/model/spec.ts';
 
-type Ports = NonNullable<TaskSpec['ports']>;
+export type Ports = NonNullable<TaskSpec['ports']>;
 /** Container ports by host port. */
 type Mappings = Readonly<Record<string, number>>;
 

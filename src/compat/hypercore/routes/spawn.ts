@@ -6,6 +6,8 @@
 import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import type { SignedStates } from '../../../cluster/nodes/controller/signed-states.ts';
+import type { Gateways } from '../../../gateway/controller/reports.ts';
+import { portText } from '../../../gateway/model/routes.ts';
 import { errorMeanings, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
@@ -31,13 +33,15 @@ import {
   unpaged,
 } from '../../routes/compat-context.ts';
 import { assertBody } from '../../routes/request-body.ts';
-import { mappingsOf, portsOf } from '../model/ports.ts';
+import { mappingsOf, type Ports, portsOf } from '../model/ports.ts';
 import { attestationOf, proofOf } from './attestation.ts';
 
 /**
  * How long Spawn waits for a workload to become ready. After the timeout it returns the ID anyway.
  */
 const readyTimeoutMs = 90_000;
+/** How long Spawn waits for a gateway, which starts with the cluster's first service. */
+const gatewayTimeoutMs = 10_000;
 /** Interval between readiness polls. */
 const pollIntervalMs = 200;
 /** `List` requests a new signed state from a node with workloads if the last one is older than this. */
@@ -76,6 +80,7 @@ interface WorkloadDeps {
     readonly logs: LogOperations;
     readonly policies: Pick<Policies, 'statusOn'>;
     readonly states: SignedStates;
+    readonly gateways: Pick<Gateways, 'takenPorts'>;
   };
   readonly clock: Clock;
 }
@@ -98,8 +103,8 @@ class Workloads {
   /**
    * Creates a service and waits until it is ready.
    * @throws INVALID_ARGUMENT or UNSATISFIABLE, also in a dry run.
-   * @throws CONFLICT if the service fails to start, or if the client disconnects before it receives
-   *   the ID. The service is deleted in both cases.
+   * @throws CONFLICT if the service fails to start, if a node cannot open a host port, or if the
+   *   client disconnects before it receives the ID. The service is then deleted.
    */
   async spawn(request: SpawnRequest) {
     const { dry_run: dryRun = false } = request;
@@ -113,7 +118,7 @@ class Workloads {
       spec,
       ...(dryRun && { dry_run: true }),
     });
-    const { url } = dryRun ? service : await this.#ready(service);
+    const { url } = dryRun ? service : await this.#ready(service, spec.ports ?? {});
     return { id: name, url: url?.replace('https://', '') ?? '' };
   }
 
@@ -181,20 +186,48 @@ class Workloads {
     return text;
   }
 
-  async #ready(service: ServiceView): Promise<ServiceView> {
+  async #ready(service: ServiceView, ports: Ports): Promise<ServiceView> {
     const { name: id } = service;
-    const { clock } = this.#deps;
-    const deadlineMs = clock.now() + readyTimeoutMs;
-    let now = service;
-    while (now.state === 'starting' && clock.now() < deadlineMs && !this.#context.signal.aborted) {
-      await new Promise<void>((resolve) => clock.after(pollIntervalMs, resolve));
-      now = await this.#call('GET /services/:id', { id });
-    }
-    if (now.state !== 'failing' && !this.#context.signal.aborted) return now;
+    let now = await this.#pollWhile(service, ({ state }) => state === 'starting', readyTimeoutMs);
+    if (now.state === 'running' && Object.keys(ports).length > 0)
+      now = await this.#pollWhile(now, ({ url }) => url === null, gatewayTimeoutMs);
+    const error =
+      now.state === 'failing' || this.#context.signal.aborted
+        ? new MusterError('CONFLICT', 'the workload did not become ready', {
+            details: now.reason ?? 'the request was cancelled before the workload was ready',
+            suggestion: 'the workload was removed; test the image with muster run --image',
+          })
+        : await this.#hostPortError(ports);
+    if (error === null) return now;
     await this.#call('DELETE /services/:id', { id });
-    throw new MusterError('CONFLICT', 'the workload did not become ready', {
-      details: now.reason ?? 'the request was cancelled before the workload was ready',
-      suggestion: 'the workload was removed; test the image with muster run --image',
+    throw error;
+  }
+
+  /** Returns the latest view of the service, also after the timeout or a cancellation. */
+  async #pollWhile(
+    service: ServiceView,
+    isWaiting: (service: ServiceView) => boolean,
+    timeoutMs: number,
+  ): Promise<ServiceView> {
+    const { clock } = this.#deps;
+    const deadlineMs = clock.now() + timeoutMs;
+    let now = service;
+    while (isWaiting(now) && clock.now() < deadlineMs && !this.#context.signal.aborted) {
+      await new Promise<void>((resolve) => clock.after(pollIntervalMs, resolve));
+      now = await this.#call('GET /services/:id', { id: service.name });
+    }
+    return now;
+  }
+
+  /** `VmSpawnResponse` has no field for a warning, so a host port that stays closed is an error. */
+  async #hostPortError(ports: Ports): Promise<MusterError | null> {
+    const hostPorts = Object.values(ports).flatMap(({ publish }) => publish ?? []);
+    if (hostPorts.length === 0) return null;
+    const taken = await this.#deps.operations.gateways.takenPorts();
+    const [problem] = hostPorts.flatMap((port) => taken.get(portText({ port })) ?? []);
+    if (problem === undefined) return null;
+    return new MusterError('CONFLICT', problem, {
+      suggestion: 'the workload was removed; choose another host port',
     });
   }
 
@@ -322,11 +355,9 @@ type Deps = WorkloadDeps & Pick<RouteContext, 'endpoints' | 'stopping'>;
 /** Registers the gRPC and HTTP routes of Hypercore's cluster API. */
 export function addHypercoreRoutes(
   { app, endpoints, clock, stopping }: RouteContext,
-  logs: LogOperations,
-  policies: Pick<Policies, 'statusOn'>,
-  states: SignedStates,
+  operations: WorkloadDeps['operations'],
 ): void {
-  const deps = { operations: { logs, policies, states }, endpoints, clock, stopping };
+  const deps = { operations, endpoints, clock, stopping };
   app.register(async (scope: App) => httpRoutes(scope, deps));
   for (const one of rpcs) app.register(async (scope: App) => grpcRoute(scope, one, deps));
   streamingRoutes(app, (scope) => reflectionRoutes(scope, stopping));

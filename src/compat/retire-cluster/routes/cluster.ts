@@ -45,7 +45,11 @@ export function addDeviceRoutes(context: RouteContext): void {
     });
     scope.get(
       '/devices',
-      { schema: { ...schemaFor('nodes'), querystring: DeviceQuery } },
+      {
+        schema: { ...schemaFor('nodes'), querystring: DeviceQuery },
+        // Retire-Cluster's own test expects this content type without a charset.
+        onSend: async (_request, reply) => void reply.header('content-type', 'application/json'),
+      },
       async (request, reply) =>
         success(request, await deviceList(compatContext(context, reply), request.query)),
     );

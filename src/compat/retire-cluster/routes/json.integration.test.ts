@@ -64,6 +64,11 @@ test('a task with the same task_id is created once, and has no result while it w
   assert.match((await client.call('GET', `${path}/result`, { key })).text, /"status":"cancelled"/);
 });
 
+test('the device list has the content type that Retire-Cluster tests for', async () => {
+  const { headers } = await client.call('GET', '/api/v1/devices', { key });
+  assert.equal(headers['content-type'], 'application/json');
+});
+
 test('commands are translated, and the arguments of a task stay unchanged', () => {
   for (const [line, format, expected] of [
     ['devices list --status=online', 'text', 'nodes list --state=online'],

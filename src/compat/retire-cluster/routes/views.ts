@@ -21,13 +21,15 @@ export async function listNodes(
   return (await call('GET /nodes', { ...(state && { state }), ...unpaged })).items;
 }
 
-/** Returns a node as a device. `cpu` and `memory` are the usage in percent. */
+/** Returns a node as a device. `cpu` is the usage in percent, and `memory` the usage in GiB. */
 export function deviceOf(node: NodeView) {
+  const { memory_usage: memoryPercent, memory_bytes: memoryBytes } = node;
   return {
     id: node.name,
     status: node.state,
     cpu: rounded(node.cpu_usage),
-    memory: rounded(node.memory_usage),
+    memory:
+      memoryPercent === null ? null : rounded(((memoryPercent / 100) * memoryBytes) / 2 ** 30),
     tasks: node.tasks_running,
     uptime: node.uptime_s === null ? null : formatDuration(node.uptime_s * 1000),
     role: deviceRoleOf(node.tags),
