@@ -190,4 +190,11 @@ describe('guides for other systems', () => {
     }
     assert.match((await shell(runner, 'muster services list', env)).stderr, /required scope/);
   });
+
+  // This test is the last one, because it leaves the worker stopped.
+  test('a restart fails if the last step of the start fails', async () => {
+    // Gossip uses port 7946.
+    await writeFile(join(worker.home, 'muster.toml'), '[ports]\nhypercore = 7946\n');
+    assert.match((await worker.start(['restart']).ended).stderr, /failed to start/);
+  });
 });

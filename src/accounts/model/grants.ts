@@ -12,7 +12,7 @@ export type GrantKind = (typeof grantKinds)[number];
 export const accessLevels = ['read', 'write'] as const;
 export type Access = (typeof accessLevels)[number];
 
-/** What each access allows. The text completes the sentence "The grantee may …". */
+/** The permissions of each access level. Each text completes the sentence "The grantee may …". */
 export const accessText: Readonly<
   Record<GrantKind, { readonly read: string; readonly write?: string }>
 > = {

@@ -29,7 +29,7 @@ export const nodeListTexts: Readonly<Partial<Record<number, string>>> = {
   [memoryErrors.DENIED]: 'listing nodes requires AUTH with an API key',
 };
 
-/** The texts for a region that the cluster cannot place for a local client without an API key. */
+/** Error messages for a failed allocation on another node, for local clients without an API key. */
 export const localPlacementTexts: Readonly<Partial<Record<number, string>>> = {
   [memoryErrors.NOMEM]:
     'no node that matches the selector lends enough memory: see muster mem nodes',
