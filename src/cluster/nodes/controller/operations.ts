@@ -56,12 +56,6 @@ export interface NodeOperationsDeps {
   readonly identities: Identities;
 }
 
-/** Filter for node lists. */
-interface NodeFilter {
-  readonly state?: string | undefined;
-  readonly role?: string | undefined;
-}
-
 /** Returns a predicate for the nodes that match an `--on` selector. Throws INVALID_ARGUMENT. */
 function selectorPredicate(queue: Queue, text: string | undefined): (node: NodeStatus) => boolean {
   if (text === undefined) return () => true;
