@@ -127,8 +127,8 @@ describe('beacon codec', () => {
       },
     };
     assert.equal(Buffer.from(encodeBeacon(heartbeat, signer)).toString(), goldenHeartbeat);
-    for (const text of [goldenHeartbeat, earlierHeartbeat])
-      assert.deepEqual(decodeBeacon(JSON.parse(text)), heartbeat);
+    for (const packet of [goldenHeartbeat, earlierHeartbeat])
+      assert.deepEqual(decodeBeacon(JSON.parse(packet)), heartbeat);
   });
 
   test('arbitrary input never throws and is never accepted as signed', () => {
