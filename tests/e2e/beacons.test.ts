@@ -39,7 +39,7 @@ class BeaconPeer {
     const before = this.#program.stdout.length;
     return until(`a beacon of ${name} is captured`, () => {
       const lines = this.#program.stdout.slice(before).split('\n').slice(0, -1);
-      return lines.find((hex) => Buffer.from(hex, 'hex').includes(`"name":"${name}"`));
+      return lines.find((hex) => Buffer.from(hex, 'hex').includes(`"node_id":"${name}"`));
     });
   }
 
