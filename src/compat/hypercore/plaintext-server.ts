@@ -70,14 +70,14 @@ function respond(stream: ServerHttp2Stream, response: IncomingMessage): void {
     const code = response.statusCode === 404 ? 'METHOD_NOT_ALLOWED' : 'UNAVAILABLE';
     return fail(stream, code, `the node responded with ${response.statusCode}; see: muster status`);
   }
-  if (stream.destroyed) return;
+  if (stream.destroyed || stream.closed) return;
   stream.respond({ ':status': 200, 'content-type': grpcType }, { waitForTrailers: true });
   stream.once('wantTrailers', () => stream.sendTrailers({ ...response.trailers }));
   response.pipe(stream);
 }
 
 function fail(stream: ServerHttp2Stream, code: MusterError['code'], message: string): void {
-  if (stream.destroyed) return;
+  if (stream.destroyed || stream.closed) return;
   if (stream.headersSent) return void stream.destroy(new Error(message));
   const status = {
     'grpc-status': errorMeanings[code].grpcStatus,

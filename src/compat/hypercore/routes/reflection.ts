@@ -15,6 +15,21 @@ const [file] = clusterRoot.toDescriptor('proto3').file;
 file?.messageType?.forEach(renameMapEntries);
 const fileDescriptor = descriptor.FileDescriptorProto.encode({ ...file, name: fileName }).finish();
 
+/**
+ * The full names that `cluster.proto` defines. `Root.lookup` must not receive a client's text: it caches
+ * every name that it fails to find, and takes quadratic time for a name with many dots.
+ */
+const symbols = new Set<unknown>(namesIn(clusterRoot));
+
+function namesIn(parent: protobuf.ReflectionObject): readonly string[] {
+  const children = [
+    ...(parent instanceof protobuf.Namespace ? parent.nestedArray : []),
+    ...(parent instanceof protobuf.Type ? parent.fieldsArray : []),
+    ...(parent instanceof protobuf.Service ? parent.methodsArray : []),
+  ];
+  return children.flatMap((child) => [child.fullName.slice(1), ...namesIn(child)]);
+}
+
 /** protobufjs names the entry type of a map `ports` "Ports", but other libraries require "PortsEntry". */
 function renameMapEntries({ field: fields = [], nestedType = [] }: IDescriptorProto): void {
   for (const entry of nestedType.filter(({ options }) => options?.mapEntry)) {
@@ -41,15 +56,14 @@ export async function* reflect(body: AsyncIterable<Buffer>): AsyncGenerator<Buff
       yield framed(responseType, { original_request: request, ...resultFor(request) });
     }
   }
+  if (pending.length > 0) throw invalidStream('it ends in the middle of a message');
 }
 
 function resultFor(request: Buffer): object {
   const query = decode(request);
   if ('list_services' in query)
     return { list_services_response: { service: [{ name: serviceName }] } };
-  const symbol: unknown = query['file_containing_symbol'];
-  const isKnownSymbol = typeof symbol === 'string' && clusterRoot.lookup(`.${symbol}`) !== null;
-  if (isKnownSymbol || query['file_by_filename'] === fileName)
+  if (symbols.has(query['file_containing_symbol']) || query['file_by_filename'] === fileName)
     return { file_descriptor_response: { file_descriptor_proto: [fileDescriptor] } };
   const { grpcStatus } = errorMeanings.NOT_FOUND;
   return { error_response: { error_code: grpcStatus, error_message: 'no such symbol or file' } };
