@@ -27,7 +27,8 @@ const Batch = Type.Object(
   closed,
 );
 
-const SubmitHeaders = Type.Object({
+/** The headers of a submission. */
+export const SubmitHeaders = Type.Object({
   'idempotency-key': Type.Optional(
     Type.String({
       minLength: 1,

@@ -171,12 +171,15 @@ export function specOf(request: TaskRequest): TaskSpec {
   const { task_type: name, payload = {}, priority, metadata = {}, requirements = {} } = request;
   const { min_storage_gb: diskGb, gpu_required: needsGpu, max_retries: retries } = requirements;
   const type = requireType(name);
-  const { env, ...own } = type.spec(payload);
-  const timeout = requirements.timeout_seconds ?? request.timeout ?? timeoutSecondsDefault;
+  const { env, timeout_ms: ownTimeoutMs, ...own } = type.spec(payload);
+  const timeoutsMs = [requirements.timeout_seconds, request.timeout]
+    .map((seconds) => seconds && Math.ceil(seconds * 1000))
+    .concat(ownTimeoutMs)
+    .filter((ms) => ms !== undefined);
   const hasMetadata = Object.keys(metadata).length > 0;
   return {
     name,
-    timeout_ms: Math.ceil(timeout * 1000),
+    timeout_ms: timeoutsMs.length > 0 ? Math.min(...timeoutsMs) : timeoutSecondsDefault * 1000,
     ...own,
     env: { ...env, ...(hasMetadata && { TASK_METADATA: JSON.stringify(metadata) }) },
     requirements: nodeRequirementsOf(requirements, type),

@@ -80,3 +80,34 @@ test('commands are translated, and the arguments of a task stay unchanged', () =
   for (const line of ['devices list | grep a', "devices 'list"])
     assert.throws(() => argumentsOf(line, 'text'), /not valid/);
 });
+
+test('the shortest of several timeouts applies', () => {
+  for (const [own, timeout, required] of [
+    [5, 60, 90],
+    [60, 5, 90],
+    [90, 60, 5],
+  ] as const) {
+    const payload = { command: 'true', timeout: own };
+    const requirements = { timeout_seconds: required };
+    assert.equal(specOf({ task_type: 'command', payload, timeout, requirements }).timeout_ms, 5000);
+  }
+});
+
+test('an invalid or conflicting Idempotency-Key header is rejected', async () => {
+  for (const [value, json] of [
+    ['a b', { task_type: 'echo' }],
+    ['a', { task_type: 'echo', task_id: 'b' }],
+  ] as const) {
+    const options = { key, json, headers: { 'idempotency-key': value } };
+    const { status, text } = await client.call('POST', '/api/v1/tasks', options);
+    assert.equal(status, 400, text);
+    assert.match(text, /idempotency-key/i);
+  }
+});
+
+test('a submission by task type needs a key, and the submitter role', async () => {
+  const json = { task_type: 'echo' };
+  assert.equal((await client.call('POST', '/api/v1/tasks', { json })).status, 401);
+  const viewer = await cluster.key('viewer');
+  assert.equal((await client.call('POST', '/api/v1/tasks', { key: viewer, json })).status, 403);
+});

@@ -12,6 +12,7 @@ import type { TaskOperations } from '../../../tasks/controller/tasks.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
 import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
+import { SubmitHeaders } from '../../../tasks/routes/tasks.ts';
 import { type CompatContext, compatContext, readOutput } from '../../routes/compat-context.ts';
 import { assertBody } from '../../routes/request-body.ts';
 import {
@@ -38,7 +39,13 @@ export async function submitTask(
   assertBody(payloadSchemaOf(body.task_type), body.payload ?? {});
   const spec = specOf(body);
   assertBody(TaskSpec, spec);
-  const key = body.task_id ?? headers['idempotency-key']?.toString();
+  assertBody(SubmitHeaders, headers);
+  const { 'idempotency-key': key = body.task_id } = headers;
+  if (body.task_id !== undefined && body.task_id !== key) {
+    throw new MusterError('INVALID_ARGUMENT', 'task_id differs from the Idempotency-Key header', {
+      suggestion: 'send only one of them',
+    });
+  }
   const task = await tasks.submit(authenticatedCaller(caller), spec, key);
   reply.code(201);
   return success(request, {
