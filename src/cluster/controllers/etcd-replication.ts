@@ -272,6 +272,7 @@ export class EtcdReplication {
         role: member ? votingRole : 'standby',
         isController: name === leader || follower !== undefined,
         isHealthy: name === leader || follower?.isHealthy === true,
+        isEtcdReady: name === leader || follower?.report?.isEtcdReady === true,
         hasLostData: member !== undefined && this.#lostMembers.has(member.ID),
         hasMemberData: follower?.report?.hasEtcdMember === true,
       };

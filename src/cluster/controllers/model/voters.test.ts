@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { keepsMajority, nextVoterChange, type Participant, trimPoint } from './voters.ts';
 
-const healthy = { isController: true, isHealthy: true, hasLostData: false };
+const healthy = { isController: true, isHealthy: true, isEtcdReady: true, hasLostData: false };
 const voter = (id: string, more: Partial<Participant> = {}): Participant => ({
   ...healthy,
   id,
@@ -40,6 +40,13 @@ test('while a voter is down, only that voter can be removed', () => {
   const participants = [voter('a'), voter('b'), voter('c', { isHealthy: false }), standby('d')];
   assert.equal(keepsMajority(participants, 'b'), false);
   assert.equal(keepsMajority(participants, 'c'), true);
+});
+
+test('a voter whose daemon responds but whose etcd has not started counts as down', () => {
+  const participants = [voter('a'), voter('b', { isEtcdReady: false }), voter('c')];
+  assert.equal(keepsMajority(participants, 'c'), false);
+  assert.equal(keepsMajority(participants, 'b'), true);
+  assert.equal(nextVoterChange([...participants, voter('d')], 'a')?.id, 'b');
 });
 
 test('a successor votes during a transfer, although the number of voters is then even', () => {

@@ -17,6 +17,8 @@ export interface Participant {
   readonly isController: boolean;
   /** Whether the controller follows the leader and reports no problem. */
   readonly isHealthy: boolean;
+  /** Whether its etcd has joined a majority since it started. A controller can be healthy without that. */
+  readonly isEtcdReady: boolean;
   /** True if etcd lists the member as started, but the controller no longer has its data. */
   readonly hasLostData: boolean;
   /** True while the controller has the data of an etcd member, whether or not etcd lists it. */
@@ -55,14 +57,17 @@ export function nextVoterChange(
   const [candidate] = candidates;
   if (members.length < wanted && candidate) return { action: 'add', id: candidate.id };
   const others = members.filter(({ id }) => id !== leaderId);
-  const surplus = others.find(({ isHealthy }) => !isHealthy) ?? others.at(-1);
+  const surplus =
+    others.find(({ isHealthy, isEtcdReady }) => !isHealthy || !isEtcdReady) ?? others.at(-1);
   return members.length > wanted && surplus ? { action: 'remove', id: surplus.id } : null;
 }
 
 /** Returns whether a majority of the remaining voters is healthy once this participant is removed. */
 export function keepsMajority(participants: readonly Participant[], removedId: string): boolean {
   const remaining = participants.filter(({ id, role }) => role === 'voter' && id !== removedId);
-  const healthy = remaining.filter(({ isHealthy, hasLostData }) => isHealthy && !hasLostData);
+  const healthy = remaining.filter(
+    ({ isHealthy, isEtcdReady, hasLostData }) => isHealthy && isEtcdReady && !hasLostData,
+  );
   return healthy.length >= majorityOf(remaining.length);
 }
 
