@@ -39,11 +39,13 @@ test('every method sends the golden request frame and decodes the response', asy
   const emptyResponse = 'OK 7 to ALLOC';
   let received = '';
   let reply = emptyResponse;
+  let handlePrefix = nodeId.slice(0, 4);
   const server = createServer({ key, cert }, (socket) => {
     // Each request arrives in one chunk, because it is small and requests are sequential.
     socket.on('data', (frame: Buffer) => {
       const numbered = Buffer.from(goldenFrame(reply));
       frame.copy(numbered, 20, 20, 24);
+      numbered.write(handlePrefix, 8, 'hex');
       frame.writeUInt32BE(7, 20);
       received = frame.toString('hex');
       socket.write(numbered);
@@ -60,31 +62,32 @@ test('every method sends the golden request frame and decodes the response', asy
   });
 
   const handle = '0102030405060708';
+  const allocated = { handle: handlePrefix + handle.slice(4), node: 'nas' };
   await memory.free(handle);
   const calls: readonly (readonly [string, string, () => Promise<unknown>, unknown])[] = [
     [
       'ALLOC 7: 1024 bytes, 1 h lease, label weights',
       emptyResponse,
       () => memory.allocate(1024, { seconds: 3600, label: 'weights' }),
-      { handle, node: 'nas' },
+      allocated,
     ],
     [
       'ALLOC 7: 2048 bytes, no expiry',
       emptyResponse,
       () => memory.allocate(2048, { keep: true }),
-      { handle, node: 'nas' },
+      allocated,
     ],
     [
       'ALLOC 7: 2048 bytes, persistent',
       emptyResponse,
       () => memory.allocate(2048, { keep: true, persist: true }),
-      { handle, node: 'nas' },
+      allocated,
     ],
     [
       'ALLOC 7: 2048 bytes, 2 replicas',
       emptyResponse,
       () => memory.allocate(2048, { keep: true, replicas: 2 }),
-      { handle, node: 'nas' },
+      allocated,
     ],
     [
       'GRANT 7: read access for user:anna',
@@ -134,6 +137,11 @@ test('every method sends the golden request frame and decodes the response', asy
   await assert.rejects(memory.write(handle, Buffer.of()), { code: 'PERMISSION_DENIED' });
   await assert.rejects(memory.read(handle, 5, 0), { code: 'PERMISSION_DENIED' });
   await assert.rejects(memory.free(handle), { code: 'PERMISSION_DENIED', message: 'not yours' });
+
+  // A hostile node must not be able to claim the region of another node.
+  reply = emptyResponse;
+  handlePrefix = handlePrefix === 'ffff' ? 'eeee' : 'ffff';
+  await assert.rejects(memory.allocate(1024), /another node's region/);
 });
 
 test('a connection that fails before any command is sent is retried, even for ADD', async (context) => {
@@ -189,7 +197,8 @@ async function hostileMemory(context: TestContext, size: number, responseBytes: 
           command === commands.STAT
             ? encodeRegionInfo({ ...info, ...defaults })
             : new Uint8Array(isData ? (responseBytes ?? 0) : 0);
-        socket.write(encodeFrame({ command: commands.OK, handle, requestId }, payload));
+        const own = { ...handle, node: Number.parseInt(nodeId.slice(0, 4), 16) };
+        socket.write(encodeFrame({ command: commands.OK, handle: own, requestId }, payload));
       }
     });
   }).listen(0, '127.0.0.1');

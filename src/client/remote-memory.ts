@@ -146,9 +146,7 @@ export class RemoteMemory {
       isPersistent: persist,
       replicas,
     });
-    const client = await this.#open(access);
-    const handle = handleText((await client.request(commands.ALLOC, undefined, request)).handle);
-    this.#locations.set(handle, serverKey(access));
+    const handle = handleText((await this.#allocateAt(access, request)).handle);
     return { handle, node: access.node, ...(access.warning && { warning: access.warning }) };
   }
 
@@ -309,9 +307,25 @@ export class RemoteMemory {
       ...(replicas === 2 && { replicas }),
       ...(allowUntrusted && replicas === 1 && { allow_untrusted: true }),
     });
-    const request = encodeAllocation({ ...allocation, placement: undefined });
-    const response = await (await this.#open(access)).request(command, undefined, request);
-    this.#locations.set(handleText(response.handle), serverKey(access));
+    return await this.#allocateAt(
+      access,
+      encodeAllocation({ ...allocation, placement: undefined }),
+    );
+  }
+
+  /**
+   * A handle starts with the id of the node that allocated it. Without this check, an untrusted node could
+   * return the handle of a region elsewhere, and would then receive the data that is written to it.
+   */
+  async #allocateAt(access: MemoryAccessView, request: Uint8Array): Promise<MemoryClientResponse> {
+    const response = await (await this.#open(access)).request(commands.ALLOC, undefined, request);
+    const handle = handleText(response.handle);
+    if (!access.node_id.startsWith(handle.slice(0, 4))) {
+      throw new MusterError('INTERNAL', `node ${access.node} returned another node's region`, {
+        suggestion: 'the node may be compromised; allocate on another node',
+      });
+    }
+    this.#locations.set(handle, serverKey(access));
     return response;
   }
 
