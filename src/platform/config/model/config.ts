@@ -242,7 +242,7 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
     case 'log-target':
       return text === 'off' ||
         text === 'otlp' ||
-        (/^(udp|tcp|tls):\/\/[\w.:[\]-]+$/.test(text) && URL.canParse(text))
+        (/^(udp|tcp|tls):\/\/[\w.:[\]-]+$/.test(text) && URL.canParse(text) && !/:0+$/.test(text))
         ? null
         : 'it must be off, otlp, or a syslog server such as tcp://HOST:514, with udp, tcp or tls';
     case 'emails':
