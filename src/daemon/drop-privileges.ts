@@ -8,6 +8,7 @@ import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { socketGroupId } from '../drivers/unix-accounts.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
+import { MusterError } from '../lib/errors.ts';
 import { forbidTerminalInjection } from '../lib/linux/restrict-syscalls.ts';
 import { longRunningEnvironment } from '../lib/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -18,6 +19,7 @@ import {
   gpuGroups,
   unprivilegedCommand,
 } from '../lib/system/unprivileged-command.ts';
+import { exportSettings } from '../observability/export/model/export-settings.ts';
 import { type Config, redirectsToConsole, textOf } from '../platform/config/model/config.ts';
 import { freeSpaceForStartup, storePath } from '../platform/store/data-directory.ts';
 import {
@@ -28,6 +30,7 @@ import {
 import { publicProgram } from '../privileged/startup/public-program.ts';
 import { replacePrivilegedProcess } from '../privileged/startup/supervisor.ts';
 import { ownHome, readArguments, readConfig } from './config.ts';
+import type { Host } from './host.ts';
 
 /**
  * Never resolves. Rejects with INVALID_CONFIG, CONFLICT if the node is running, or UNAVAILABLE.
@@ -96,6 +99,24 @@ export async function prepareRestart(
   }
   const privileged = [...program, '__privileged', String(daemonPid), ...daemonArguments];
   await replacePrivilegedProcess(home, privileged, createSystemClock());
+}
+
+/**
+ * Rejects with INVALID_CONFIG if the daemon could not apply its configuration file in a restart. A restart
+ * keeps the groups and capabilities that `dropPrivileges` has set.
+ */
+export async function checkRestart(host: Host): Promise<void> {
+  const next = await host.nextConfig();
+  exportSettings(next);
+  if (!host.isPrivileged) return;
+  const isNewRedirect = redirectsToConsole(next) && !redirectsToConsole(host.config);
+  const needsCapability = (hasLowPort(next) || isNewRedirect) && !canBindLowPorts();
+  const isNewGroup = next.socket_group.text !== host.config.socket_group.text;
+  if (!needsCapability && !isNewGroup) return;
+  throw new MusterError('INVALID_CONFIG', 'a restart cannot apply the new configuration', {
+    details: `only root can ${isNewGroup ? 'change socket_group' : `permit ports below ${firstUnprivilegedPort}`}`,
+    suggestion: 'stop and start the node as root: muster down && muster up',
+  });
 }
 
 function hasLowPort(config: Config): boolean {

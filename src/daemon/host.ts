@@ -20,13 +20,15 @@ import { readSecretSetting, type SecretFileSetting } from '../platform/config/se
 import { PrivilegedConnection } from '../privileged/client/connection.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
 import type { Workloads } from '../privileged/workloads.ts';
-import type { DaemonArguments } from './config.ts';
+import { type DaemonArguments, readConfig } from './config.ts';
 
 export interface Host {
   /** Whether there is a privileged process. */
   readonly isPrivileged: boolean;
   readonly facts: NodeFacts;
   readonly config: Config;
+  /** Returns the configuration that a restart would load. Rejects with INVALID_CONFIG. */
+  nextConfig(): Promise<Config>;
   /** Resolves if the privileged process has exited and was not restarted. */
   readonly lost: Promise<void>;
   /** Kills attempts that listen on these ports of the node, and returns their names. */
@@ -67,6 +69,10 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     isPrivileged: true,
     facts,
     config,
+    async nextConfig() {
+      const file = await connection.call('node.readConfigFile', {});
+      return loadConfig({ flags, env: process.env, file });
+    },
     lost: connection.lost,
     reclaimPorts: (ports) => connection.call('node.reclaimPorts', { ports }),
     readSecretSetting: (name) => connection.call('node.readSecretSetting', { name }),
@@ -118,6 +124,7 @@ async function localHost(home: string, { flags, configPath }: DaemonArguments): 
       taskPath: await taskSearchPath(process.env['PATH']),
     },
     config,
+    nextConfig: () => readConfig(home, { flags, configPath }),
     lost: Promise.withResolvers<void>().promise,
     async reclaimPorts(ports) {
       const { reclaimPorts } = await import('../drivers/network/reclaim-ports.ts');

@@ -71,6 +71,7 @@ export class RunningNode {
       promote: (request) => local.promote(request),
       fetchProvedSet: async (claimant) =>
         (await import('../cluster/controllers/set-proof.ts')).fetchProvedSet(context, claimant),
+      checkRestart: async () => (await import('./drop-privileges.ts')).checkRestart(deps.host),
       stopDaemon: () => void this.stop(),
       started: this.#started.promise,
     });

@@ -148,6 +148,8 @@ export const privilegedOperations = {
   'node.readSecretSetting': operation(fields({ name: Type.Enum(secretFileSettings) })).returns<
     string | null
   >(),
+  /** Reads the configuration file as it is now. This process keeps its settings until it is replaced. */
+  'node.readConfigFile': operation(Nothing).returns<ConfigSources['file']>(),
   'node.approvedLendingRules': operation(Nothing).returns<LendingRules>(),
   'node.nameByDigest': operation(fields({ name: Text })).returns<string | null>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
@@ -157,7 +159,7 @@ export const privilegedOperations = {
   'upgrade.obstacle': operation(Nothing).returns<string | null>(),
   /** Installs the executable in the body, if it is signed with the pinned key and is not older. */
   'upgrade.install': operationWithBody(Nothing).returns<void>(),
-  /** Replaces the privileged process with the executable that was just installed. */
+  /** Replaces the privileged process with one that runs the installed executable. */
   'upgrade.restart': operation(Nothing).returns<void>(),
 
   // `UnprivilegedServers`

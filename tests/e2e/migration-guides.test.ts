@@ -86,10 +86,16 @@ describe('guides for other systems', () => {
   });
 
   test('a restart with an invalid configuration file leaves the node running', async () => {
-    await writeFile(join(worker.home, 'muster.toml'), '[ports]\nhypercore = "many"\n');
-    const { exitCode, stderr } = await worker.start(['restart']).ended;
-    assert.notEqual(exitCode, 0);
-    assert.match(stderr, /ports\.hypercore/);
+    for (const [text, expected] of [
+      ['[ports]\nhypercore = "many"\n', /ports\.hypercore/],
+      ['[log]\nforward = "otlp"\n', /no OTLP endpoint/],
+      ['socket_group = "users"\n', /only root can change socket_group/],
+    ] as const) {
+      await writeFile(join(worker.home, 'muster.toml'), text);
+      const { exitCode, stderr } = await worker.start(['restart']).ended;
+      assert.notEqual(exitCode, 0);
+      assert.match(stderr, expected);
+    }
     assert.equal(worker.log(1000).match(/the node has stopped/g)?.length, 1);
   });
 

@@ -189,8 +189,6 @@ export async function restart(
   options: { timeout?: number },
 ): Promise<void> {
   const client = await cli.localClient();
-  // An invalid file would stop the node from starting again.
-  await (await cli.daemonCode.config()).readConfig(cli.home, { configPath: null });
   const lockPath = joinPath(cli.home, lockName);
   const daemon = await daemonOf(lockPath);
   const lockedAt = async () => (await stat(lockPath).catch(() => undefined))?.mtimeMs;

@@ -32,7 +32,7 @@ export interface Host {
    * Stops the daemon. The promise resolves before the daemon stops, so that a response can be sent.
    */
   shutdown(options: { readonly killTasks: boolean }): Promise<ShutdownView>;
-  /** Like `shutdown`, but the daemon then starts again. */
+  /** Like `shutdown`, but the daemon then starts again. Rejects with INVALID_CONFIG if it could not. */
   restart(): Promise<ShutdownView>;
   /** Resolves when all modules have started. Rejects if the start fails. */
   started(): Promise<void>;

@@ -12,6 +12,8 @@ import { createNodeModules, type NodeModules, type NodeModulesDeps } from './mod
 import type { WorkerModules } from './worker-modules.ts';
 
 interface Deps extends NodeModulesDeps {
+  /** Rejects with INVALID_CONFIG if the daemon would not start again. */
+  checkRestart(): Promise<void>;
   backup(directory: string): Promise<BackupView>;
   promote(request: PromotionRequest): Promise<PromotionView>;
   readonly started: Promise<void>;
@@ -89,6 +91,7 @@ export class Node implements Host {
 
   async restart(): Promise<ShutdownView> {
     await this.started();
+    await this.#deps.checkRestart();
     return this.#stopSoon(() => this.#deps.upgrader.restart());
   }
 

@@ -5,6 +5,7 @@ import { nameByDigest } from '../../drivers/images/registry-client.ts';
 import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
+import { readConfigFile } from '../../platform/config/config-file.ts';
 import { type ConfigSources, textOf } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
 import { readApprovedRules } from '../approved-rules.ts';
@@ -30,6 +31,7 @@ export function hostHandlers(
       attemptsDirectory,
       taskPath: await taskSearchPath(process.env['PATH']),
     }),
+    'node.readConfigFile': () => readConfigFile(home, configFile?.path ?? null),
     'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
     'node.approvedLendingRules': () => readApprovedRules(home, config),
     'node.nameByDigest': ({ name }) => nameByDigest(name, clock),

@@ -4,34 +4,38 @@ import { MusterError } from '../../lib/errors.ts';
 import { textOf } from '../../platform/config/model/config.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
+/**
+ * Shared by all sessions, because a daemon can reconnect during a step. Concurrent restarts would start
+ * several privileged processes, of which only one is replaced when the owner next changes the settings.
+ */
+let isStepRunning = false;
+
 /** @param daemonArguments The daemon's pid and flags, as this process received them from root. */
 export function upgradeHandlers(
-  { config }: SessionContext,
+  { config }: Pick<SessionContext, 'config'>,
   daemonArguments: readonly string[],
+  runStep = runUpgradeStep,
 ): HandlerGroup<'upgrade'> {
   const obstacle = () => remoteUpgradeObstacle(textOf(config, 'upgrade.remote'));
-  let state: 'idle' | 'installing' | 'installed' = 'idle';
+  const runAlone: typeof runStep = async (...step) => {
+    if (isStepRunning) throw new MusterError('CONFLICT', 'an upgrade or restart is in progress');
+    isStepRunning = true;
+    await runStep(...step).finally(() => {
+      isStepRunning = false;
+    });
+  };
+  let isInstalled = false;
   return {
     'upgrade.obstacle': obstacle,
     async 'upgrade.install'({ body }) {
       const reason = obstacle();
       if (reason !== null) throw new MusterError('PERMISSION_DENIED', reason);
-      if (state !== 'idle') throw new MusterError('CONFLICT', 'an upgrade is already in progress');
-      state = 'installing';
-      try {
-        await runUpgradeStep(['install'], body);
-        state = 'installed';
-      } catch (error) {
-        state = 'idle';
-        throw error;
-      }
+      if (isInstalled) throw new MusterError('CONFLICT', 'an upgrade is already in progress');
+      await runAlone(['install'], body);
+      isInstalled = true;
     },
-    async 'upgrade.restart'() {
-      // `muster restart` needs no installed upgrade. A daemon gains nothing by it: the owner's
-      // configuration is read again, as after an exit under a service manager.
-      if (state === 'installing') throw new MusterError('CONFLICT', 'an upgrade is in progress');
-      state = 'installing';
-      await runUpgradeStep(['restart', ...daemonArguments]);
-    },
+    // `muster restart` needs no installed upgrade. A daemon gains nothing by it: the owner's
+    // configuration is read again, as after an exit under a service manager.
+    'upgrade.restart': () => runAlone(['restart', ...daemonArguments]),
   };
 }
