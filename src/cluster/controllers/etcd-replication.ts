@@ -13,6 +13,7 @@ import { EtcdMember, type EtcdMemberDeps, memberNameOf, peerUrlOf } from './etcd
 import type { ControllerSet } from './model/controller-set.ts';
 import {
   appliedByMajority,
+  isCausedByUnhealthyJoiner,
   keepsMajority,
   nextVoterChange,
   type Participant,
@@ -23,6 +24,8 @@ import type { JournalUpdate, Report } from './peer-operations.ts';
 const memberCallMs = 3000;
 const startMsMax = 30_000;
 const startCheckMs = 100;
+/** A slow machine may miss reports while it starts etcd. Its join is undone only after this time. */
+const joinGraceMs = 15_000;
 /** A follower takes a snapshot instead of more entries than this, which must fit in one RPC frame. */
 const updateBytesMax = 40 << 20;
 /** The journal is trimmed in steps of at least this many entries. */
@@ -48,6 +51,8 @@ export class EtcdReplication {
   /** The etcd ids of members whose controller no longer has their data. */
   readonly #lostMembers = new Set<string>();
   #trimmedSeq = 0;
+  /** Since when a removal has been waiting for `joinGraceMs`, on the monotonic clock. */
+  #tentativeSinceMs: number | null = null;
 
   constructor(store: Replica, deps: EtcdMemberDeps) {
     this.#store = store;
@@ -221,6 +226,10 @@ export class EtcdReplication {
     const successor = successorId === null ? null : memberNameOf(successorId);
     const participants = this.#participants(followers);
     const change = nextVoterChange(participants, leader, successor);
+    const nowMs = this.#deps.clock.now();
+    const isTentative = change !== null && isCausedByUnhealthyJoiner(change, participants);
+    this.#tentativeSinceMs = isTentative ? (this.#tentativeSinceMs ?? nowMs) : null;
+    if (nowMs < (this.#tentativeSinceMs ?? Number.NEGATIVE_INFINITY) + joinGraceMs) return;
     if (change?.action === 'remove') await this.#remove(change.id, participants);
     else if (change) await this.#changeMember(change.action, change.id);
   }

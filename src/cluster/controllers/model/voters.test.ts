@@ -1,7 +1,13 @@
 /** Tests of the choice of voters and of the point up to which the journal is trimmed. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { keepsMajority, nextVoterChange, type Participant, trimPoint } from './voters.ts';
+import {
+  isCausedByUnhealthyJoiner,
+  keepsMajority,
+  nextVoterChange,
+  type Participant,
+  trimPoint,
+} from './voters.ts';
 
 const healthy = { isController: true, isHealthy: true, isEtcdReady: true, hasLostData: false };
 const voter = (id: string, more: Partial<Participant> = {}): Participant => ({
@@ -47,6 +53,19 @@ test('a voter whose daemon responds but whose etcd has not started counts as dow
   assert.equal(keepsMajority(participants, 'c'), false);
   assert.equal(keepsMajority(participants, 'b'), true);
   assert.equal(nextVoterChange([...participants, voter('d')], 'a')?.id, 'b');
+});
+
+test('only a removal that undoes a join waits for the joining controller to recover', () => {
+  const isTentative = (...others: readonly Participant[]) => {
+    const participants = [voter('a'), voter('b'), ...others];
+    const change = nextVoterChange(participants, 'a');
+    assert.equal(change?.action, 'remove');
+    return isCausedByUnhealthyJoiner(change, participants);
+  };
+  assert.equal(isTentative(voter('c', { role: 'learner', isHealthy: false })), true);
+  assert.equal(isTentative(standby('c', { isHealthy: false })), true);
+  assert.equal(isTentative(voter('c', { hasLostData: true, isHealthy: false })), false);
+  assert.equal(isTentative(), false);
 });
 
 test('a successor votes during a transfer, although the number of voters is then even', () => {

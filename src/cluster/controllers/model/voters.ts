@@ -62,6 +62,18 @@ export function nextVoterChange(
   return members.length > wanted && surplus ? { action: 'remove', id: surplus.id } : null;
 }
 
+/** Returns whether a removal would be unnecessary if the controllers that do not vote yet were healthy. */
+export function isCausedByUnhealthyJoiner(
+  change: VoterChange,
+  participants: readonly Participant[],
+): boolean {
+  const removed = participants.find(({ id }) => id === change.id);
+  if (change.action !== 'remove' || !removed?.isController || removed.hasLostData) return false;
+  return participants.some(
+    ({ role, isController, isHealthy }) => role !== 'voter' && isController && !isHealthy,
+  );
+}
+
 /** Returns whether a majority of the remaining voters is healthy once this participant is removed. */
 export function keepsMajority(participants: readonly Participant[], removedId: string): boolean {
   const remaining = participants.filter(({ id, role }) => role === 'voter' && id !== removedId);
