@@ -2,12 +2,24 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
-import { shellCommand } from '../tasks/arrays/model/template.ts';
+import { parseScript, scriptArguments } from '../tasks/arrays/model/placeholders.ts';
 import { commandText, shellWords, splitWords } from './command-text.ts';
 
 test('a command is shown as it was typed', () => {
   const lines = ['echo {} {.}.png', "grep '{}' {/} | wc -l", 'echo $((4-{}))', 'ls | wc -l'];
-  for (const line of lines) assert.equal(commandText(shellCommand(line)), line);
+  const shown = lines.map((line) =>
+    commandText([
+      'sh',
+      '-c',
+      ...scriptArguments(parseScript(line), { values: ['a/b.c'], index: 1 }),
+    ]),
+  );
+  assert.deepEqual(shown, [
+    'echo a/b.c a/b.png',
+    "grep 'a/b.c' b.c | wc -l",
+    'echo $((4-a/b.c))',
+    'ls | wc -l',
+  ]);
   assert.equal(commandText(['sh', '-c', 'echo "${1}".png', 'sh', 'a b.jpg']), 'echo a b.jpg.png');
   assert.equal(commandText(['/bin/bash', '-c', 'a; b']), 'a; b');
   assert.equal(commandText(['sh', '-c', 'echo $1', 'x', 'y']), "sh -c 'echo $1' x y");

@@ -34,15 +34,17 @@ const shell = /^(?:.*\/)?(?:ba|da|z)?sh$/;
 
 /**
  * Formats a command as the user typed it. Removes the `sh -c` wrapper and substitutes the items for
- * the positional parameters that `muster map` inserted.
+ * the variables that `muster map` inserted.
  */
 export function commandText(command: readonly string[]): string {
   const [program = '', flag, script = '', name = 'sh', ...items] = command;
   if (flag !== '-c' || name !== 'sh' || !shell.test(program)) return shellWords(command);
-  const itemsAt = /'"\$\{(\d+)\}"'|"\$\{(\d+)\}"|\$\{(\d+)\}/g;
-  return script.replace(
-    itemsAt,
-    (all: string, ...[a, b, c]: readonly (string | undefined)[]) =>
-      items[Number(a ?? b ?? c) - 1] ?? all,
-  );
+  const itemsAt = /'"\$\{(?:muster_)?(\d+)\}"'|"\$\{(?:muster_)?(\d+)\}"|\$\{(?:muster_)?(\d+)\}/g;
+  return script
+    .replace(/^muster_1=[^;]*; set --; /, '')
+    .replace(
+      itemsAt,
+      (all: string, ...[a, b, c]: readonly (string | undefined)[]) =>
+        items[Number(a ?? b ?? c) - 1] ?? all,
+    );
 }

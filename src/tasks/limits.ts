@@ -34,6 +34,10 @@ export const taskLimits = {
   groupListsBytesMax: 64 << 20,
   /** Elements in one job array. */
   groupElementsMax: 1_000_000,
+  /** Values in one item of a job array. A submission with more is rejected. */
+  itemValuesMax: 1000,
+  /** Size of the grid that `muster map` builds for a remote caller. A larger one is rejected. */
+  remoteCombinationsBytesMax: 1 << 20,
   /**
    * Total number of per-element files in one job array. A request with more is rejected with HTTP
    * 400.

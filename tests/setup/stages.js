@@ -217,6 +217,7 @@ export const stages = [
       'haproxy',
       'libnss3-tools',
       'openssl',
+      'parallel',
       'pebble',
       'pgbouncer',
       'postgresql',

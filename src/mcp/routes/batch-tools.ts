@@ -53,12 +53,15 @@ const jobArrayResults = readOnlyTool({
     waitForResults(context, id, seconds, after),
 });
 
+const itemField = Type.Union([jobFields.command.items, Type.Array(jobFields.command.items)]);
+
 const runJobArray = tool({
   name: 'run_job_array',
   title: 'Run a command many times',
   description:
     'Runs one task for each of `items`, for each index in `array`, or on each node. Give exactly one of the ' +
-    'three. An item replaces {} in the command, and the index is in the variable MUSTER_INDEX. Returns the ' +
+    'three. An item replaces {} in the command. An item that is a list also replaces {1}, {2} and so on. ' +
+    'The index is in the variable MUSTER_INDEX. Returns the ' +
     'same as job_array_results.',
   role: 'submitter',
   tag: 'tasks',
@@ -66,7 +69,7 @@ const runJobArray = tool({
   input: Type.Object(
     {
       ...jobFields,
-      items: Type.Optional(Type.Array(jobFields.command.items, { minItems: 1, maxItems: 10_000 })),
+      items: Type.Optional(Type.Array(itemField, { minItems: 1, maxItems: 10_000 })),
       array: indexes,
       each_node,
       max_running,
@@ -81,7 +84,9 @@ const runJobArray = tool({
     const { idempotency_key: key, ...job } = rest;
     const { id } = await context.callEndpoint('POST /groups', {
       spec: await specOf(context, job),
-      ...(items && { items: items.map((text) => ({ text })) }),
+      ...(items && {
+        items: items.map((item) => (typeof item === 'string' ? { text: item } : { values: item })),
+      }),
       ...(array && { array }),
       ...(isEach && { each_node: true }),
       ...(limit && { max_running: limit }),

@@ -329,8 +329,8 @@ test('an assistant sends an input file, and reads a part of an output file', asy
 test('an assistant runs a job array and reads its results', async () => {
   const client = await connectAs('submitter');
   const running = call(client, 'run_job_array', {
-    command: ['echo', '{}'],
-    items: ['a'],
+    command: ['echo', '{2}'],
+    items: [['b', 'a']],
     wait_seconds: 50,
   });
   worker.end(await worker.run(), { stdout: outputTail('a\n'), stderr: outputTail('') });

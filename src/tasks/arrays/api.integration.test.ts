@@ -105,6 +105,24 @@ test('an archive that fails midway is aborted, so that it does not look complete
   await assert.rejects(body.arrayBuffer());
 });
 
+test('malformed items, and values that expand beyond the size limit, are rejected', async () => {
+  const spec = { command: ['sh', '-c', 'echo {}'] };
+  const values = Array.from({ length: 1000 }, String);
+  for (const [json, message] of [
+    [{ spec, items: [{}] }, /either text or values/],
+    [{ spec, items: [{ text: 'a', values: ['a'] }] }, /either text or values/],
+    [{ spec, shell: true, items: [{ text: 'a' }] }, /shell requires/],
+    [{ spec, shell: true, array: { first: 1, last: 1 } }, /shell requires/],
+    [{ spec: { command: ['echo'] }, shell: true, items: [{ values }] }, /shell requires/],
+    [{ spec: { command: ['echo', '{}'.repeat(1000)] }, items: [{ values }] }, /too large/],
+    [{ spec: { ...spec, outputs: [`{}${'/a'.repeat(400)}`] }, items: [{ values }] }, /too large/],
+  ] as const) {
+    const { status, json: error } = await client.call('POST', '/api/v1/groups', { key, json });
+    assert.equal(status, 400);
+    assert.match(String(error.message), message);
+  }
+});
+
 test('placeholder expansion is bounded, and large arrays do not block other requests', async () => {
   const submit = (json: object) => client.call('POST', '/api/v1/groups', { key, json });
   const template = '{}'.repeat(60_000);

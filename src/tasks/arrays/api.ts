@@ -69,6 +69,7 @@ const timeout = Type.Optional(
   }),
 );
 const index = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+const itemText = Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' });
 
 export const groups = defineEndpoints('tasks', {
   list: listEndpoint({
@@ -90,6 +91,7 @@ export const groups = defineEndpoints('tasks', {
     description:
       'Creates one task per index (`array`, exposed as `MUSTER_INDEX`), per matching node (`each_node`) or per item ' +
       '(`items`). An item replaces `{}`, `{.}`, `{/}`, `{//}`, `{/.}` and `{#}` in the command and outputs. ' +
+      'An item has either one `text` or a list of `values`, which `{1}`, `{2.}` and `{-1}` select from. ' +
       'Each task gets the job array id in `MUSTER_GROUP` and its own id in `MUSTER_TASK`.',
     role: 'submitter',
     input: {
@@ -106,16 +108,18 @@ export const groups = defineEndpoints('tasks', {
         items: Type.Array(
           Type.Object(
             {
-              text: Type.String({
-                maxLength: taskLimits.argumentBytesMax,
-                pattern: '^[^\\u0000]*$',
-              }),
+              text: Type.Optional(itemText),
+              values: Type.Optional(Type.Array(itemText, { maxItems: taskLimits.itemValuesMax })),
               inputs: Type.Optional(Type.Array(FileRef, { maxItems: taskLimits.filesPerTaskMax })),
             },
             closed,
           ),
           { minItems: 1, maxItems: taskLimits.groupElementsMax },
         ),
+        shell: Type.Boolean({
+          description:
+            'the command is `[SHELL, "-c", SCRIPT]`; quote the `values` of the items in the script, unless it starts with a placeholder',
+        }),
         each_node: Type.Boolean(),
         max_running: Type.Integer({ minimum: 1, maximum: taskLimits.groupElementsMax }),
         fail_fast: Type.Boolean({

@@ -143,8 +143,8 @@ export function arrayOption(): Option {
 export function defineArrayFlags(command: MusterCommand): void {
   command
     .optionsGroup('Job arrays:')
-    .number('-j, --max-running <n>', 'maximum number of tasks running at once', {
-      min: 1,
+    .number('-j, --max-running <n>', 'maximum number of tasks running at once; 0 for no limit', {
+      min: 0,
       max: taskLimits.groupElementsMax,
     })
     .option('-k, --keep-order', 'print output in index order instead of completion order')
@@ -223,8 +223,12 @@ export function defineResultFlags(command: MusterCommand): void {
 export function definePlacementFlags(command: MusterCommand): void {
   command
     .optionsGroup('Placement:')
-    .option('--on, --node <selector>', "node name or selector, e.g. 'vram>8g os:debian -rack:2'")
-    .repeated('--tag <tag>', 'require a node with this exact tag')
+    .option('--on, --node <selector>', "node name or selector, e.g. 'vram>8g os:debian -rack:2'");
+  // `map` has its own `--tag`, with the meaning that it has in GNU parallel.
+  if (!command.options.some(({ long }) => long === '--tag')) {
+    command.repeated('--tag <tag>', 'require a node with this exact tag');
+  }
+  command
     .option('--platform <name>', 'require this operating system: linux, darwin, android …')
     .option('--arch <name>', 'require this CPU architecture: x64, arm64 …')
     .choice(

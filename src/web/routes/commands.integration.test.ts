@@ -114,6 +114,10 @@ test('commands and options that use the host, its files or a keyboard are unavai
     ['run', '--env-from', '/etc/shadow', '--', 'x'],
     ['run', '--output', '*', '--output-dir', '/etc', '--', 'x'],
     ['run', '--stdin', '--', 'x'],
+    ['map', 'echo', '::::', '/etc/passwd'],
+    ['map', 'echo', ':::', 'a', '::::+', '/etc/passwd'],
+    ['map', '--colsep', ',', 'echo', ':::', 'a'],
+    ['map', 'echo', ...Array.from({ length: 17 }, () => [':::', 'a', 'b']).flat()],
   ]) {
     const { exit_code: exitCode, stdout } = await muster(admin, ...argv);
     assert.equal(exitCode, 2, `${argv.join(' ')}: ${stdout}`);

@@ -1,30 +1,25 @@
-/** Handlers for job arrays: `muster map`, `run --array`, `run --each` and `muster groups`. */
+/** Handlers for job arrays: `muster run --array`, `run --each` and `muster groups`. */
 
 import type { InputOf } from '../../../api.ts';
 import { type Cli, commandName, listing, showing } from '../../../cli/cli.ts';
 import type { Tone } from '../../../cli/output.ts';
-import { canPrompt, readFileArgument, readStdin } from '../../../cli/prompt.ts';
 import { columnsOf, type Fields, timeAndAge, viewOf } from '../../../cli/render/column.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { retryWhileUnavailable } from '../../../client/reconnecting.ts';
 import { commandText, shellWords } from '../../../lib/command-text.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { collectInputs, type Input, uploadInputs } from '../../cli/inputs.ts';
 import { printPolicyWarnings, printStatus } from '../../cli/notices.ts';
 import { fetchHint, prepareDirectory } from '../../cli/outputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 import type { TaskEnd } from '../../cli/views.ts';
-import type { FileRef } from '../../model/spec.ts';
 import type { GroupView } from '../api.ts';
-import { hasPlaceholder, shellCommand, substitutePlaceholders } from '../model/template.ts';
 import { followGroup, readGroup } from './follow-array.ts';
 
 type Arguments = readonly string[];
 type ArrayRequest = InputOf<'POST /groups'>;
 
-const listMark = ':::';
 /** Maximum number of job arrays shown above a task list. */
 const newestMax = 10;
 
@@ -53,110 +48,15 @@ export async function runJobArray(
   );
 }
 
-interface MapOptions extends RunOptions {
-  readonly argFile?: string;
-  readonly null?: boolean;
-  readonly quote?: boolean;
-}
-
-/** Handles `muster map`: one task per line of stdin, or per argument after `:::`. */
-export async function map(cli: Cli, words: Arguments, options: MapOptions): Promise<number> {
-  if (options.array !== undefined) return await mapNumbers(cli, words, options);
-  const mark = words.indexOf(listMark);
-  const command = mark < 0 ? words : words.slice(0, mark);
-  const texts = mark < 0 ? await readList(cli, options) : words.slice(mark + 1);
-  if (texts.includes(listMark)) throw invalid(`only one list is supported: use ${listMark} once`);
-  if (texts.length === 0) {
-    await cli.note('muster: the list is empty; nothing to do');
-    return 0;
-  }
-  const { input = [], output } = options;
-  const common = input.filter((flag) => !hasPlaceholder(flag));
-  const spec = await prepareSpec(
-    cli,
-    commandOf(command, options),
-    { ...options, input: common },
-    false,
-  );
-  const perItem = input.filter(hasPlaceholder);
-  const files = perItem.length === 0 ? [] : await sendInputs(cli, perItem, texts);
-  const items = texts.map((text, at) => ({ text, ...(files[at] && { inputs: files[at] }) }));
-  // Pass the patterns unchanged: they are not paths until their placeholders are filled in.
-  const outputs = output && { outputs: [...output] };
-  return await submit(cli, { spec: { ...spec, ...outputs }, items }, options);
-}
-
-async function mapNumbers(cli: Cli, words: Arguments, options: MapOptions): Promise<number> {
-  if (words.includes(listMark) || options.argFile !== undefined) {
-    throw invalid('--array cannot be used with a list of items');
-  }
-  if (words.length === 0 || words.some(hasPlaceholder)) {
-    throw invalid(
-      '--array requires a command without {} placeholders',
-      "use $MUSTER_INDEX instead: muster map --array 1-9 'echo $MUSTER_INDEX'",
-    );
-  }
-  const command = options.quote ? words : ['sh', '-c', words.join(' ')];
-  return await runJobArray(cli, command, options);
-}
-
 /**
- * Builds the command template. As in GNU parallel, the words form a shell command; if there are
- * none, each item is run as a command.
+ * Submits a job array and, unless `--detach` is set, follows it. Resolves with the exit code.
+ * @param tagOf Returns the prefix for the output lines of the task with an index.
  */
-function commandOf(words: Arguments, { quote = false }: MapOptions): string[] {
-  if (words.length === 0) return ['sh', '-c', '{}'];
-  const whole = words.some(hasPlaceholder) ? words : [...words, '{}'];
-  return quote ? [...whole] : shellCommand(whole.join(' '));
-}
-
-async function readList(cli: Cli, { argFile, null: isNull }: MapOptions): Promise<Arguments> {
-  if (cli.remoteCaller !== null)
-    throw invalid(`pass the items as arguments: muster map COMMAND ${listMark} a b c`);
-  if (argFile === undefined && canPrompt(cli)) {
-    await cli.note(
-      `enter one item per line, then press Ctrl-D; or pass the items after ${listMark}`,
-    );
-  }
-  const bytes = await (argFile === undefined ? readStdin() : readFileArgument(argFile));
-  const end = isNull ? '\0' : '\n';
-  const text = utf8(bytes);
-  return text === '' ? [] : (text.endsWith(end) ? text.slice(0, -1) : text).split(end);
-}
-
-function utf8(bytes: Uint8Array): string {
-  try {
-    return new TextDecoder('utf-8', { fatal: true }).decode(bytes);
-  } catch {
-    throw invalid('the list is not valid UTF-8', 'convert the list: iconv -f LATIN1 -t UTF-8 FILE');
-  }
-}
-
-/** Uploads each item's input files. A file without an explicit destination keeps its local path. */
-async function sendInputs(
+export async function submit(
   cli: Cli,
-  templates: Arguments,
-  texts: Arguments,
-): Promise<readonly FileRef[][]> {
-  const all: Input[] = [];
-  const files: FileRef[][] = [];
-  for (const [at, text] of texts.entries()) {
-    const flags = templates.map((template) => {
-      const flag = substitutePlaceholders(template, text, at + 1);
-      return template.includes(':') ? flag : `${flag}:${flag}`;
-    });
-    const inputs = await collectInputs(cli, flags);
-    all.push(...inputs);
-    files.push(inputs.map(({ file }) => file));
-  }
-  await uploadInputs(cli, await cli.client(), all);
-  return files;
-}
-
-async function submit(
-  cli: Cli,
-  selection: Pick<ArrayRequest, 'spec' | 'array' | 'items' | 'each_node'>,
+  selection: Pick<ArrayRequest, 'spec' | 'array' | 'items' | 'each_node' | 'shell'>,
   options: RunOptions,
+  tagOf: (index: number) => string = () => '',
 ): Promise<number> {
   const { output = [], outputDir: directory = '.', keepOrder = false, detach } = options;
   const hasFiles = output.length > 0;
@@ -164,7 +64,8 @@ async function submit(
   const client = await cli.client();
   const group = await client.submitGroup({
     ...selection,
-    ...(options.maxRunning !== undefined && { max_running: options.maxRunning }),
+    // Zero means no limit.
+    ...(options.maxRunning && { max_running: options.maxRunning }),
     ...(options.failFast && { fail_fast: true }),
     ...(options.idempotencyKey !== undefined && { idempotency_key: options.idempotencyKey }),
   });
@@ -177,7 +78,7 @@ async function submit(
     return 0;
   }
   const files = hasFiles ? { files: { patterns: [], directory } } : {};
-  const followed = followGroup(cli, client, group, { keepOrder, ...files });
+  const followed = followGroup(cli, client, group, { keepOrder, tagOf, ...files });
   // Print this only after `followGroup` has installed its Ctrl-C handler.
   printStatus(cli, `muster: ${group.id} has ${group.count} tasks`);
   return await followed;

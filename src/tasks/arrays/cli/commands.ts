@@ -1,5 +1,6 @@
 /** Command definitions for job arrays and schedules. */
-import { group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
+import { Option } from 'commander';
+import { choiceOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { defineSubmit } from '../../cli/commands.ts';
 import {
   arrayOption,
@@ -9,6 +10,8 @@ import {
   definePlacementFlags,
   defineResources,
 } from '../../cli/run-commands.ts';
+import { taskLimits } from '../../limits.ts';
+import { shells } from '../model/placeholders.ts';
 
 function defineSchedules(program: MusterCommand, run: Run): void {
   const schedules = group(program, 'schedules', 'manage recurring tasks');
@@ -45,7 +48,12 @@ export function define(program: MusterCommand, run: Run): void {
         "muster map 'convert {} {.}.png' ::: *.jpg",
         'GNU parallel placeholders: {} {.} {/} {//} {/.} {#}',
       ],
-      ["muster map 'wc -l {}' --input {} < files.txt", 'upload each item’s file'],
+      ["muster map 'train --lr {1} --batch {2}' ::: 0.1 0.01 ::: 32 64", 'every combination'],
+      [
+        "muster map --colsep , --tag 'ping -c {2} {1}' :::: hosts.csv",
+        'columns, and labelled output',
+      ],
+      ["muster map --input {} 'wc -l {}' < files.txt", 'upload each item’s file'],
       [
         "muster map --input {} --output {.}.png 'convert {} {.}.png' < photos.txt",
         'and download each result',
@@ -60,22 +68,42 @@ export function define(program: MusterCommand, run: Run): void {
   ).passThroughOptions();
   map
     .optionsGroup('Items:')
-    .option(
-      '-a, --arg-file <file>',
-      'read the items from this file (default: stdin, or the arguments after :::)',
-    )
+    .repeated('-a, --arg-file <file>', 'read a list from this file, like :::: FILE; - is stdin')
     .option('-0, --null', 'items are separated by NUL, as from find -print0')
-    .addOption(arrayOption())
-    .option('--quote', 'run the command directly, without a shell');
+    .option('-C, --colsep <regexp>', 'split each item into the columns {1}, {2} …')
+    .number('-n, --max-args <n>', 'number of items per task', {
+      min: 0,
+      max: taskLimits.itemValuesMax,
+    })
+    .option('--xapply', 'pair the lists and repeat the shorter ones (--link in GNU parallel)')
+    .addOption(arrayOption().conflicts(['null', 'colsep', 'maxArgs', 'xapply', 'tag', 'dryRun']))
+    .optionsGroup('Command:')
+    .addOption(
+      choiceOption(
+        '--shell <name>',
+        'shell that runs the command (default: $SHELL, or sh with --image)',
+        shells,
+      ).conflicts('quote'),
+    )
+    .option('--quote', 'run the command directly, without a shell')
+    .addOption(
+      new Option('--tag', 'start each output line with the task’s items and a tab').conflicts(
+        'detach',
+      ),
+    )
+    .option('--dry-run', 'print the commands instead of running them');
   defineArrayFlags(map);
   definePlacementFlags(map);
   defineResources(map);
   defineInputs(map);
   defineOutcome(map);
   map.remoteAction(
-    run(async () => (await import('./actions.ts')).map),
+    run(async () => (await import('./map.ts')).map),
     '--arg-file',
     '--null',
+    // These would let a remote caller use the daemon's CPU and memory without limit.
+    '--colsep',
+    '--dry-run',
     '--env-from',
     '--input',
     '--output',

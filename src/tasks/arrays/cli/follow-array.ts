@@ -38,6 +38,8 @@ export interface FollowArrayOptions {
   readonly keepOrder?: boolean;
   /** Files to fetch as tasks end. If absent, none are fetched. */
   readonly files?: ArrayFetchOptions;
+  /** Returns the prefix for the output lines of the task with an index. */
+  readonly tagOf?: (index: number) => string;
   /** Do not print the tasks' output. */
   readonly isSilent?: boolean;
   /** Read only the results that exist now, without waiting. */
@@ -83,7 +85,9 @@ export async function readGroup(
       bar ??= { count: showProgress(cli, id, group.count, String), shown: 0 };
       for (const result of results) {
         await bar.count.end();
-        if (!isSilent) await printResult(cli, client, result, group.outputs_keyed_by === 'node');
+        const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
+        if (!isSilent)
+          await printResult(cli, client, result, group.outputs_keyed_by === 'node', tag);
         if (files) await fetchFilesOf(cli, client, result.task, group.outputs_keyed_by, files);
         options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
@@ -202,12 +206,13 @@ async function printResult(
   client: MusterClient,
   { task, stdout, stderr }: GroupResultView,
   isPrefixed: boolean,
+  tag: string,
 ): Promise<void> {
   const prefix = isPrefixed ? `${task.node ?? '?'}: ` : '';
   // If the command could not start, print the reason, which is more informative than the sandbox's
   // own error output.
   if (task.reason?.startsWith(notStarted)) {
-    return await cli.err.write(`${prefix}${printable(task.reason)}\n`);
+    return await cli.err.write(`${prefix}${tag}${printable(task.reason)}\n`);
   }
   const streams = [
     ['stdout', stdout, cli.out],
@@ -217,7 +222,7 @@ async function printResult(
     const bytes = Buffer.from(tail, 'base64');
     // The result includes only the tail of long output, so read the log in that case.
     const content = Readable.from(bytes.length >= size ? [bytes] : logOf(client, task.id, stream));
-    await copy(content, output, prefix);
+    await copy(tag === '' ? content : Readable.from(tagged(content, tag)), output, prefix);
   }
 }
 
@@ -240,6 +245,19 @@ async function* logOf(
     for await (const event of client.followLog(id, { stream })) {
       if (event.type === 'log') yield event.bytes.subarray(Math.max(0, readBytes - event.offset));
     }
+  }
+}
+
+/** Inserts a tag before each line and after each carriage return, and changes no other byte. */
+async function* tagged(content: AsyncIterable<Uint8Array>, tag: string): AsyncGenerator<Buffer> {
+  const tagBytes = Buffer.from(tag).toString('latin1');
+  let isLineStart = true;
+  for await (const chunk of content) {
+    const text = Buffer.from(chunk).toString('latin1');
+    if (text === '') continue;
+    const lines = text.replace(/[\n\r](?=.)/gs, (end) => end + tagBytes);
+    yield Buffer.from(isLineStart ? tagBytes + lines : lines, 'latin1');
+    isLineStart = /[\n\r]/.test(text.slice(-1));
   }
 }
 

@@ -27,7 +27,8 @@ import {
   resultsMax,
 } from '../api.ts';
 import { elementSpec, type GroupProgress, type GroupRecord, isEnding } from '../model/array.ts';
-import { filledLengthMax, hasPlaceholder } from '../model/template.ts';
+import { hasPlaceholder } from '../model/placeholders.ts';
+import { filledLengthMax, itemLength } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeGroupArchive } from './archive.ts';
 import { endStateOf, type Groups } from './arrays.ts';
 
@@ -160,12 +161,14 @@ export class GroupOperations {
     const own = structuredClone(submission.spec as TaskSpec);
     const [spec = own] = await tasks.resolveDependencies(caller, [own]);
     rejectUnsupportedSpec(spec);
+    checkItems(submission);
     const elements = this.#elementsOf(submission, spec, caller.principal.actor);
     const group = {
       owner: caller.principal.actor,
       createdAt: clock.wallNow(),
       spec,
       ...elements,
+      ...(submission.shell && { isShell: true }),
       maxRunning: submission.max_running ?? null,
       failFast: submission.fail_fast ?? false,
       cancelReason: null,
@@ -227,12 +230,13 @@ export class GroupOperations {
     const { spec, items } = group;
     const hasPerElementFiles =
       spec.outputs?.some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
-    const lengths = items?.map(({ text = '' }) => text.length) ?? [0];
-    const longest = lengths.indexOf(lengths.reduce((most, length) => Math.max(most, length), 0));
+    const lengths = items?.map(itemLength) ?? [0];
+    const widths = items?.map(({ values }) => Math.max(1, values?.length ?? 1)) ?? [1];
+    const longest = lengths.indexOf(maxOf(lengths));
+    const width = maxOf(widths);
     // Check the size before substituting: many placeholders times a long item could exhaust memory.
-    const templates = [...spec.command, ...(spec.outputs ?? [])];
-    const filled = templates.map((each) => filledLengthMax(each, lengths[longest] ?? 0));
-    if (filled.reduce((sum, length) => sum + length, 0) > taskLimits.specBytesMax) {
+    const filled = filledLengthMax(spec, lengths[longest] ?? 0, width);
+    if (filled > taskLimits.specBytesMax) {
       throw invalid(
         'the tasks are too large',
         `after substitution, the command and outputs exceed ${taskLimits.specBytesMax} bytes`,
@@ -242,15 +246,16 @@ export class GroupOperations {
     await this.#checkElement(group, longest, sizes);
     if (!hasPerElementFiles) return;
     const { inputs = [], outputs = [] } = spec;
-    if (lengths.length * (inputs.length + outputs.length) > taskLimits.groupFilesMax) {
+    const filesPerElement = inputs.length + outputs.length * width;
+    if (lengths.length * filesPerElement > taskLimits.groupFilesMax) {
       throw invalid(
         'the job array has too many files in total',
-        `${lengths.length} elements with ${inputs.length + outputs.length} files each; the limit is ${taskLimits.groupFilesMax}`,
+        `${lengths.length} elements with up to ${filesPerElement} files each; the limit is ${taskLimits.groupFilesMax}`,
       );
     }
     // Only the files still need checking per element. Yield regularly to keep the event loop
     // responsive.
-    const files = { ...group, spec: { command: ['true'], inputs, outputs } };
+    const files = { ...group, isShell: false, spec: { command: ['true'], inputs, outputs } };
     for (const position of lengths.keys()) {
       if (position % validationBatchSize === 0) await new Promise(setImmediate);
       await this.#checkElement(files, position, sizes);
@@ -404,6 +409,26 @@ export class GroupOperations {
 function filesBy({ items, spec: { outputs = [] } }: GroupRecord): GroupView['outputs_keyed_by'] {
   if (items?.[0]?.node !== undefined) return 'node';
   return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
+}
+
+function maxOf(numbers: readonly number[]): number {
+  return numbers.reduce((most, each) => Math.max(most, each), 0);
+}
+
+function checkItems({ items, shell, spec: { command } }: Submission): void {
+  const wrong = (items ?? []).findIndex(
+    ({ text, values }) => (text === undefined) === (values === undefined),
+  );
+  if (wrong >= 0) {
+    throw invalid('an item must have either text or values', `items/${wrong} has both or neither`);
+  }
+  if (!shell) return;
+  if (command.length !== 3 || command[1] !== '-c' || !items?.every(({ values }) => values)) {
+    throw invalid(
+      'shell requires a shell command and items with values',
+      'use a command such as ["sh", "-c", "echo {1}"] and items such as {"values": ["a"]}',
+    );
+  }
 }
 
 function rejectUnsupportedSpec({ stdin, lifetime }: TaskSpec): void {

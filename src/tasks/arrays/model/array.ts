@@ -28,6 +28,8 @@ export interface GroupRecord {
   readonly step: number;
   /** Per-element data, or null if the elements differ only by index. */
   readonly items: readonly GroupItem[] | null;
+  /** The command is `[SHELL, '-c', SCRIPT]`, and the values of the items are passed to the script as data. */
+  readonly isShell?: boolean;
   /** Size of `items` as JSON. */
   readonly listBytes: number;
   /** Maximum number of concurrent tasks, or null for no limit. */
@@ -121,7 +123,7 @@ export function indexOf({ first, step }: GroupRecord, position: number): number 
 
 /** Returns the task spec of the element at a position. */
 export function elementSpec(group: GroupRecord, position: number): TaskSpec {
-  return specOf(group.spec, group.items?.[position], indexOf(group, position));
+  return specOf(group.spec, group.items?.[position], indexOf(group, position), group.isShell);
 }
 
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;

@@ -1,120 +1,104 @@
-/**
- * Substitutes the items of a job array into its task template, using the placeholders of GNU
- * parallel.
- */
+/** Builds the task spec of a job array's element from the template and the element's item. */
 import { pinned } from '../../model/placement/selector.ts';
 import type { FileRef, TaskSpec } from '../../model/spec.ts';
+import {
+  type Element,
+  fillArgument,
+  fillPath,
+  fillText,
+  parseScript,
+  placeholdersOf,
+  positionOf,
+  type Script,
+  scriptArguments,
+} from './placeholders.ts';
 
 /** The data that is specific to one element of a job array. */
 export interface GroupItem {
-  /** Replaces `{}` and the other placeholders in the command and the output paths. */
+  /** Replaces `{}` and its variants in the command and the output paths. */
   readonly text?: string;
+  /** Alternative to `text` for any number of values, which positions such as `{2}` select from. */
+  readonly values?: readonly string[];
   /** Input files for this element, in addition to the template's. */
   readonly inputs?: readonly FileRef[];
   /** Id of the node that this element is pinned to. */
   readonly node?: string;
 }
 
-const placeholder = /\{(|\.|\/|\/\/|\/\.|#)\}/g;
+/** Upper bound for the quotes, variable name and assignment that a value adds to a script. */
+const valueOverheadLength = 48;
 
-/** Replaces the placeholders as GNU parallel does. `{#}` becomes the element's index. */
-export function substitutePlaceholders(template: string, text: string, index: number): string {
-  return template.replace(placeholder, (_, kind: string) => partOf(text, kind, index));
+/** Returns an upper bound for the length of the text that replaces one placeholder. */
+export function itemLength({ text = '', values }: GroupItem): number {
+  return values?.reduce((sum, value) => sum + value.length + valueOverheadLength, 0) ?? text.length;
 }
 
-export function hasPlaceholder(template: string): boolean {
-  return template.search(placeholder) >= 0;
+/**
+ * Estimates the maximum length of the command and outputs after substitution.
+ * @param length The greatest `itemLength` of the items.
+ * @param width The greatest number of values in an item.
+ */
+export function filledLengthMax(
+  { command, outputs = [] }: TaskSpec,
+  length: number,
+  width: number,
+): number {
+  const lengthOf = (template: string) => template.length + placeholdersOf(template).length * length;
+  // A path is repeated for each value, together with the text that replaces its positions.
+  const repeatedLength = (path: string) => {
+    const words = placeholdersOf(path);
+    const positions = words.filter((word) => positionOf(word) !== undefined).length;
+    return positions === words.length ? 0 : (path.length + positions * length) * (width - 1);
+  };
+  const lengths = [...[...command, ...outputs].map(lengthOf), ...outputs.map(repeatedLength)];
+  return lengths.reduce((sum, each) => sum + each, 0);
 }
 
-/** Estimates the maximum length of a template after substituting a text of the given length. */
-export function filledLengthMax(template: string, textLength: number): number {
-  const count = template.match(placeholder)?.length ?? 0;
-  return template.length + count * textLength;
+/** Parsed scripts by template command, so that a job array's script is parsed only once. */
+const scripts = new WeakMap<readonly string[], Script>();
+
+function shellCommand(command: readonly string[], element: Element): string[] {
+  const script = scripts.get(command) ?? parseScript(command.at(-1) ?? '');
+  scripts.set(command, script);
+  return [...command.slice(0, -1), ...scriptArguments(script, element)];
 }
 
-function partOf(text: string, kind: string, index: number): string {
-  const slash = text.lastIndexOf('/') + 1;
-  const dot = text.lastIndexOf('.');
-  // A leading dot marks a hidden file and does not start an extension.
-  const end = dot > slash ? dot : text.length;
-  switch (kind) {
-    case '.':
-      return text.slice(0, end);
-    case '/':
-      return text.slice(slash);
-    case '//':
-      return slash === 0 ? '.' : text.slice(0, Math.max(1, slash - 1));
-    case '/.':
-      return text.slice(slash, end);
-    case '#':
-      return String(index);
-    default:
-      return text;
-  }
-}
-
-/** Builds the task spec of one element from the template. */
-export function specOf(template: TaskSpec, item: GroupItem | undefined, index: number): TaskSpec {
+/**
+ * Builds the task spec of one element from the template.
+ * @param isShell The template's command is `[SHELL, '-c', SCRIPT]`, and the items have `values`.
+ */
+export function specOf(
+  template: TaskSpec,
+  item: GroupItem | undefined,
+  index: number,
+  isShell = false,
+): TaskSpec {
+  const { text, values, inputs = [], node } = item ?? {};
   // With `reuse`, the index is compared like any other variable. An element with an item gets it only
   // on request, so that inserting an item does not invalidate the results of the later ones.
   const needsIndex =
     template.reuse &&
-    (item?.text === undefined || template.command.some((word) => word.includes('MUSTER_INDEX')));
+    ((text ?? values) === undefined ||
+      template.command.some((word) => word.includes('MUSTER_INDEX')));
   const spec = needsIndex
     ? { ...template, env: { ...template.env, MUSTER_INDEX: String(index) } }
     : template;
   if (item === undefined) return spec;
-  const { text, inputs = [], node } = item;
-  const fill = (word: string) =>
-    text === undefined ? word : substitutePlaceholders(word, text, index);
+  const fill = (words: readonly string[], fillValues: typeof fillPath) =>
+    words.flatMap((word) => {
+      if (values !== undefined) return fillValues(word, { values, index });
+      return text === undefined ? word : fillText(word, text, index);
+    });
+  // Strip a leading `./`, which `find .` puts on every path.
+  const outputs = fill(spec.outputs ?? [], fillPath).map((path) => path.replace(/^(\.\/+)+/, ''));
   return {
     ...spec,
-    command: spec.command.map(fill),
-    // Strip a leading `./`, which `find .` puts on every path.
-    ...(spec.outputs && {
-      outputs: spec.outputs.map((path) => fill(path).replace(/^(\.\/+)+/, '')),
-    }),
+    command:
+      isShell && values !== undefined
+        ? shellCommand(spec.command, { values, index })
+        : fill(spec.command, fillArgument),
+    ...(spec.outputs && { outputs: [...new Set(outputs)] }),
     ...(inputs.length > 0 && { inputs: [...(spec.inputs ?? []), ...inputs] }),
     ...(node !== undefined && { requirements: pinned(spec, node) }),
   };
-}
-
-/** Splits a shell script into the tokens that are needed to track quoting. */
-const shellWord = /\{(?:|\.|\/|\/\/|\/\.|#)\}|\$\(\(|\)\)|\$\(|[\s\S]/gy;
-
-/**
- * Returns the `sh` command line for a script that contains placeholders. Their values are passed as
- * positional parameters, so the shell never interprets a character of a file name, whatever quotes
- * surround the placeholder.
- */
-export function shellCommand(script: string): string[] {
-  const values: string[] = [];
-  // Stack of the closing tokens of the open quotes and parentheses.
-  const ends: string[] = [];
-  let text = '';
-  let isEscaped = false;
-  for (const [word] of script.matchAll(shellWord)) {
-    const end = ends.at(-1) ?? '';
-    if (word.length > 1 && word.startsWith('{')) {
-      if (!values.includes(word)) values.push(word);
-      const value = `\${${values.indexOf(word) + 1}}`;
-      const isBare = end === '"' || end === '))';
-      text += isBare ? value : end === "'" ? `'"${value}"'` : `"${value}"`;
-      isEscaped = false;
-      continue;
-    }
-    text += word;
-    if (isEscaped) isEscaped = false;
-    else if (word === '\\' && end !== "'") isEscaped = true;
-    else if (word === end) ends.pop();
-    else if (word === '))' && end === ')') ends.splice(-2);
-    else if (end !== "'") open(word, end, ends);
-  }
-  return ['sh', '-c', text, 'sh', ...values];
-}
-
-function open(word: string, end: string, ends: string[]): void {
-  if (word === '$((') ends.push('))');
-  else if (word === '$(' || (word === '(' && end !== '"' && end !== '))')) ends.push(')');
-  else if (word === '"' || word === '`' || (word === "'" && end !== '"')) ends.push(word);
 }
