@@ -7,8 +7,8 @@
  * text field.
  */
 
-/** The value of a row's field. A missing value matches only `!=`. */
-export type FieldValue = string | number | null | undefined;
+/** The value of a row's field. A missing value matches only `!=`. A list matches if one entry does. */
+export type FieldValue = string | readonly string[] | number | null | undefined;
 export type Fields<Row> = Readonly<Record<string, (row: Row) => FieldValue>>;
 
 export interface Term {
@@ -85,6 +85,10 @@ function compare(
   operand: number | null,
 ): boolean {
   if (actual === null || actual === undefined) return operator === '!=';
+  if (typeof actual === 'object') {
+    if (operator === '!=') return !compare(actual, '=', text, operand);
+    return actual.some((entry) => compare(entry, operator, text, operand));
+  }
   if (typeof actual === 'string') {
     if (operator === ':') return actual.toLowerCase().includes(text);
     if (operator === '=') return actual.toLowerCase() === text;
@@ -109,7 +113,7 @@ function compare(
 }
 
 function containsText(actual: FieldValue, word: string): boolean {
-  return typeof actual === 'string' && actual.toLowerCase().includes(word);
+  return typeof actual !== 'number' && compare(actual, ':', word, null);
 }
 
 /** Parses a number such as `8g`, `512MiB`, `0.5` or `80%`. Size suffixes are powers of 1024. */

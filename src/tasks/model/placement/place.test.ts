@@ -331,6 +331,13 @@ test('--on accepts the filter syntax of the console', () => {
   assert.equal(only?.rules.find(({ pass }) => !pass)?.detail, 'the node does not match os:arch');
 });
 
+test('--on tags=NAME matches one of a node’s tags exactly', () => {
+  const rig = { tags: new Set(['gpu', 'ffmpeg']) };
+  const on = (where: string) => verdict(rig, { requirements: { node: where } }) === 'fits';
+  const terms = ['tags=gpu', 'tags=gp', 'tags:gp', 'tags!=gpu', 'tags!=gp', '-tags=ffmpeg'];
+  assert.deepEqual(terms.filter(on), ['tags=gpu', 'tags:gp', 'tags!=gp']);
+});
+
 test('a task gets only GPUs that match its --on selector', () => {
   const of = { gpus: gpus(gpu(0, 'RTX 4090', 24), gpu(1, 'GTX 1070', 8), gpu(2, 'RTX 4090', 24)) };
   const request = (count: number, where: string) =>
