@@ -5,6 +5,8 @@ import type { ExceededRateLimit, RateLimits } from '../ports.ts';
 import type { Keys } from './keys.ts';
 import type { Users } from './users.ts';
 
+const sweepIntervalMs = 60_000;
+
 /**
  * Keeps one token bucket, which holds a minute's requests, for each key and account with a limit. The
  * buckets are in memory, so they start full after a restart or a change of the limit.
@@ -13,8 +15,9 @@ export class RequestRates implements RateLimits {
   readonly #keys: Pick<Keys, 'byId'>;
   readonly #users: Pick<Users, 'find'>;
   readonly #clock: Clock;
-  /** Keyed by record, so that a bucket is freed when its key or account is changed or removed. */
-  readonly #buckets = new WeakMap<object, TokenBucket>();
+  /** Keyed by holder and limit. Users can replace their own record, for example by changing a password. */
+  readonly #buckets = new Map<string, TokenBucket>();
+  #nextSweepMs = 0;
 
   constructor(keys: Pick<Keys, 'byId'>, users: Pick<Users, 'find'>, clock: Clock) {
     this.#keys = keys;
@@ -24,6 +27,7 @@ export class RequestRates implements RateLimits {
 
   take(keyId: string | null, user: string | null, mayOverdraw: boolean): ExceededRateLimit | null {
     const now = this.#clock.now();
+    this.#sweep(now);
     const records = [
       ['key', keyId === null ? undefined : this.#keys.byId(keyId)],
       ['account', user === null ? undefined : this.#users.find(user)],
@@ -33,8 +37,9 @@ export class RequestRates implements RateLimits {
     for (const [kind, record] of records) {
       const perMinute = record?.requestsPerMinute ?? null;
       if (record === undefined || perMinute === null) continue;
-      const bucket = this.#buckets.get(record) ?? new TokenBucket(perMinute / 60, perMinute, now);
-      this.#buckets.set(record, bucket);
+      const id = `${kind}/${record.name}/${record.createdAt}/${perMinute}`;
+      const bucket = this.#buckets.get(id) ?? new TokenBucket(perMinute / 60, perMinute, now);
+      this.#buckets.set(id, bucket);
       buckets.push(bucket);
       const waitMs = bucket.msUntil(now, mayOverdraw ? 1 - perMinute : 1);
       if (waitMs > (exceeded?.waitMs ?? 0))
@@ -43,5 +48,12 @@ export class RequestRates implements RateLimits {
     // A rejected request is not counted, so a key that is over its own limit does not drain its account.
     if (exceeded === null) for (const bucket of buckets) bucket.spend(now, 1);
     return exceeded;
+  }
+
+  /** Deletes the full buckets, which include those of removed keys and accounts. */
+  #sweep(now: number): void {
+    if (now < this.#nextSweepMs) return;
+    this.#nextSweepMs = now + sweepIntervalMs;
+    for (const [id, bucket] of this.#buckets) if (bucket.isFull(now)) this.#buckets.delete(id);
   }
 }

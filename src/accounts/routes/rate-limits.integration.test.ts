@@ -75,6 +75,29 @@ test('an account limit covers its keys and sessions, and its admin can still lif
   assert.deepEqual([await status({ key }), await status(session)], [200, 200]);
 });
 
+test('changing a password does not refill the allowance of the account', async () => {
+  const password = 'correct horse battery';
+  await local.call('POST', '/api/v1/users', { json: { name: 'bob', password, role: 'viewer' } });
+  const key = await muster('keys create --name of-bob --role viewer --user bob -q');
+  await muster('users limit bob --rate-limit 1');
+  const json = { password, current_password: password };
+  assert.equal(
+    (await client.call('POST', '/api/v1/users/bob/password', { key, json })).status,
+    200,
+  );
+  assert.equal(await status({ key }), 429);
+});
+
+test('each message of an MCP batch counts', async () => {
+  const key = await muster('keys create --name batcher --role viewer --rate-limit 3 -q');
+  const headers = { accept: 'application/json, text/event-stream' };
+  const ping = async (length: number) => {
+    const json = Array.from({ length }, (_, id) => ({ jsonrpc: '2.0', id, method: 'ping' }));
+    return (await client.call('POST', '/mcp', { key, headers, json })).status;
+  };
+  assert.deepEqual([await ping(2), await ping(10)], [200, 429]);
+});
+
 test('standard input and cancellation are admitted at the limit', async () => {
   const key = await exhaustedKey('urgent', 'operator', 3);
   for (const [method, path] of [

@@ -2,10 +2,13 @@
 import assert from 'node:assert/strict';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { until } from '../../../tests/support/until.ts';
 import { runCli } from '../../cli/testing/run-cli.ts';
 import { testForwardingServer, testGroup } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
+import { rule } from '../../policy/testing/policies.ts';
 
 const { cluster, client } = await startCluster();
 const cleanups: (() => Promise<unknown>)[] = [];
@@ -37,8 +40,8 @@ const map = (status: number, node: string, user: string | null) =>
   admin(status, `POST nodes/${node}/local-user`, { local_user: user });
 const task = { command: ['true'], queue_if_unsatisfiable: true };
 
-async function newKey(name: string, user?: string): Promise<Caller> {
-  const { key }: { key: string } = await admin(201, 'POST keys', { name, role: 'submitter', user });
+async function newKey(name: string, user?: string, role = 'submitter'): Promise<Caller> {
+  const { key }: { key: string } = await admin(201, 'POST keys', { name, role, user });
   return callerOf(client, key);
 }
 
@@ -158,4 +161,61 @@ test('a controller maps only to an admin, and is never locked out', async () => 
   await controller(200, 'POST users/erin/password', { password: 'another password' });
   await controller(200, 'POST users/erin/role', { role: 'viewer' });
   assert.equal(await identityOf(controller), 'local admin');
+});
+
+test('a mapped node cannot claim a higher role for its socket group', async () => {
+  await newUser('finn');
+  const { credentials } = await cluster.join('hostile', 'admin');
+  await map(200, 'hostile', 'finn');
+  const node = new TestClient(cluster.apiServer, credentials);
+  cleanups.push(() => node.close());
+  const headers = { 'x-muster-forwarded-for': 'group', 'x-muster-local': 'admin' };
+  assert.equal((await node.call('GET', '/api/v1/keys', { headers })).status, 403);
+});
+
+test('policies see the role of the key or node, not the higher role of its user', async (t) => {
+  await newUser('gail', 'admin');
+  const [low, full] = [await newKey('gail-low', 'gail'), await newKey('gail', 'gail', 'admin')];
+  const { root } = await newNode('shed');
+  await map(200, 'shed', 'gail');
+  await full(200, 'POST services', { name: 'site', spec: task });
+  await admin(200, 'POST policies', { name: 'p', source: rule('admit', 'user.role == "admin"') });
+  t.after(() => admin(200, 'DELETE policies/p'));
+  const { id }: { id: string } = await full(201, 'POST tasks', task);
+  const spec = { ...task, role_max: 'admin' };
+  for (const caller of [low, root]) {
+    await caller(403, 'POST tasks', spec);
+    await caller(403, `POST tasks/${id}/retry`, {});
+    await caller(403, 'POST groups', { spec, array: { first: 1, last: 2 } });
+    await caller(403, 'POST schedules', { cron: '0 3 1 1 *', spec });
+    await caller(403, 'POST services', { name: 'other', spec });
+    await caller(403, 'POST services/site/update', { change: { command: ['env'] } });
+    await caller(200, 'POST services', { name: 'site', spec: task });
+  }
+  assert.equal(cluster.services.find('site')?.generation, 1);
+});
+
+test("a submitter's key reaches no node that is reserved for the role of its user", async () => {
+  await newUser('hana', 'admin');
+  const [low, full] = [await newKey('hana-low', 'hana'), await newKey('hana', 'hana', 'admin')];
+  void new TestWorker(cluster, await cluster.join('vault'), {
+    heartbeat_ms: 600_000,
+    policy: { min_role: 'admin', host_network: 'operators', network_features: [] },
+  });
+  const isOnline = () => cluster.queue.nodes().find(({ name }) => name === 'vault')?.state;
+  await until('the node is online', () => isOnline() === 'online');
+  const spec = {
+    command: ['sh'],
+    stdin: 'stream',
+    requirements: { node: 'vault' },
+    resources: { cpus: 0.01 },
+    priority: 'urgent',
+  };
+  await low(422, 'POST tasks', spec);
+  const queued: { id: string } = await low(201, 'POST tasks', { ...spec, ...task });
+  const { id }: { id: string } = await full(201, 'POST tasks', spec);
+  await until('the task is placed', () => cluster.queue.dispatcher.task(id)?.nodeId);
+  assert.equal(cluster.queue.dispatcher.task(queued.id)?.state, 'queued');
+  await low(403, `PUT tasks/${id}/stdin`, {});
+  await low(200, `POST tasks/${id}/cancel`, {});
 });

@@ -35,6 +35,9 @@ export function addMcpRoutes(server: RouteContext, operations: ToolContext['oper
       const { query, body, raw } = request;
       const caller = cappedCaller(request.caller, query.role ?? 'operator');
       requireRole(caller, 'viewer');
+      // Each message of a JSON-RPC batch counts as a request.
+      const extraMessages = Array.isArray(body) ? body.length - 1 : 0;
+      for (let count = 0; count < extraMessages; count++) app.countRequest(request, reply);
       const signal = requestAbortSignal(reply, stopping);
       const mcpRequest = new Request(`https://${raw.headers.host ?? 'localhost'}${path}`, {
         method: 'POST',

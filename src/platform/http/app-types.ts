@@ -1,6 +1,11 @@
 /** Muster's additions to Fastify's types: decorators, route configuration and schema fields. */
 import type { IncomingMessage, Server, ServerResponse } from 'node:http';
-import type { FastifyBaseLogger, FastifyInstance, FastifyTypeProvider } from 'fastify';
+import type {
+  FastifyBaseLogger,
+  FastifyInstance,
+  FastifyReply,
+  FastifyTypeProvider,
+} from 'fastify';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
@@ -32,6 +37,8 @@ declare module 'fastify' {
     controllerAddresses(): readonly string[];
     /** Returns whether the caller still has the permissions that it had when the request began. */
     isStillAuthorised(request: { readonly raw: IncomingMessage; readonly caller: Caller }): boolean;
+    /** Counts one more request against the caller's rate limits. Throws RESOURCE_EXHAUSTED. */
+    countRequest(request: FastifyRequest, reply: FastifyReply): void;
   }
 
   interface FastifyRequest {

@@ -74,6 +74,9 @@ export function createApp(deps: AppDeps): App {
   app.decorate('isStillAuthorised', ({ raw, caller }) =>
     isStillAuthorised(authenticator, raw, caller),
   );
+  app.decorate('countRequest', (request, reply) => {
+    if (deps.rateLimits) requireWithinRateLimit(deps.rateLimits, request, reply);
+  });
   app.decorateRequest('caller');
   app.setErrorHandler(handleError);
   app.addHook('onRoute', (route) => {
@@ -134,7 +137,7 @@ function requireHost(raw: IncomingMessage): void {
 
 /** Sets `request.caller`, and throws unless the caller may use the route. */
 function authenticate(
-  { authenticator, rateLimits }: AppDeps,
+  { authenticator }: AppDeps,
   request: FastifyRequest,
   reply: FastifyReply,
 ): void {
@@ -151,7 +154,7 @@ function authenticate(
     isStillAuthorised: () => server.isStillAuthorised({ raw, caller }),
   };
   requireSignedIn(request.caller);
-  if (rateLimits) requireWithinRateLimit(rateLimits, request, reply);
+  server.countRequest(request, reply);
   if (!config.checksScopes) requireScope(request.caller, schema?.tags?.[0]);
   if (!config.checksRole) requireAccess(request.caller, schema?.needs ?? 'admin');
 }

@@ -200,7 +200,8 @@ function forwardedPrincipal(
     // Users of the node's group socket get a separate actor, so that they do not own the tasks that
     // root submitted on that node.
     actor: isController ? 'local' : `node:${forwarder.name}${isGroup ? '/group' : ''}`,
-    role: lesserRole(role, forwarder.localRole),
+    // The mapping does not limit the group, so a mapped node must not be able to claim more for it.
+    role: lesserRole(isGroup ? lesserRole(role, 'submitter') : role, forwarder.localRole),
     nodeId: forwarder.id,
   } as const;
   if (user === undefined || isGroup) return principal;

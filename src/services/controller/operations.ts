@@ -272,7 +272,10 @@ export class ServiceOperations {
     known: ServiceRecord | undefined,
     batch?: ProjectBatch,
   ): Promise<TaskSpec> {
-    const spec: TaskSpec = { ...requested, name, lifetime: 'service' };
+    const named: TaskSpec = { ...requested, name, lifetime: 'service' };
+    // An unchanged spec must not become a new version, whichever key or node sends it.
+    const isUnchanged = isDeepStrictEqual(named, known?.spec);
+    const spec = isUnchanged ? named : this.#deps.tasks.restricted(caller, named, known);
     if (!batch?.isPlanOnly) await this.#deps.tasks.check(spec);
     this.#checkReferences(caller, spec, known, batch);
     const alreadyPublished =

@@ -123,6 +123,42 @@ test('a volume grant allows only the granted kind of mount', async () => {
   assert.deepEqual((await revoke('volume', 'files')).stopped, [reader.id]);
 });
 
+test('a read grant lets the node write nothing into the volume', async () => {
+  await createVolume('empty', 'key:ann');
+  await grantToBob('volume', 'empty');
+  await bob(403, 'POST tasks', withVolume('empty', { read_only: true, subpath: 'new' }));
+  const { id }: { id: string } = await bob(201, 'POST tasks', {
+    ...withVolume('empty', { read_only: true, no_copy: false }),
+    image: 'example.com/planted',
+  });
+  assert.partialDeepStrictEqual(cluster.queue.dispatcher.task(id)?.spec.volumes, [
+    { no_copy: true },
+  ]);
+});
+
+test('an operator cannot retry a task whose volume grant was revoked', async () => {
+  await createVolume('lent', 'key:ann');
+  await grantToBob('volume', 'lent', 'write');
+  const { id }: { id: string } = await bob(201, 'POST tasks', withVolume('lent'));
+  await asAdmin(201, `POST tasks/${id}/retry`, {});
+  await revoke('volume', 'lent');
+  await asAdmin(403, `POST tasks/${id}/retry`, {});
+  // The next change deletes the revoked grant, because only finished tasks refer to the volume.
+  await shareSecret('NEXT');
+  await asAdmin(409, `POST tasks/${id}/retry`, {});
+});
+
+test('revocation stops the work of a submitter’s key whose user is an operator', async () => {
+  await asAdmin(201, 'POST users', { name: 'olga', role: 'operator', password: 'a long password' });
+  const olga = callerOf(await newKey('olga-ci', 'olga'));
+  await ann(200, 'POST secrets', { name: 'F', value: 'x' });
+  const grant = { kind: 'secret', name: 'F', grantee: 'user:olga' };
+  await asAdmin(200, 'POST grants', grant);
+  const { id }: { id: string } = await olga(201, 'POST tasks', withSecret('F'));
+  const revoked: GrantChangeView = await ann(200, 'POST grants/revoke', grant);
+  assert.deepEqual(revoked.stopped, [id]);
+});
+
 test('a service grant never allows changing the spec', async () => {
   await ann(200, 'POST secrets', { name: 'OWN', value: 'x' });
   await ann(200, 'POST services', { name: 'db', spec: base });

@@ -107,8 +107,8 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
           },
         );
       }
-      const { actor, role } = caller.principal;
-      const record = grants.offer(resource, grantee, access, actor);
+      const { actor, role, credential = actor } = caller.principal;
+      const record = grants.offer(resource, grantee, access, credential);
       if (grantee === resource.owner && record.granteeCreatedAt <= resource.createdAt) {
         throw new MusterError('INVALID_ARGUMENT', `${grantee} already owns the ${kind} ${name}`, {
           suggestion: 'name another user or API key',

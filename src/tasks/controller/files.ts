@@ -209,7 +209,7 @@ export class FileOperations {
     content: Readable,
   ): Promise<number> {
     const task = await this.#deps.tasks.findAuthorised(caller, taskId);
-    this.#deps.tasks.checkPrivilegedAccess(caller, task.spec);
+    this.#deps.tasks.checkCommandAccess(caller, task);
     if (task.spec.stdin !== 'stream') {
       throw new MusterError('CONFLICT', 'this task does not accept streamed stdin', {
         suggestion: 'submit the task with "stdin": "stream"',

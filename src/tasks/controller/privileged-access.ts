@@ -54,10 +54,12 @@ export function checkPrivilegedNetwork(
 ): void {
   const project = spec.project_network?.project;
   if (project === undefined || runningPrivileges(spec).length === 0) return;
-  const intruder = membersOf(deps, project).find(({ owner }) => !isTrusted(owner));
+  const intruder = membersOf(deps, project).find(
+    ({ owner, spec: { role_max: roleMax = 'admin' } }) => !isTrusted(owner) || roleMax !== 'admin',
+  );
   if (intruder === undefined) return;
   throw new MusterError('CONFLICT', `a privileged workload cannot join the network of ${project}`, {
-    details: `the network is used by ${intruder.owner}, who is not an admin`,
+    details: `the network is used by ${intruder.owner}, who is not an admin or used a lower role`,
     suggestion: 'remove that user’s work from the project, or choose another project name',
   });
 }

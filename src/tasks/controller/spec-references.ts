@@ -4,7 +4,7 @@ import type { Access, GrantKind } from '../../accounts/model/grants.ts';
 import type { Services } from '../../services/controller/services.ts';
 import { usesLink, usesSecret, usesVolume } from '../../services/model/service.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
-import type { TaskSpec } from '../model/spec.ts';
+import type { TaskSpec, VolumeMount } from '../model/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../model/storage-spec.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { DispatcherView } from './reconciler.ts';
@@ -83,10 +83,15 @@ export interface Reference {
   readonly access: Access;
 }
 
-/** The access that a spec needs to a volume. A seed writes files even if the mount is read-only. */
+/**
+ * The access that a spec needs to a volume. Even for a read-only mount, the node writes the files of a seed
+ * and creates a missing subpath.
+ */
 export function volumeAccessNeeded(spec: TaskSpec, name: string): Access {
   const mounts = volumesOf(spec).filter((mount) => mount.name === name);
-  return mounts.every((mount) => mount.read_only && !mount.seed) ? 'read' : 'write';
+  const writes = ({ read_only: isReadOnly, seed, subpath }: VolumeMount) =>
+    !isReadOnly || seed !== undefined || subpath !== undefined;
+  return mounts.some(writes) ? 'write' : 'read';
 }
 
 export function referencesOf(spec: TaskSpec): Reference[] {

@@ -10,7 +10,7 @@ import { type Identities, roleOfAnyOwner } from '../../accounts/controller/ident
 import type { Keys } from '../../accounts/controller/keys.ts';
 import type { Users } from '../../accounts/controller/users.ts';
 import type { Access, GrantKind, Resource } from '../../accounts/model/grants.ts';
-import { type Creator, hasRole } from '../../accounts/model/roles.ts';
+import { type ApiRole, type Creator, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
@@ -34,9 +34,17 @@ import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.
 import type { Groups } from '../arrays/controller/arrays.ts';
 import { taskLimits } from '../limits.ts';
 import { checkSpec } from '../model/check-spec.ts';
+import { placementRole } from '../model/placement/demand.ts';
+import { roleRefusal } from '../model/placement/node-policy.ts';
 import type { TaskRecord } from '../model/records.ts';
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
-import { type FileRef, type IsolationName, isolationLevels, type TaskSpec } from '../model/spec.ts';
+import {
+  type FileRef,
+  type IsolationName,
+  isolationLevels,
+  type TaskSpec,
+  type VolumeMount,
+} from '../model/spec.ts';
 import {
   activeStates,
   endedStates,
@@ -45,7 +53,7 @@ import {
   taskStates,
   taskTransitions,
 } from '../model/states.ts';
-import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
+import { blobsOf, mountedVolumesOf, volumesOf } from '../model/storage-spec.ts';
 import { findTask } from './find-task.ts';
 import type { TaskNotifications } from './notifications.ts';
 import { adminReason, checkPrivilegedAccess, checkPrivilegedNetwork } from './privileged-access.ts';
@@ -117,8 +125,9 @@ export class TaskOperations {
   }
 
   /** Returns the `policy_warnings` field for specs that the caller has submitted. */
-  policyWarnings({ principal }: AuthenticatedCaller, specs: readonly TaskSpec[]) {
-    return this.#deps.queue.policyWarnings(specs, principal.actor);
+  policyWarnings(caller: AuthenticatedCaller, specs: readonly TaskSpec[]) {
+    const restricted = specs.map((spec) => this.restricted(caller, spec));
+    return this.#deps.queue.policyWarnings(restricted, caller.principal.actor);
   }
 
   /** Submits the tasks atomically, and returns their ids in the order of the specs. */
@@ -140,7 +149,8 @@ export class TaskOperations {
     key: string | undefined,
     holder?: Owned,
   ) {
-    const specs = await this.resolveDependencies(caller, requested);
+    const resolved = await this.resolveDependencies(caller, requested);
+    const specs = resolved.map((spec) => this.restricted(caller, spec, holder));
     requireStillAuthorised(caller);
     for (const spec of specs) this.checkSpecAccess(caller, spec, holder);
     const { actor } = caller.principal;
@@ -226,7 +236,7 @@ export class TaskOperations {
     show: async ({ id }, { caller }) => await this.#detail(caller, await this.find(id, caller)),
     plan: (request, { caller }) => {
       // The request type is a read-only TaskSpec, and planning does not modify it.
-      const spec = request as TaskSpec;
+      const spec = this.restricted(caller, request as TaskSpec);
       const specError = checkSpec(spec);
       if (specError !== undefined) throw specError;
       this.#deps.queue.checkSatisfiable(spec, caller.principal.actor);
@@ -334,6 +344,7 @@ export class TaskOperations {
     }
     if (this.isOwner(caller, task)) return await this.submit(caller, spec, key);
     await this.check(spec);
+    this.checkStart(caller, task, spec);
     const [retried = task] = await this.#submit(caller, [spec], key, task);
     return this.view(retried);
   }
@@ -376,6 +387,67 @@ export class TaskOperations {
   }
 
   /**
+   * Returns the spec to store for a caller's request. Every new spec must pass through this function.
+   * @param holder The existing work that the spec is for. Default: new work of the caller.
+   */
+  restricted(caller: AuthenticatedCaller, spec: TaskSpec, holder?: Owned): TaskSpec {
+    const roleMax = this.#roleBelowOwner(caller, spec, holder);
+    // A node fills an empty volume from the image even for a read-only mount.
+    const mustNotFill = ({ name, read_only: isReadOnly, no_copy: noCopy }: VolumeMount) =>
+      isReadOnly &&
+      !noCopy &&
+      this.isGranted(caller, { kind: 'volume', name, access: 'read' }, holder);
+    const mounts = volumesOf(spec);
+    const volumes =
+      mounts.some(mustNotFill) &&
+      mounts.map((mount) => (mustNotFill(mount) ? { ...mount, no_copy: true } : mount));
+    if (!roleMax && !volumes) return spec;
+    return { ...spec, ...(roleMax && { role_max: roleMax }), ...(volumes && { volumes }) };
+  }
+
+  /**
+   * Returns the caller's role if the caller owns the work, but the work would be placed with a higher role.
+   * This happens when a key or a mapped node has a lower role than its user.
+   */
+  #roleBelowOwner(
+    caller: AuthenticatedCaller,
+    spec: TaskSpec,
+    holder: Owned | undefined,
+  ): ApiRole | undefined {
+    const { actor, uncappedRole } = caller.principal;
+    const role = uncappedRole ?? caller.principal.role;
+    if (role === null || role === 'admin' || (holder && !this.isOwner(caller, holder)))
+      return undefined;
+    const ownerRole = this.#roleOfOwner(holder?.owner ?? actor);
+    return ownerRole && !hasRole(role, placementRole(spec, ownerRole)) ? role : undefined;
+  }
+
+  /**
+   * Call this before a caller runs a command in a workload or sends it input. A submitter's key or node may
+   * do so only if it could have started that workload on that node itself. Throws PERMISSION_DENIED.
+   */
+  checkCommandAccess(
+    caller: AuthenticatedCaller,
+    work: Owned & Pick<TaskRecord, 'spec' | 'nodeId'>,
+  ): void {
+    const { spec, nodeId } = work;
+    this.checkPrivilegedAccess(caller, spec);
+    const role = this.#roleBelowOwner(caller, spec, work);
+    if (role === undefined || hasRole(role, 'operator')) return;
+    this.checkSpecAccess(caller, spec, work);
+    const node = this.#deps.queue.dispatcher.node(nodeId ?? '');
+    if (node !== undefined && roleRefusal(node.policy, role) === null) return;
+    const { actor, credential = actor } = caller.principal;
+    const place = node
+      ? `runs on ${node.name}, which does not accept that role`
+      : 'has no node yet';
+    throw new MusterError('PERMISSION_DENIED', 'the workload was started with a higher role', {
+      details: `${credential} has the role ${role}, and the workload ${place}`,
+      suggestion: `use a key or session that has the full role of ${work.owner}`,
+    });
+  }
+
+  /**
    * Throws if the spec uses a secret, volume, link or isolation level that the caller may not use.
    * If the task or service belongs to someone else, that owner must have access too, because their
    * program can reveal whatever it receives.
@@ -400,7 +472,7 @@ export class TaskOperations {
     } = spec;
     this.checkPrivilegedAccess(caller, spec);
     checkIsolationRole(caller, isolation);
-    if (isHost) this.#checkHostNetwork(caller, holder);
+    if (isHost) this.#checkHostNetwork(caller, spec, holder);
     const { queue, identities } = this.#deps;
     const belongsToHolder = (thing: Owned) =>
       holder !== undefined && identities.isSamePerson(holder.owner, thing.owner);
@@ -429,6 +501,9 @@ export class TaskOperations {
         checkOwnerQuota('volumes', this.#deps.volumes.all, owner, taskLimits.volumesMax);
       }
       if (first) this.#requireOwnerOrOperator(caller, first, 'volume', name, access);
+      // An operator's retry must not give a task a volume that its owner may no longer use.
+      if (first && holder && lifetime !== 'service' && !belongsToHolder(first))
+        this.checkNoDisclosure(caller, holder, 'the task', `grant the volume ${name} to its owner`);
       // Do not store a service's data in another user's volume, whose owner could mount it and read
       // it.
       if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
@@ -458,18 +533,21 @@ export class TaskOperations {
    * Throws PERMISSION_DENIED if a non-operator requests the host network and no node allows that
    * for everyone.
    *
-   * It also throws if a non-operator requests the host network for a task or service that an
-   * operator owns. The scheduler checks only the owner's role, so an operator's restricted API key
-   * could otherwise get the host network on nodes that reserve it for operators.
+   * It also throws if a non-operator requests the host network for work that is placed with the
+   * operator role, because that work can run on nodes that reserve the host network for operators.
    */
-  #checkHostNetwork({ principal: { actor, role } }: AuthenticatedCaller, holder?: Owned): void {
+  #checkHostNetwork(
+    { principal: { actor, role } }: AuthenticatedCaller,
+    spec: TaskSpec,
+    holder?: Owned,
+  ): void {
     if (hasRole(role, 'operator')) return;
     const { queue, identities } = this.#deps;
     const isAllowedSomewhere = [...queue.dispatcher.nodes()].some(
       ({ policy }) => policy.host_network === 'everyone',
     );
-    const holderRole = identities.roleOfOwner(holder?.owner ?? actor);
-    if (isAllowedSomewhere && !hasRole(holderRole ?? null, 'operator')) return;
+    const holderRole = identities.roleOfOwner(holder?.owner ?? actor) ?? 'submitter';
+    if (isAllowedSomewhere && !hasRole(placementRole(spec, holderRole), 'operator')) return;
     throw new MusterError('PERMISSION_DENIED', 'the host network requires the operator role', {
       details: `${actor} has the role ${role}`,
       suggestion:
@@ -486,12 +564,15 @@ export class TaskOperations {
   ): void {
     const { actor, role } = caller.principal;
     if (this.isOwner(caller, thing) || hasRole(role, 'operator')) return;
+    const isReadable = access === 'write' && this.isGranted(caller, { kind, name, access: 'read' });
     throw new MusterError(
       'PERMISSION_DENIED',
       `using the ${kind} ${name} requires a grant or the operator role`,
       {
         details: `the ${kind} belongs to ${thing.owner}, and ${actor} has no accepted grant for ${access} access`,
-        suggestion: `choose another name, or see the grants with: muster ${kind}s grants ${name}`,
+        suggestion: isReadable
+          ? `mount the whole volume read-only with --volume ${name}:PATH:ro, or get a grant with --write`
+          : `choose another name, get a grant from the owner, or accept a pending grant with: muster ${kind}s accept ${name}`,
       },
     );
   }
@@ -529,7 +610,7 @@ export class TaskOperations {
       if (resource === undefined || !grants.hasWithdrawn(resource, owner, access)) return false;
       // A grantee that has the name of the resource's owner is a later account of that name.
       if (owner !== resource.owner && identities.isSamePerson(owner, resource.owner)) return false;
-      return !hasRole(this.#roleOfOwner(owner), 'operator');
+      return !hasRole(placementRole(spec, this.#roleOfOwner(owner) ?? 'submitter'), 'operator');
     });
   }
 
@@ -577,7 +658,7 @@ export class TaskOperations {
   }
 
   /**
-   * Call this before a caller starts a workload or sends it commands or input. The role is that of the
+   * Call this before a caller starts a workload. The role is that of the
    * caller's session or API key, so owning the workload is not enough. Throws PERMISSION_DENIED.
    */
   checkPrivilegedAccess(caller: AuthenticatedCaller, spec: TaskSpec): void {

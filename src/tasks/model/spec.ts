@@ -3,6 +3,7 @@
  * inputs resolved, the payload of `task_assign`. Fields are in snake case because the same object
  * is used in the API, the store and the control link.
  */
+import { apiRoles } from '../../accounts/model/roles.ts';
 import { BuildOptions } from '../../drivers/container/model/build-options.ts';
 import { ContainerOptions } from '../../drivers/container/model/container-options.ts';
 import { ProjectNetwork } from '../../drivers/network/projects/model/project-network.ts';
@@ -544,6 +545,10 @@ export const TaskSpec = Type.Object(
         minimum: 2,
         maximum: taskLimits.verifyNodesMax,
         description: 'run the task on different nodes until this many report the same result',
+      }),
+      role_max: Type.Enum([...apiRoles], {
+        description:
+          'highest role that policies and nodes see for this work; the controller sets it if the submitting key or node has a lower role than its user',
       }),
       queue_if_unsatisfiable: Type.Boolean({
         description: 'queue the task even if no known node could ever run it',

@@ -64,7 +64,7 @@ export function scheduleOperations(deps: {
       const { cron, zone = 'UTC', overlap = 'skip', missed = 'run' } = request;
       // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to
       // cast.
-      const spec = structuredClone(request.spec as TaskSpec);
+      const spec = tasks.restricted(caller, structuredClone(request.spec as TaskSpec));
       const createdAt = clock.wallNow();
       if (nextRun({ cron, zone }, createdAt) === null) throw neverDue(cron);
       const once = (['after', 'start_at', 'stdin'] as const).find((field) => spec[field]);

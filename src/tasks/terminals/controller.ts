@@ -189,11 +189,9 @@ export class TerminalOperations {
     if (target.kind === 'node') {
       return { nodeId: findNode(this.#deps.queue, target.node).id, asked: common };
     }
-    const { id, attempt, nodeId, state, spec } = await this.#deps.tasks.findAuthorised(
-      caller,
-      target.task,
-    );
-    this.#deps.tasks.checkPrivilegedAccess(caller, spec);
+    const task = await this.#deps.tasks.findAuthorised(caller, target.task);
+    const { id, attempt, nodeId, state, spec } = task;
+    this.#deps.tasks.checkCommandAccess(caller, task);
     if (nodeId === null || state !== 'running') {
       throw new MusterError('CONFLICT', `cannot open a terminal: the task is ${state}`, {
         suggestion: isTerminal(state) ? `see: muster logs ${id}` : `see: muster why ${id}`,

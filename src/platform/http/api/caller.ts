@@ -18,6 +18,8 @@ export type Principal = {
    * key or node, such as `key:laptop`.
    */
   readonly credential?: string;
+  /** The role before `cappedCaller` lowered it. */
+  readonly uncappedRole?: ApiRole;
 } & Credential;
 
 type Credential =
@@ -188,7 +190,8 @@ export function hasScopeFor({ principal }: Caller, tag: string | undefined): boo
 export function cappedCaller(caller: Caller, role: ApiRole): Caller {
   const { principal } = caller;
   if (!principal?.role) return caller;
-  return { ...caller, principal: { ...principal, role: lesserRole(principal.role, role) } };
+  const capped = { uncappedRole: principal.role, ...principal };
+  return { ...caller, principal: { ...capped, role: lesserRole(principal.role, role) } };
 }
 
 /** Requires a request from the local socket. Throws UNAUTHENTICATED or PERMISSION_DENIED. */

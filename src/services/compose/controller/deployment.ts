@@ -227,7 +227,11 @@ export class Deployment {
     const known = services.findProject(project.name);
     return placeProject(this.#scope, {
       nodes: nodes.filter(({ online }) => online),
-      demandFor: (spec) => queue.dispatcher.demandFor(spec, this.#caller.principal.actor),
+      demandFor: (spec) =>
+        queue.dispatcher.demandFor(
+          this.#deps.tasks.restricted(this.#caller, spec),
+          this.#caller.principal.actor,
+        ),
       currentNodeId: known?.nodeId ?? null,
       isTied:
         selector === undefined &&

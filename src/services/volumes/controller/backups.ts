@@ -218,7 +218,8 @@ export class VolumeBackups {
       );
     }
     if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
-    this.#deps.tasks.checkPrivilegedAccess(caller, service.spec);
+    const { nodeId = null } = this.#deps.volumes.find(volume) ?? {};
+    this.#deps.tasks.checkCommandAccess(caller, { ...service, nodeId });
     return service.id;
   }
 

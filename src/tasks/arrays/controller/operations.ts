@@ -158,7 +158,7 @@ export class GroupOperations {
   ): Promise<Omit<GroupRecord, 'id'>> {
     const { tasks, queue, clock } = this.#deps;
     // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
-    const own = structuredClone(submission.spec as TaskSpec);
+    const own = tasks.restricted(caller, structuredClone(submission.spec as TaskSpec));
     const [spec = own] = await tasks.resolveDependencies(caller, [own]);
     rejectUnsupportedSpec(spec);
     checkItems(submission);

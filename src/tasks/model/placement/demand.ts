@@ -2,7 +2,7 @@
  * Converts a task spec to a `Demand`: the resource request and constraints that placement checks.
  */
 
-import type { ApiRole } from '../../../accounts/model/roles.ts';
+import { type ApiRole, lesserRole } from '../../../accounts/model/roles.ts';
 import type { MountRequest } from '../../../cluster/lending/model/shares.ts';
 import { driverLimits } from '../../../drivers/limits.ts';
 import { withMicrovmOverhead } from '../../../drivers/microvm/model/microvm.ts';
@@ -138,6 +138,11 @@ export interface TaskOwner {
 
 const unknownOwner: TaskOwner = { account: '', role: 'submitter' };
 
+/** Returns the role that policies and nodes see for work of an owner with this role. */
+export function placementRole({ role_max: roleMax }: TaskSpec, ownerRole: ApiRole): ApiRole {
+  return lesserRole(ownerRole, roleMax ?? ownerRole);
+}
+
 /** Returns the resource request and placement constraints of a spec. */
 export function demandOf(
   spec: TaskSpec,
@@ -168,7 +173,7 @@ export function demandOf(
     platform: spec.requirements?.platform ?? null,
     architecture: spec.requirements?.architecture ?? null,
     tags: spec.requirements?.tags ?? none,
-    role,
+    role: placementRole(spec, role),
     isolationLevels: levelsOf(spec),
     network: networkDemandOf(spec),
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),

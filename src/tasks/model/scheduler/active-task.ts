@@ -2,7 +2,13 @@
 
 import type { Vote } from '../../receipts/model/result.ts';
 import type { Readiness } from '../outcome.ts';
-import { type Demand, demandKey, demandOf, type TaskOwner } from '../placement/demand.ts';
+import {
+  type Demand,
+  demandKey,
+  demandOf,
+  placementRole,
+  type TaskOwner,
+} from '../placement/demand.ts';
 import type { RunHistory } from '../placement/run-history.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { reportsReadiness } from '../port-spec.ts';
@@ -100,7 +106,7 @@ export class ActiveTask implements ReadyTask {
       record.spec,
       apart,
       owner,
-      policy?.forTask(record.spec, record.owner, owner.role),
+      policy?.forTask(record.spec, record.owner, placementRole(record.spec, owner.role)),
       history?.profileOf(owner.account, record.spec),
     );
     this.demandKey = demandKey(this.demand, record.priority);

@@ -22,7 +22,7 @@ import { isResult, type Vote, voteOf } from '../../receipts/model/result.ts';
 import type { UsageRow } from '../../usage/model/meter.ts';
 import type { AttemptSummary } from '../link-messages.ts';
 import type { AttemptOutcome } from '../outcome.ts';
-import { type Demand, demandOf } from '../placement/demand.ts';
+import { type Demand, demandOf, placementRole } from '../placement/demand.ts';
 import type { Explanation } from '../placement/explanation.ts';
 import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
 import { type Estimate, kindOf } from '../placement/run-history.ts';
@@ -257,7 +257,7 @@ export class Dispatcher {
   /** Returns what placement would check for a task with this spec and owner, including the policies. */
   demandFor(spec: TaskSpec, owner: string): Demand {
     const known = this.#ownerOf(owner);
-    const policy = this.#tasks.policy?.forTask(spec, owner, known.role);
+    const policy = this.#tasks.policy?.forTask(spec, owner, placementRole(spec, known.role));
     return demandOf(spec, null, known, policy, this.#tasks.history.profileOf(known.account, spec));
   }
 

@@ -174,7 +174,13 @@ function rerunSpec(task: TaskRecord, node: NodeRecord | undefined): TaskSpec {
     queue_if_unsatisfiable: _queue,
     ...spec
   } = assignedSpec(task);
-  return { ...spec, receipt: true, requirements: elsewhere(spec, node) };
+  const { role_max: roleMax } = task.spec;
+  return {
+    ...spec,
+    ...(roleMax && { role_max: roleMax }),
+    receipt: true,
+    requirements: elsewhere(spec, node),
+  };
 }
 
 function noResult({ id, state }: TaskRecord): MusterError {
