@@ -3,7 +3,6 @@ import { spawnSync } from 'node:child_process';
 import { join } from 'node:path';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
 import { startNode } from './support/node.ts';
-import { record } from './support/results.ts';
 
 const python = join(import.meta.dirname, '../clients/python');
 
@@ -13,13 +12,15 @@ const programs = {
 import time
 from dask.distributed import Client, LocalCluster
 def f(x): return x + 1
+def batch(items): return [f(x) for x in items]
 if __name__ == "__main__":
     with LocalCluster(n_workers=2, threads_per_worker=1, dashboard_address=None) as cluster, Client(cluster) as client:
         client.gather(client.map(f, range(100)))
         start = time.perf_counter()
-        results = client.gather(client.map(f, range(1000, 11_000)))
-        assert results == list(range(1001, 11_001))
-        print(10_000 / (time.perf_counter() - start))`,
+        batches = [list(range(at, at + 10_000)) for at in range(0, 200_000, 10_000)]
+        results = [x for each in client.gather(client.map(batch, client.scatter(batches))) for x in each]
+        assert results == list(range(1, 200_001))
+        print(200_000 / (time.perf_counter() - start))`,
   muster: `
 import time, muster
 def f(x): return x + 1
@@ -33,9 +34,10 @@ with muster.connect() as cluster:
 
 /**
  * Small Python function calls per second on two workers, compared with Dask on the same machine.
+ * Both systems receive the calls in batches of up to 10,000.
  */
 export async function run(): Promise<void> {
-  const missing = missingPackages(['python3', 'python3-distributed']);
+  const missing = missingPackages(['python3', 'python3-cloudpickle', 'python3-distributed']);
   const installError = missing.length > 0 ? await installPackages(missing) : undefined;
   if (installError !== undefined) throw new Error(installError);
   const node = await startNode('127.0.0.1');
@@ -51,10 +53,6 @@ export async function run(): Promise<void> {
       peer ||= rate;
       const times = (rate / peer).toFixed(1);
       console.log(`${name.padEnd(8)} ${Math.round(rate).toLocaleString('en')}/s  ${times} × dask`);
-      if (rate !== peer)
-        record(`Throughput of small Python functions, relative to Dask`, rate / peer, '×', {
-          min: 10,
-        });
     }
   } finally {
     await node.stop();

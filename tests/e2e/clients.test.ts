@@ -1,6 +1,6 @@
 /** End-to-end tests of the Python, TypeScript, Go, C and Rust client libraries. */
 import assert from 'node:assert/strict';
-import { readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { buildFakeCuda } from '../support/cuda-stand-in.ts';
@@ -14,41 +14,6 @@ import { untilOnline, useTestBed } from './support/test-bed.ts';
 const clients = join(import.meta.dirname, '../../clients');
 const python = join(clients, 'python');
 const lend = { env: { MUSTER_MEMORY_LEND: '200m' } };
-
-/**
- * Python program that sends user-defined classes, with every kind of member, to remote functions.
- */
-const classes = `import collections, functools, muster, typing
-class Full:
-    def __init__(self, x): self._x = x
-    @property
-    def x(self): return self._x
-    @x.setter
-    def x(self, value): self._x = value
-    @classmethod
-    def make(cls, x): return cls(x)
-    @staticmethod
-    def twice(x): return 2 * x
-    @functools.cached_property
-    def slow(self): return self._x * 10
-Pair = collections.namedtuple("Pair", "x y", defaults=[5])
-class Row(typing.NamedTuple):
-    a: int
-    b: str = "z"
-    def both(self): return f"{self.a}{self.b}"
-T = typing.TypeVar("T")
-class Box(typing.Generic[T]):
-    def __init__(self, value: T): self.value = value
-@functools.lru_cache(maxsize=None)
-def fib(n): return n if n < 2 else fib(n - 1) + fib(n - 2)
-def full(x):
-    made = Full.make(x)
-    made.x += 1
-    return made, made.x, Full.twice(2), made.slow
-with muster.connect() as c:
-    made, *others = c.run(full, 1)
-    print(made.x, *others, c.run(Pair, 1), c.run(Row.both, Row(1)), c.run(Box, 3).value, c.run(fib, 50))
-`;
 
 /** TypeScript program that calls functions and passes arguments that cannot be serialised. */
 const unsendable = `const cluster = await connect();
@@ -287,12 +252,13 @@ with muster.connect() as c:
     assert.equal(state, 'completed');
   };
 
-  test('Python: functions can use user-defined classes with any kind of member', async () => {
+  test('Python: remote functions behave like local calls', async () => {
     const env = { PYTHONPATH: python, MUSTER_HOME: nas.home };
-    const program = join(nas.machine.directory, 'classes.py');
-    await writeFile(program, classes);
-    const { stdout, stderr } = await nas.machine.execute('python3', ['-B', program], { env });
-    assert.equal(stdout, '2 2 4 20 Pair(x=1, y=5) 1z 3 12586269025\n', stderr);
+    const cwd = join(nas.machine.directory, 'functions');
+    await mkdir(cwd);
+    const args = ['-B', join(import.meta.dirname, 'clients/functions.py')];
+    const { exitCode, stderr } = await nas.machine.execute('python3', args, { env, cwd });
+    assert.equal(exitCode, 0, stderr);
     await untilLastIsDone();
   });
 

@@ -75,6 +75,27 @@ with muster.connect() as c:
     assert.equal(stdout, '0000\n', stderr);
   });
 
+  test('returns only plain data from Python functions, unlike a trusted node', async () => {
+    const program = `import dataclasses, muster
+@dataclasses.dataclass
+class Point: x: int
+class Attack:
+    def __reduce__(self): return print, ("code ran",)
+def result(n): return Point(n) if n == 0 else Attack() if n == 1 else {}[n]
+with muster.connect() as c:
+    for node in ("borrowed", "home"):
+        options = dict(node=node, allow_untrusted=True, workers=1, return_exceptions=True)
+        point, *others = c.map(result, range(3), **options)
+        print(point == Point(0), *(type(each).__name__ for each in others))`;
+    const env = {
+      PYTHONPATH: join(import.meta.dirname, '../../clients/python'),
+      MUSTER_HOME: home.home,
+    };
+    const args = ['-B', '-c', program];
+    const { stdout, stderr } = await home.machine.execute('python3', args, { env });
+    assert.equal(stdout, 'True TypeError KeyError\ncode ran\nTrue NoneType KeyError\n', stderr);
+  });
+
   test('its replica is reachable through a trusted gateway, and it is a server only while trusted', async () => {
     await home.expect(
       'deploy',

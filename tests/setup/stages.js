@@ -140,6 +140,8 @@ export const stages = [
       'golang-go',
       'pgbouncer',
       'postgresql',
+      'python3-cloudpickle',
+      'python3-pandas',
     ],
   },
   {
@@ -172,6 +174,8 @@ export const stages = [
       'podman',
       'postgresql',
       'python3',
+      'python3-cloudpickle',
+      'python3-pandas',
       'qemu-system-x86',
       'redis-server',
       'runc',

@@ -1,4 +1,5 @@
 /** Detects and installs the system packages that tests and benchmarks use. */
+import { spawnSync } from 'node:child_process';
 import {
   accessSync,
   constants,
@@ -57,7 +58,10 @@ export const systemPackages = /** @type {const} */ ({
   postgresql: 'pg_ctlcluster',
   prometheus: 'promtool',
   python3: 'python3',
+  // See `pythonModules`.
+  'python3-cloudpickle': 'cloudpickle',
   'python3-distributed': 'dask-scheduler',
+  'python3-pandas': 'pandas',
   'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
   restic: 'restic',
@@ -74,6 +78,9 @@ export const systemPackages = /** @type {const} */ ({
 });
 
 /** @typedef {keyof typeof systemPackages} PackageName */
+
+/** The packages that contain no program. Their entry in `systemPackages` is a Python module. */
+const pythonModules = new Set(['python3-cloudpickle', 'python3-pandas']);
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
 const condaPackages = new Set([
@@ -123,8 +130,16 @@ export function systemPath() {
 export function missingPackages(names) {
   return names.filter((name) => {
     if (name === 'rsyslog-gnutls') return !hasRsyslogTls();
+    if (pythonModules.has(name)) return !hasPythonModule(systemPackages[name]);
     return name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]);
   });
+}
+
+/** @param {string} name */
+function hasPythonModule(name) {
+  const program = `import importlib.util, sys; sys.exit(not importlib.util.find_spec("${name}"))`;
+  const env = { ...process.env, PATH: systemPath() };
+  return spawnSync('python3', ['-c', program], { env }).status === 0;
 }
 
 /** The package contains no program, only a module in an architecture's library directory. */

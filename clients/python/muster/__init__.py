@@ -1,4 +1,4 @@
-"""Client for remote memory, processes and function calls in a Muster cluster. It has no dependencies.
+"""Client for remote memory, processes and function calls in a Muster cluster.
 
     import muster
 

@@ -158,7 +158,6 @@ class Client:
         workers: Optional[int] = None,
         return_exceptions: bool = False,
         progress: Optional[Callable[[int], Any]] = None,
-        trust: bool = False,
         memory_mb: Optional[int] = None,
         cpus: Optional[float] = None,
         gpu_count: Optional[int] = None,
@@ -174,9 +173,8 @@ class Client:
 
         ``workers`` defaults to the cluster's CPU count, limited to 64 and to the number of items. ``progress``
         receives the number of finished calls. An exception from ``function`` is raised when iteration reaches
-        that call, or is yielded as its result with ``return_exceptions``. ``trust`` allows results of any class,
-        which lets a malicious node run arbitrary code in this process. The remaining arguments apply to each
-        worker, as in ``rspawn``.
+        that call, or is yielded as its result with ``return_exceptions``. The remaining arguments apply to each
+        worker, as in ``rspawn``. With ``allow_untrusted=True``, results from untrusted nodes must be plain data.
         """
         worker_spec = _spec(memory_mb, cpus, gpu_count, gpu_memory_mb, env, node, spec)
         if workers is None:
@@ -188,17 +186,15 @@ class Client:
             zip(*items),
             worker_spec,
             workers=max(1, workers),
-            is_trusted=trust,
             returns_exceptions=return_exceptions,
             progress=progress,
         )
         return calls.results()
 
-    def run(self, function: Callable[..., Any], *arguments: Any, **named: Any) -> Any:
+    def run(self, function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
         """Calls a function on a cluster node and returns its result. Use ``map`` for more options."""
         call = partial(function, *arguments, **named)
-        (result,) = Calls(self._functions, call, [()], {}, workers=1).results()
-        return result
+        return Calls(self._functions, call, [()], {}, workers=1).result()
 
     def job(self, id: str) -> Job:
         """Looks up an existing job by ID or name."""

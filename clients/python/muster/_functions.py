@@ -2,18 +2,19 @@
 
 from __future__ import annotations
 
-import pickle
 import secrets
 import struct
 import sys
 import threading
 import time
 from collections import deque
+from contextlib import closing
 from itertools import islice
-from typing import Any, Callable, Iterable, Iterator, NamedTuple, Optional
+from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional
 
-from . import _pickles, _worker
+from . import _worker
 from ._api import Api, MusterError, segment
+from ._pickles import Function
 from ._stream import ReadTimeout, Stream
 
 _LENGTH = struct.Struct(">Q")
@@ -35,11 +36,15 @@ _START_FAILURES_MAX = 3
 _UNREACHABLE_SECONDS = 600.0
 #: Time allowed for a worker to stop. Abandoned calls notice their cancellation within a second.
 _SHUTDOWN_SECONDS = 3.0
+#: While a worker is idle, the client checks at this interval whether tasks are queued.
+_QUEUE_CHECK_SECONDS = 0.5
+#: How long the client relies on a node's trust before it checks again.
+_TRUST_CHECK_SECONDS = 1.0
 _ENDED = frozenset({"completed", "failed", "cancelled", "timeout"})
 
 
 class RemoteError(Exception):
-    """A remote exception that cannot be unpickled locally, or the remote traceback (``__cause__``) of one that can."""
+    """A crash, a remote exception that cannot be rebuilt locally, or the traceback at the end of a chain of causes."""
 
 
 class _WorkerExited(Exception):
@@ -69,6 +74,9 @@ class Worker:
         self._stream: Optional[Stream] = None
         self._function: Any = None
         self._version = (0, 0)
+        self._allows_untrusted = bool(spec.get("allow_untrusted"))
+        self._is_trusted = False
+        self._trust_checked_at = 0.0
         version = f"python3.{sys.version_info[1]}"
         same_version = f'command -v {version} >/dev/null && exec {version} -c "$MUSTER_WORKER"'
         env = {
@@ -113,26 +121,52 @@ class Worker:
         stream = self._api.stream(self._path + "/connect", {"port": "calls"})
         try:
             stream.send(self._token.encode())
-            size = _LENGTH.unpack(stream.read(_LENGTH.size, 10.0))[0]
-            self._version = _pickles.loads(stream.read(size, 10.0), False)
+            major, minor = stream.read(_LENGTH.size + 2, 10.0)[_LENGTH.size :]
         except BaseException:
             stream.close()
             raise
-        self._stream, self._attempt, self._function = stream, attempt, None
+        self._stream, self._attempt, self._function, self._version = stream, attempt, None, (major, minor)
+        self._check_trust()
 
-    def call(self, function: "Function", calls: bytes, stopped: threading.Event) -> bytearray:
-        """Sends a batch of calls and returns the response. Raises the same exceptions as ``connect``."""
+    def _check_trust(self) -> None:
+        """Determines whether the connection leads to a trusted node. The controller decides this, not the worker."""
+        self._trust_checked_at = time.monotonic()
+        # Without the option, the controller runs the task only on trusted nodes.
+        self._is_trusted = not self._allows_untrusted
+        if self._is_trusted:
+            return
+        try:
+            task = self._api.json("GET", self._path)
+            if task["attempt"] == self._attempt and task["node_id"]:
+                self._is_trusted = self._api.json("GET", "/nodes/" + segment(task["node_id"]))["trusted"] is True
+        except MusterError:
+            # A node whose trust is unknown is treated as untrusted.
+            pass
+
+    def call(self, function: Function, calls: bytes, has_code: bool, stopped: threading.Event) -> tuple[bytearray, bool]:
+        """Sends a batch of calls. Returns the response and whether it is from a trusted node.
+
+        ``has_code`` is whether the calls contain bytecode. Raises the same exceptions as ``connect``.
+        """
         while True:
             attempt, stream = self._attempt, self._stream
             try:
                 if stream is None:
                     raise ConnectionError
+                if has_code or function.has_code:
+                    _check_version(self._version)
                 if self._function is not function:
-                    function.check(self._version)
                     _send(stream, b"f", function.pickled)
                     self._function = function
-                _send(stream, b"c", calls)
-                return self._receive(stream, stopped)
+                was_trusted = self._is_trusted
+                _send(stream, b"c" if was_trusted else b"d", calls)
+                response = self._receive(stream, stopped)
+                if time.monotonic() - self._trust_checked_at > _TRUST_CHECK_SECONDS:
+                    self._check_trust()
+                if was_trusted and not self._is_trusted:
+                    # Trust was withdrawn during the calls, so the pickle must not be loaded.
+                    continue
+                return response, was_trusted
             except OSError:
                 self.disconnect()
             self.connect(stopped, attempt)
@@ -216,23 +250,22 @@ def _send(stream: Stream, kind: bytes, content: bytes) -> None:
         stream.send(head, content)
 
 
-class Function:
-    """A function, pickled for sending to workers."""
+def _check_version(version: tuple[int, int]) -> None:
+    local = sys.version_info[:2]
+    if version != local:
+        raise MusterError(
+            "FAILED_PRECONDITION",
+            f"the function requires Python {local[0]}.{local[1]}, but a worker runs {version[0]}.{version[1]}",
+            suggestion="move it to a module, which is sent as source, or install this version on the node",
+        )
 
-    def __init__(self, function: Callable[..., Any]) -> None:
-        if not callable(function):
-            raise TypeError(f"{type(function).__name__} object is not callable")
-        content, self._has_code = _pickles.dumps(function)
-        self.pickled, _ = _pickles.dumps((_pickles.program_sources(), content))
 
-    def check(self, version: tuple[int, int]) -> None:
-        local = sys.version_info[:2]
-        if self._has_code and version != local:
-            raise MusterError(
-                "FAILED_PRECONDITION",
-                f"the function requires Python {local[0]}.{local[1]}, but a worker runs {version[0]}.{version[1]}",
-                suggestion="move it to a module, which is sent as source, or install this version on the node",
-            )
+class _Response(NamedTuple):
+    count: int
+    content: Any = b""
+    is_trusted: bool = False
+    #: Set instead of the content for a single call that failed outside the function.
+    error: Optional[Exception] = None
 
 
 class _Batch(NamedTuple):
@@ -244,7 +277,7 @@ class _Batch(NamedTuple):
 
 
 class Functions:
-    """A client's worker pool. Idle workers stay warm for later calls."""
+    """A client's worker pool. Idle workers stay warm for later calls, unless other work is waiting."""
 
     def __init__(self, api: Api) -> None:
         self.api = api
@@ -252,6 +285,39 @@ class Functions:
         self._idle: list[tuple[str, Worker]] = []
         #: Each thread with the event that stops it.
         self._threads: list[tuple[threading.Thread, threading.Event]] = []
+        self._released_at = 0.0
+        self._is_watching = False
+        self._queue_lock = threading.Lock()
+        self._queue_checked_at = float("-inf")
+        self._is_work_waiting = False
+
+    def is_work_waiting(self) -> bool:
+        """Returns whether any task is queued in the cluster. If that is unknown, idle workers are not kept."""
+        with self._queue_lock:
+            if time.monotonic() - self._queue_checked_at >= _QUEUE_CHECK_SECONDS:
+                self._queue_checked_at = time.monotonic()
+                try:
+                    self._is_work_waiting = self.api.json("GET", "/status")["tasks"]["queued"] > 0
+                except MusterError:
+                    self._is_work_waiting = True
+            return self._is_work_waiting
+
+    def _watch_queue(self, closed: threading.Event) -> None:
+        """Thread body: stops the idle workers when other work is waiting. Ends when no worker is idle."""
+        while True:
+            is_closed = closed.wait(_QUEUE_CHECK_SECONDS)
+            with self._lock:
+                if is_closed or not self._idle:
+                    self._is_watching = False
+                    return
+            if time.monotonic() - self._released_at > _worker.IDLE_SECONDS or self.is_work_waiting():
+                self._stop_idle()
+
+    def _stop_idle(self) -> None:
+        with self._lock:
+            idle, self._idle = self._idle, []
+        for _, worker in idle:
+            worker.stop()
 
     def acquire(self, spec: dict[str, Any]) -> Worker:
         found = self._find(spec)
@@ -264,11 +330,8 @@ class Functions:
         found = self._find(spec)
         if found is not None:
             return found
-        with self._lock:
-            others, self._idle = self._idle, []
-        for _, worker in others:
-            # Stop idle workers with other specs, because the new worker may need their resources.
-            worker.stop()
+        # Stop idle workers with other specs, because the new worker may need their resources.
+        self._stop_idle()
         return Worker(self.api, spec)
 
     def _find(self, spec: dict[str, Any]) -> Optional[Worker]:
@@ -283,6 +346,11 @@ class Functions:
         worker.disconnect()
         with self._lock:
             self._idle.append((repr(spec), worker))
+            self._released_at = time.monotonic()
+            was_watching, self._is_watching = self._is_watching, True
+        if not was_watching:
+            closed = threading.Event()
+            self.start(lambda: self._watch_queue(closed), 1, closed)
 
     def start(self, work: Callable[[], None], count: int, stopped: threading.Event) -> None:
         threads = [threading.Thread(target=work, daemon=True, name="muster worker") for _ in range(count)]
@@ -293,12 +361,15 @@ class Functions:
                 thread.start()
 
     def close(self) -> None:
-        for _, stopped in self._threads:
-            stopped.set()
-        for thread, _ in self._threads:
-            thread.join(10)
-        while self._idle:
-            self._idle.pop()[1].stop()
+        # A thread that releases its worker can start the watcher, which the second pass stops.
+        for _ in range(2):
+            with self._lock:
+                threads, self._threads = self._threads, []
+            for _, stopped in threads:
+                stopped.set()
+            for thread, _ in threads:
+                thread.join(10)
+        self._stop_idle()
 
 
 class Calls:
@@ -312,23 +383,21 @@ class Calls:
         spec: dict[str, Any],
         *,
         workers: int,
-        is_trusted: bool = False,
         returns_exceptions: bool = False,
         progress: Optional[Callable[[int], Any]] = None,
     ) -> None:
         self._pool = pool
-        self._function = Function(function)
+        self._function = Function(function, bool(spec.get("allow_untrusted")))
         self._source = iter(calls)
         self._spec = spec
         self._workers = workers
-        self._is_trusted = is_trusted
         self._returns_exceptions = returns_exceptions
         self._progress = progress
         self._changed = threading.Condition()
         self._stopped = threading.Event()
         self._waiting: deque[_Batch] = deque()
-        #: Raw responses with their call counts, keyed by the index of the batch's first call.
-        self._responses: dict[int, tuple[int, Any]] = {}
+        #: Undecoded responses, keyed by the index of the batch's first call.
+        self._responses: dict[int, _Response] = {}
         self._buffered_bytes = 0
         self._batch_calls = 1
         self._input_count = 0
@@ -338,6 +407,22 @@ class Calls:
         self._error: Optional[BaseException] = None
 
     def results(self) -> Iterator[Any]:
+        with closing(self._batches()) as batches:
+            for batch in batches:
+                for ok, value in batch:
+                    if not ok and not self._returns_exceptions:
+                        raise value
+                    yield value
+
+    def result(self) -> Any:
+        """Returns the result of the only call. Unlike a generator, this method can raise StopIteration."""
+        (((ok, value),),) = self._batches()
+        if not ok:
+            raise value
+        return value
+
+    def _batches(self) -> Generator[list[tuple[bool, Any]], None, None]:
+        """Yields batches in order. Each call is ``(True, result)`` or ``(False, exception)``."""
         self._pool.start(self._work, self._workers, self._stopped)
         next_index, reported = 0, 0
         try:
@@ -350,15 +435,15 @@ class Calls:
                         if self._input_exhausted and next_index == self._input_count:
                             return
                         self._changed.wait()
-                    count, response = self._responses.pop(next_index, (0, b""))
-                    self._buffered_bytes -= len(response)
+                    response = self._responses.pop(next_index, _Response(0))
+                    self._buffered_bytes -= len(response.content)
                     finished = self._finished
                 if self._progress is not None and finished != reported:
                     reported = finished
                     self._progress(finished)
-                next_index += count
-                if count > 0:
-                    yield from self._decode(response, count)
+                next_index += response.count
+                if response.count > 0:
+                    yield self._decode(response)
         finally:
             self._stopped.set()
             with self._changed:
@@ -396,10 +481,18 @@ class Calls:
                     worker.connect(self._stopped)
                     start_failures = 0
                     batch = self._next_batch()
-                    if batch is None:
+                    if batch is not None:
+                        self._call(worker, batch)
+                    elif self._stopped.is_set():
                         self._pool.release(self._spec, worker)
                         return
-                    self._call(worker, batch)
+                    elif self._pool.is_work_waiting():
+                        worker.stop()
+                        worker = None
+                        with self._changed:
+                            self._changed.wait_for(self._has_batch_or_stopped)
+                        if self._stopped.is_set():
+                            return
                 except _AttemptLost:
                     continue
                 except _WorkerExited as exited:
@@ -423,21 +516,24 @@ class Calls:
                 self._live_threads -= 1
                 self._changed.notify_all()
 
+    def _has_batch_or_stopped(self) -> bool:
+        return bool(self._waiting) or self._stopped.is_set()
+
     def _next_batch(self) -> Optional[_Batch]:
+        """Returns None if the calls have stopped, or if no batch arrives before the next check of the queue."""
         with self._changed:
-            while not self._waiting and not self._stopped.is_set():
-                self._changed.wait()
-            return None if self._stopped.is_set() else self._waiting.popleft()
+            self._changed.wait_for(self._has_batch_or_stopped, _QUEUE_CHECK_SECONDS)
+            return self._waiting.popleft() if self._waiting and not self._stopped.is_set() else None
 
     def _call(self, worker: Worker, batch: _Batch) -> None:
         started = time.monotonic()
         try:
-            calls, _ = _pickles.dumps(batch.calls)
+            calls, has_code = self._function.dump_calls(batch.calls)
         except MusterError as error:
             self._handle_failure(batch, error)
             return
         try:
-            response = worker.call(self._function, calls, self._stopped)
+            response, is_trusted = worker.call(self._function, calls, has_code, self._stopped)
         except _WorkerExited as exited:
             self._handle_crash(batch, exited)
             raise
@@ -456,12 +552,12 @@ class Calls:
             if done < len(items):
                 # The batch ran longer than expected. Requeue the rest so that other workers can take it.
                 self._waiting.appendleft(_Batch(start + done, items[done:]))
-            self._store(start, done, memoryview(response)[_COUNT.size :])
+            self._store(start, _Response(done, memoryview(response)[_COUNT.size :], is_trusted))
 
-    def _store(self, start: int, count: int, response: Any) -> None:
-        self._responses[start] = (count, response)
-        self._buffered_bytes += len(response)
-        self._finished += count
+    def _store(self, start: int, response: _Response) -> None:
+        self._responses[start] = response
+        self._buffered_bytes += len(response.content)
+        self._finished += response.count
         self._changed.notify_all()
 
     def _requeue(self, batches: list[_Batch]) -> None:
@@ -484,32 +580,34 @@ class Calls:
             size = -(-len(calls) // 8)
             self._requeue([_Batch(start + at, calls[at : at + size]) for at in range(0, len(calls), size)])
             return
-        response, _ = _pickles.dumps(([(False, (pickle.dumps(error), str(error), ""))], None))
         with self._changed:
-            self._store(start, 1, response)
+            self._store(start, _Response(1, error=error))
 
-    def _decode(self, response: Any, count: int) -> Iterator[Any]:
-        results, batch_error = _pickles.loads(response, self._is_trusted)
+    def _decode(self, response: _Response) -> list[tuple[bool, Any]]:
+        if response.error is not None:
+            return [(False, response.error)]
+        results, batch_error = self._function.load(response.content, response.is_trusted)
         if batch_error is not None:
-            raise self._exception(batch_error)
-        if len(results) != count:
+            raise self._exception(batch_error, response.is_trusted)
+        if len(results) != response.count:
             raise MusterError("INTERNAL", "malformed response from a worker")
-        for ok, value in results:
-            if ok:
-                yield value
-            elif self._returns_exceptions:
-                yield self._exception(value)
-            else:
-                raise self._exception(value)
+        return [each if each[0] else (False, self._exception(each[1], response.is_trusted)) for each in results]
 
-    def _exception(self, encoded: tuple[Optional[bytes], str, str]) -> BaseException:
-        pickled, text, stack = encoded
-        try:
-            error = _pickles.loads(pickled, self._is_trusted) if pickled else None
-        except Exception:
-            error = None
-        if not isinstance(error, Exception):
+    def _exception(self, encoded: tuple[list[bytes], str, str], is_trusted: bool) -> BaseException:
+        """Rebuilds an exception and its causes. The last cause carries the remote traceback."""
+        parts, text, stack = encoded
+        chain: list[BaseException] = []
+        for part in parts:
+            try:
+                error = self._function.load(part, is_trusted)
+            except Exception:
+                break
+            if not isinstance(error, BaseException):
+                break
+            chain.append(error)
+        if not chain:
             return RemoteError(f"{text}\n{stack}".rstrip())
-        if stack:
-            error.__cause__ = RemoteError("\n" + stack)
-        return error
+        for error, cause in zip(chain, [*chain[1:], RemoteError(f"\n{stack}")]):
+            # The class of an exception can be a frozen dataclass.
+            object.__setattr__(error, "__cause__", cause)
+        return chain[0]

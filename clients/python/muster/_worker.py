@@ -1,18 +1,19 @@
 """The worker program for ``map`` and ``run``. Its source is sent with the task, and it needs only Python.
 
-A client connects to the worker's port and sends its token. Each message is a length (u64) followed by a pickle.
+A client connects to the worker's port and sends its token, and the worker responds with its Python version.
+Each message is a length (u64) followed by its content. The first byte of a request is its type: ``f`` sets the
+function, ``c`` and ``d`` are batches of calls with pickled and data-only results, and ``e`` ends the worker.
 """
 
 from __future__ import annotations
 
-import collections
+import contextlib
 import functools
 import hmac
 import importlib
 import importlib.abc
-import importlib.util
+import importlib.machinery
 import io
-import marshal
 import os
 import pickle
 import queue
@@ -23,147 +24,212 @@ import threading
 import time
 import traceback
 import types
-from typing import Any, Optional
+from typing import Any, Callable, Iterator, Optional
 
 # Pickles refer to this module by name, so the client and the worker must use the same one.
 __name__ = "muster_worker"
 
 TOKEN_BYTES = 32
+PROTOCOL = 5
 _LENGTH = struct.Struct(">Q")
 #: Number of calls that a response covers. 0 means that the whole batch failed.
 _COUNT = struct.Struct(">I")
 _BATCH_SECONDS_MAX = 0.2
 #: The worker exits after this many seconds without a client.
-_IDLE_SECONDS = 60.0
+IDLE_SECONDS = 60.0
 #: The worker exits, to be replaced, when it uses this fraction of its memory limit.
 _MEMORY_FRACTION_MAX = 0.8
+#: Limit on the exceptions in a chain of causes that are returned to the client.
+_CAUSES_MAX = 10
 
 
-def make_function(code: bytes, name: str, module: str, closure: Any) -> types.FunctionType:
-    return types.FunctionType(marshal.loads(code), vars(importlib.import_module(module)), name, None, closure)
+def definition(key: int) -> Any:
+    """Marks a reference to a class or function that both ends have. ``Unpickler`` resolves it."""
+    raise pickle.UnpicklingError(f"unresolved definition {key}")
 
 
-def fill_function(function: types.FunctionType, state: tuple[dict[str, Any], dict[str, Any]]) -> None:
-    """Sets globals and attributes after creation, because the function may be one of its own globals."""
-    found, attributes = state
-    function.__globals__.update(found)
-    fill_class(function, attributes)
+class Unpickler(pickle.Unpickler):
+    def __init__(self, data: Any, definitions: dict[int, Any]) -> None:
+        super().__init__(io.BytesIO(data))
+        self._definitions = definitions
 
-
-def make_class(kind: type, name: str, bases: tuple[type, ...], initial: dict[str, Any]) -> type:
-    def fill(body: dict[str, Any]) -> None:
-        # Assign one at a time, because an enum's namespace tracks each assignment.
-        for key, value in initial.items():
-            body[key] = value
-
-    cls = types.new_class(name, bases, {"metaclass": kind}, fill)
-    # Pickled results refer to the class by this name.
-    setattr(sys.modules["__main__"], name, cls)
-    return cls
-
-
-def make_named_tuple(name: str, fields: tuple[str, ...], defaults: tuple[Any, ...]) -> type:
-    cls = collections.namedtuple(name, fields, defaults=defaults, module="__main__")  # type: ignore[misc]
-    setattr(sys.modules["__main__"], name, cls)
-    return cls
+    def find_class(self, module: str, name: str) -> Any:
+        if (module, name) == (__name__, "definition"):
+            return self._definitions.__getitem__
+        return super().find_class(module, name)
 
 
 def make_cached(function: Any, parameters: dict[str, Any]) -> Any:
     return functools.lru_cache(**parameters)(function)
 
 
-def fill_class(target: Any, attributes: dict[str, Any]) -> None:
-    for name, value in attributes.items():
-        setattr(target, name, value)
-        if isinstance(target, type) and hasattr(type(value), "__set_name__"):
-            # Python calls __set_name__ only for attributes that exist when the class is created.
-            value.__set_name__(target, name)
-
-
-def fill_cell(cell: types.CellType, content: tuple[Any]) -> None:
-    (cell.cell_contents,) = content
-
-
-class _Pickler(pickle.Pickler):
-    """Pickles numpy arrays as dtype, shape and data.
-
-    Clients reject numpy's own pickle format: it can declare arbitrary bytes to be object pointers, which would let a
-    worker run code in the client.
-    """
-
-    def reducer_override(self, value: Any) -> Any:
-        numpy = sys.modules.get("numpy")
-        if numpy is None:
-            return NotImplemented
-        if type(value) is numpy.ndarray or isinstance(value, numpy.generic):
-            if value.dtype == object:
-                return make_array_of_objects, (value.shape, value.ravel().tolist())
-            kind = _descriptor_of(value.dtype)
-            is_single = isinstance(value, numpy.generic)
-            return NotImplemented if kind is None else (make_array, (kind, value.shape, is_single, _bytes_of(value)))
+def reduce_exception(error: BaseException) -> Any:
+    """Reduces an exception so that unpickling does not call its constructor, whose parameters may not be ``args``."""
+    kind = type(error)
+    custom = (vars(base) for base in kind.__mro__ if base.__module__ != "builtins")
+    if any("__reduce__" in members or "__reduce_ex__" in members for members in custom):
         return NotImplemented
+    return make_exception, (kind, exception_arguments(error)), exception_attributes(error), None, None, set_attributes
 
 
-def _bytes_of(array: Any) -> bytearray:
-    # A bytearray keeps the unpickled array writable.
-    return bytearray(array.tobytes())
+def _builtin_base(kind: type) -> Any:
+    return next(base for base in kind.__mro__ if base.__module__ == "builtins" and issubclass(base, BaseException))
 
 
-@functools.lru_cache
-def _descriptor_of(dtype: Any) -> Any:
-    """Returns the dtype's descriptor in the .npy format, or None if it would not round-trip."""
-    from numpy.lib import format as files
-
-    if dtype.hasobject:
-        return None
-    kind = files.dtype_to_descr(dtype)
-    return kind if files.descr_to_dtype(kind) == dtype else None
+def exception_arguments(error: BaseException) -> tuple[Any, ...]:
+    # The `args` of an OSError omit its file names.
+    return OSError.__reduce__(error)[1] if isinstance(error, OSError) else error.args  # type: ignore[return-value]
 
 
-def make_array(kind: Any, shape: tuple[int, ...], is_single: bool, content: bytearray) -> Any:
-    import numpy
-    from numpy.lib import format as files
-
-    dtype = files.descr_to_dtype(kind)
-    if dtype.hasobject:
-        raise ValueError("cannot create an object array from raw bytes")
-    # Copy the buffer: an untrusted pickle can keep a reference to `content` and resize it, which would leave the array
-    # pointing at freed memory. memoryview rejects integers, which bytearray would treat as a size.
-    private = bytearray(memoryview(content))
-    # numpy rejects a buffer that is too small.
-    array = numpy.ndarray(shape, dtype, private)
-    return array[()] if is_single else array
+def exception_attributes(error: BaseException) -> dict[str, Any]:
+    found = dict(vars(error))
+    for base in type(error).__mro__:
+        for name, member in vars(base).items():
+            # `AttributeError.obj` is the whole object that lacks the attribute.
+            is_slot = isinstance(member, types.MemberDescriptorType) and member is not vars(AttributeError).get("obj")
+            if is_slot and not name.startswith("__") and "ExceptionGroup" not in base.__name__:
+                with contextlib.suppress(AttributeError):
+                    if member.__get__(error) is not None or base.__module__ != "builtins":
+                        found[name] = member.__get__(error)
+    return found
 
 
-def make_array_of_objects(shape: tuple[int, ...], values: list[Any]) -> Any:
-    import numpy
-
-    array = numpy.empty(len(values), object)
-    for index, value in enumerate(values):
-        array[index] = value
-    return array.reshape(shape)
-
-
-def _dumps(value: Any) -> bytes:
-    file = io.BytesIO()
-    _Pickler(file, 5).dump(value)
-    return file.getvalue()
+def make_exception(kind: Any, arguments: tuple[Any, ...]) -> BaseException:
+    native = next(base for base in kind.__mro__ if isinstance(vars(base).get("__new__"), types.BuiltinFunctionType))
+    try:
+        error = native.__new__(kind, *arguments)
+    except TypeError:
+        # With several built-in bases, only the one that determines the memory layout can create the instance.
+        error = _builtin_base(kind.__base__).__new__(kind, *arguments)
+    _builtin_base(kind).__init__(error, *arguments)
+    return error
 
 
-class _Sources(importlib.abc.MetaPathFinder, importlib.abc.InspectLoader):
-    """Imports the client program's modules from the source that the client sent."""
+def set_attributes(target: Any, attributes: dict[str, Any]) -> None:
+    for name, value in attributes.items():
+        object.__setattr__(target, name, value)
+
+
+@functools.lru_cache(maxsize=1024)
+def _compile(source: str, path: str) -> types.CodeType:
+    return compile(source, path, "exec", dont_inherit=True)
+
+
+class _Sources(importlib.abc.MetaPathFinder, importlib.abc.Loader):
+    """Imports the modules that the client sent. They take precedence over the node's installed packages."""
 
     def __init__(self) -> None:
-        self.modules: dict[str, tuple[bool, str]] = {}
+        self._modules: dict[str, tuple[str, bool, str, dict[str, bytes]]] = {}
+        self._depth = 0
+        self._unrestored: list[tuple[types.ModuleType, dict[str, bytes]]] = []
+
+    def replace(self, modules: dict[str, Any]) -> None:
+        """Unloads the previous function's modules, whose source or variables may be out of date."""
+        for name in self._modules:
+            sys.modules.pop(name, None)
+        self._modules = modules
 
     def find_spec(self, name: str, path: Any, target: Any = None) -> Any:
-        return importlib.util.spec_from_loader(name, self) if name in self.modules else None
-
-    def is_package(self, name: str) -> bool:
-        return self.modules[name][0]
+        if name not in self._modules:
+            return None
+        origin, is_package, _, _ = self._modules[name]
+        spec = importlib.machinery.ModuleSpec(name, self, origin=origin or None, is_package=is_package)
+        spec.has_location = bool(origin)
+        installed = importlib.machinery.PathFinder.find_spec(name, path) if is_package else None
+        if installed is not None:
+            # The node's copy of the package supplies what is not sent, such as extension modules.
+            spec.submodule_search_locations = list(installed.submodule_search_locations or ())
+        return spec
 
     def get_source(self, name: str) -> str:
-        return self.modules[name][1]
+        return self._modules[name][2]
+
+    def exec_module(self, module: types.ModuleType) -> None:
+        path, _, source, variables = self._modules[module.__name__]
+        with self.importing():
+            exec(_compile(source, path), vars(module))
+            self._unrestored.append((module, variables))
+
+    @contextlib.contextmanager
+    def importing(self) -> Iterator[None]:
+        """Restores the client's variables after the outermost import, because imports can modify other modules."""
+        self._depth += 1
+        try:
+            yield
+        finally:
+            self._depth -= 1
+            while self._depth == 0 and self._unrestored:
+                module, variables = self._unrestored.pop()
+                for name, pickled in variables.items():
+                    _restore(vars(module), name, pickle.loads(pickled))
+
+
+def _restore(namespace: dict[str, Any], name: str, value: Any) -> None:
+    """Sets a variable. A container is updated in place, because other modules may have imported it by name."""
+    current = namespace.get(name)
+    with contextlib.suppress(Exception):
+        # The module search path is specific to the node, even if a module has imported it by name.
+        if current is sys.path or (name in namespace and type(current) is type(value) and current == value):
+            return
+    if type(current) is type(value) is list:
+        current[:] = value
+    elif type(current) is type(value) and type(value) in (dict, set):
+        current.clear()
+        current.update(value)
+    else:
+        namespace[name] = value
+
+
+class _Session:
+    """One function of the client, with the classes and functions that were sent by value."""
+
+    def __init__(self, message: bytes, sources: _Sources) -> None:
+        version, modules, content = pickle.loads(message)
+        # This also unloads cloudpickle, and with it the classes that it has tracked for the previous function.
+        sources.replace(modules)
+        self._sources = sources
+        self._definitions: dict[int, Any] = {}
+        self._keys: dict[int, int] = {}
+        self._pickler = _result_pickler(self._keys, version)
+        self.function = self.load(content)
+
+    def load(self, content: bytes) -> Any:
+        with self._sources.importing():
+            value, members, definitions = Unpickler(content, self._definitions).load()
+        for member, attributes in members:
+            vars(member).update(attributes)
+        for key, each in definitions:
+            self._keys.pop(id(self._definitions.get(key)), None)
+            self._definitions[key], self._keys[id(each)] = each, key
+        return value
+
+    def dump_pickle(self, value: Any) -> bytes:
+        file = io.BytesIO()
+        self._pickler(file, PROTOCOL).dump(value)
+        return file.getvalue()
+
+    def dump_data(self, value: Any) -> bytes:
+        return _dump_data(value, self._keys)
+
+
+def _dump_data(value: Any, keys: dict[int, int]) -> bytes:
+    return importlib.import_module("muster._data").dumps(value, lambda kind: keys.get(id(kind)))
+
+
+def _result_pickler(keys: dict[int, int], client_version: tuple[int, int]) -> Any:
+    import cloudpickle
+
+    class Pickler(cloudpickle.CloudPickler):
+        def reducer_override(self, value: Any) -> Any:
+            if id(value) in keys:
+                return definition, (keys[id(value)],)
+            if issubclass(type(value), BaseException):
+                return reduce_exception(value)
+            if type(value) is types.CodeType and client_version != sys.version_info[:2]:
+                raise pickle.PicklingError("it contains code, and the client runs another Python version")
+            return super().reducer_override(value)
+
+    return Pickler
 
 
 class _Client:
@@ -198,10 +264,12 @@ class _Worker:
         self._work: queue.SimpleQueue[tuple[_Client, bytes]] = queue.SimpleQueue()
         self._clients: set[_Client] = set()
         self._idle_since = time.monotonic()
-        self._function: Any = None
+        self._function = b""
+        self._session: Optional[_Session] = None
+        self._initial = (os.getcwd(), dict(os.environ), list(sys.path))
 
     def serve(self, listener: socket.socket) -> None:
-        sys.meta_path.append(self._sources)
+        sys.meta_path.insert(0, self._sources)
         threading.Thread(target=self._accept_loop, args=(listener,), daemon=True).start()
         threading.Thread(target=self._exit_when_idle, daemon=True).start()
         while True:
@@ -218,7 +286,7 @@ class _Worker:
 
     def _exit_when_idle(self) -> None:
         """Exits after the idle timeout, even during a call, because no client is waiting for the result."""
-        while self._clients or time.monotonic() - self._idle_since < _IDLE_SECONDS:
+        while self._clients or time.monotonic() - self._idle_since < IDLE_SECONDS:
             time.sleep(1)
         os._exit(0)
 
@@ -226,7 +294,7 @@ class _Worker:
         client = _Client(connection)
         if self._authenticate(client):
             self._clients.add(client)
-            client.send(pickle.dumps(sys.version_info[:2]))
+            client.send(bytes(sys.version_info[:2]))
             try:
                 while True:
                     message = client.read()
@@ -252,59 +320,89 @@ class _Worker:
 
     def _handle(self, client: _Client, message: bytes) -> None:
         if message[:1] == b"f":
-            self._function = message[1:]
+            self._function, self._session = message[1:], None
             return
-        started = time.perf_counter()
+        is_data_only = message[:1] == b"d"
         try:
-            if isinstance(self._function, bytes):
-                sources, pickled = pickle.loads(self._function)
-                self._sources.modules.update(sources)
-                self._function = pickle.loads(pickled)
-            calls = pickle.loads(message[1:])
+            if self._session is None:
+                self._reset()
+                self._session = _Session(self._function, self._sources)
+            session = self._session
+            calls = session.load(message[1:])
         except BaseException as error:
-            client.send(_COUNT.pack(0) + pickle.dumps((None, _encode_error(error))))
+            dump = functools.partial(_dump_data, keys={}) if is_data_only else pickle.dumps
+            client.send(_COUNT.pack(0) + dump((None, _encode_error(error, dump))))
             return
+        dump = session.dump_data if is_data_only else session.dump_pickle
+        started = time.perf_counter()
         results = []
         for arguments in calls:
-            results.append(self._call(arguments))
+            try:
+                results.append((True, session.function(*arguments)))
+            except BaseException as error:
+                results.append((False, _encode_error(error, dump)))
             if time.perf_counter() - started > _BATCH_SECONDS_MAX:
                 # The client requeues the remaining calls.
                 break
-        client.send(_COUNT.pack(len(results)) + _encode_results(results))
+        try:
+            response = dump((results, None))
+        except Exception:
+            response = dump(([_sendable(result, dump, is_data_only) for result in results], None))
+        client.send(_COUNT.pack(len(results)) + response)
         if self._memory_bytes > 0 and _memory_used() > _MEMORY_FRACTION_MAX * self._memory_bytes:
             os._exit(0)
 
-    def _call(self, arguments: tuple[Any, ...]) -> tuple[bool, Any]:
-        try:
-            return True, self._function(*arguments)
-        except (Exception, SystemExit) as error:
-            return False, _encode_error(error)
+    def _reset(self) -> None:
+        """Undoes the previous function's changes to the process."""
+        directory, environment, path = self._initial
+        os.chdir(directory)
+        if os.environ != environment:
+            os.environ.clear()
+            os.environ.update(environment)
+        sys.path[:] = path
+        sys.modules["__main__"] = types.ModuleType("__main__")
 
 
-def _encode_error(error: BaseException) -> tuple[Optional[bytes], str, str]:
-    """Returns the pickled exception (None if it cannot be pickled), its message and its traceback."""
+def _encode_error(error: BaseException, dump: Callable[[Any], bytes]) -> tuple[list[bytes], str, str]:
+    """Returns the encoded exception and its causes, as far as they can be encoded, its message and its traceback."""
     stack = "".join(traceback.format_exception(type(error), error, error.__traceback__))
+    text = "".join(traceback.format_exception_only(type(error), error)).strip()
+    chain: list[bytes] = []
+    cause: Optional[BaseException] = error
+    with contextlib.suppress(Exception):
+        while cause is not None and len(chain) < _CAUSES_MAX:
+            chain.append(_dump_exception(cause, dump))
+            cause = cause.__cause__
+    return chain, text, stack
+
+
+def _dump_exception(error: BaseException, dump: Callable[[Any], bytes]) -> bytes:
+    """Encodes an exception. Its type survives even if it holds a value that cannot be sent, such as a socket."""
+
+    def sendable(value: Any) -> Any:
+        try:
+            dump(value)
+            return value
+        except Exception:
+            return repr(value)
+
     try:
-        pickled: Optional[bytes] = _dumps(error)
+        return dump(error)
     except Exception:
-        pickled = None
-    return pickled, f"{type(error).__name__}: {error}", stack
+        copy = make_exception(type(error), tuple(map(sendable, exception_arguments(error))))
+        set_attributes(copy, {name: sendable(value) for name, value in exception_attributes(error).items()})
+        return dump(copy)
 
 
-def _encode_results(results: list[tuple[bool, Any]]) -> bytes:
+def _sendable(result: tuple[bool, Any], dump: Callable[[Any], bytes], is_data_only: bool) -> tuple[bool, Any]:
     try:
-        return _dumps((results, None))
-    except Exception:
-        return _dumps(([_sendable(result) for result in results], None))
-
-
-def _sendable(result: tuple[bool, Any]) -> tuple[bool, Any]:
-    try:
-        _dumps(result)
+        dump(result)
         return result
     except Exception as error:
-        message = f"cannot pickle the result: {error}; return plain data such as a list, not a generator or file"
-        return False, _encode_error(TypeError(message))
+        message = f"cannot pickle the result: {error}; return a value such as a list, not a generator or file"
+        if is_data_only:
+            message = f"an untrusted node cannot return this result: {error}; convert it, or remove allow_untrusted"
+        return False, _encode_error(TypeError(message), dump)
 
 
 def _memory_used() -> int:
@@ -314,8 +412,6 @@ def _memory_used() -> int:
 
 def main() -> None:
     sys.modules[__name__] = sys.modules["__main__"]
-    # A fresh __main__ holds the globals of functions from the client's main module.
-    sys.modules["__main__"] = types.ModuleType("__main__")
     del os.environ["MUSTER_WORKER"]
     token = os.environ.pop("MUSTER_WORKER_TOKEN").encode()
     place = (os.environ.get("HOST", "127.0.0.1"), int(os.environ["PORT"]))

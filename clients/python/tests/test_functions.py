@@ -3,6 +3,7 @@
 import threading
 import unittest
 from itertools import count
+from typing import Any
 
 from muster._functions import Functions
 
@@ -13,8 +14,14 @@ class _Api:
     def __init__(self) -> None:
         self.requests: list[str] = []
         self._ids = count(1)
+        self.queued = 0
+        self.cancelled = threading.Event()
 
-    def json(self, method: str, path: str, body: object = None) -> dict[str, str]:
+    def json(self, method: str, path: str, body: object = None) -> dict[str, Any]:
+        if path == "/status":
+            return {"tasks": {"queued": self.queued}}
+        if path.endswith("/cancel"):
+            self.cancelled.set()
         self.requests.append(f"{method} {path}")
         return {"id": f"task{next(self._ids)}", "state": "queued"}
 
@@ -26,6 +33,12 @@ class Workers(unittest.TestCase):
     def setUp(self) -> None:
         self.api = _Api()
         self.pool = Functions(self.api)  # type: ignore[arg-type]
+        self.addCleanup(self.pool.close)
+
+    def test_idle_worker_is_stopped_when_a_task_is_queued(self) -> None:
+        self.pool.release({}, self.pool.acquire({}))
+        self.api.queued = 1
+        self.assertTrue(self.api.cancelled.wait(60))
 
     def test_idle_worker_with_the_same_spec_is_reused(self) -> None:
         worker = self.pool.acquire({"env": {"A": "1"}})
