@@ -276,12 +276,20 @@ interface Batch {
   readonly crashCount: number;
 }
 
+/** While a worker is idle, the client checks at this interval whether tasks are queued. */
+const queueCheckMs = 500;
+/** An idle worker exits by itself after this time. */
+const idleMsMax = 60_000;
+
 /** Runs remote functions for one client and keeps idle workers for reuse. */
 export class Functions {
   readonly #transport: Transport;
   /** Idle workers, each with the serialised task settings that it was started with. */
   readonly #idle: (readonly [spec: string, worker: Worker])[] = [];
   readonly #running = new Set<Calls>();
+  #queueTimer: ReturnType<typeof setTimeout> | undefined;
+  #queueCheck: Promise<void> = Promise.resolve();
+  #keptAtMs = 0;
 
   constructor(transport: Transport) {
     this.#transport = transport;
@@ -315,7 +323,32 @@ export class Functions {
   async close(): Promise<void> {
     const closedError = new MusterError('UNAVAILABLE', 'the client was closed');
     await Promise.all([...this.#running].map((each) => each.stop(closedError)));
+    await Promise.all([this.#stopIdle(), this.#queueCheck]);
+    clearTimeout(this.#queueTimer);
+  }
+
+  async #stopIdle(): Promise<void> {
     await Promise.all(this.#idle.splice(0).map(([, worker]) => worker.end()));
+  }
+
+  /** Schedules a check of the queue if a worker is idle. The timer does not keep the process alive. */
+  #watchQueue(): void {
+    if (this.#queueTimer !== undefined || this.#idle.length === 0) return;
+    this.#queueTimer = setTimeout(() => {
+      this.#queueCheck = this.#checkQueue();
+    }, queueCheckMs);
+    this.#queueTimer.unref();
+  }
+
+  /** Stops the idle workers if a task is queued, or if the state of the queue is unknown. */
+  async #checkQueue(): Promise<void> {
+    if (this.#idle.length > 0) {
+      const status = await this.#transport.get<StatusView>(apiPath('status')).catch(() => null);
+      const hasExpired = performance.now() - this.#keptAtMs > idleMsMax;
+      if (hasExpired || status?.tasks.queued !== 0) await this.#stopIdle();
+    }
+    this.#queueTimer = undefined;
+    this.#watchQueue();
   }
 
   async #cpus(): Promise<number> {
@@ -328,13 +361,15 @@ export class Functions {
     const [found] = at < 0 ? [] : this.#idle.splice(at, 1);
     if (found) return found[1];
     // Stop idle workers with other settings, since the new worker may need their resources.
-    await Promise.all(this.#idle.splice(0).map(([, worker]) => worker.end()));
+    await this.#stopIdle();
     return await Worker.start(this.#transport, task);
   }
 
   #keep(task: Partial<TaskSpec>, worker: Worker): void {
     worker.disconnect();
     this.#idle.push([JSON.stringify(task), worker]);
+    this.#keptAtMs = performance.now();
+    this.#watchQueue();
   }
 }
 

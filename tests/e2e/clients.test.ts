@@ -28,6 +28,15 @@ console.log(await cluster.run((x) => x, 1));
 await cluster.close();
 `;
 
+/** TypeScript program that needs all CPUs of a node before its worker's idle timeout expires. */
+const idleWorker = `const cluster = await connect();
+const node = await cluster.run(() => process.env.MUSTER_NODE);
+const { cpus } = await cluster.request('GET /nodes/:id', { id: node });
+const { id } = await cluster.submit({ command: ['true'], resources: { cpus }, requirements: { node } });
+console.log((await cluster.request('GET /tasks/:id/wait', { id, timeout_ms: 50_000 })).state);
+await cluster.close();
+`;
+
 /** Expected output of the Python example, examples/tour.py. */
 const tour = `b'hello' b'\\x00\\x00\\x00'
 5 3 3 9
@@ -274,6 +283,15 @@ with muster.connect() as c:
     assert.match(stdout, /^1$/m, stderr);
     assert.equal(stderr, '');
     await untilLastIsDone();
+  });
+
+  test('TypeScript: an idle worker makes room for a queued task', async () => {
+    const path = join(nas.machine.directory, 'idle.ts');
+    const library = JSON.stringify(join(clients, '../src/client/client.ts'));
+    await writeFile(path, `import { connect } from ${library};\n${idleWorker}`);
+    const env = { MUSTER_HOME: nas.home };
+    const { stdout, stderr } = await nas.machine.execute(process.execPath, [path], { env });
+    assert.equal(stdout, 'completed\n', stderr);
   });
 
   test('Go: the example runs with only the standard library', async (t) => {

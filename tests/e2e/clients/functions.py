@@ -178,7 +178,7 @@ class Functions(unittest.TestCase):
             seen = next(stateful.numbers), hasattr(Counter, "extra"), Counter.count, os.getenv("LEFT"), os.getcwd()
             Counter.extra, Counter.count, os.environ["LEFT"] = 1, 1, "over"
             os.chdir("/")
-            return seen, os.environ["MUSTER_TASK_ID"]
+            return seen, os.environ["MUSTER_TASK"]
 
         # A worker is replaced if another task is queued, so repeat until one has been reused.
         results = [cluster.run(change), cluster.run(change)]
@@ -227,7 +227,7 @@ class Functions(unittest.TestCase):
 
     def test_idle_workers_make_room_for_queued_tasks(self):
         cpus = {node["name"]: node["cpus"] for node in cluster._api.json("GET", "/nodes")}
-        place = lambda _: (os.environ["MUSTER_NODE"], os.environ["MUSTER_TASK_ID"])
+        place = lambda _: (os.environ["MUSTER_NODE"], os.environ["MUSTER_TASK"])
         for is_open in (False, True):
             results = cluster.map(place, range(50), workers=1)
             node, task = next(results)
