@@ -32,7 +32,7 @@ await cluster.close();
 const idleWorker = `const cluster = await connect();
 const node = await cluster.run(() => process.env.MUSTER_NODE);
 const { cpus } = await cluster.request('GET /nodes/:id', { id: node });
-const { id } = await cluster.submit({ command: ['true'], resources: { cpus }, requirements: { node } });
+const { id } = await cluster.submitTask({ command: ['true'], resources: { cpus }, requirements: { node } });
 console.log((await cluster.request('GET /tasks/:id/wait', { id, timeout_ms: 50_000 })).state);
 await cluster.close();
 `;

@@ -9,7 +9,7 @@ import io
 import pickle
 import sys
 import types
-from typing import Any, Optional
+from typing import Any, NamedTuple, Optional
 
 from . import _data, _modules
 from . import _worker as _imported
@@ -71,9 +71,11 @@ def _pickler_class() -> Any:
         def _reduce_definition(self, value: Any) -> Any:
             self.modules.add(value.__module__ or "")
             reduced = super().reducer_override(value)
-            if reduced is not NotImplemented and reduced[0].__name__ == "_make_skeleton_class":
-                # Without this entry in the class body, cloudpickle 2.2.0 cannot rebuild a typing.NamedTuple.
-                reduced[1][3].setdefault("__module__", value.__module__)
+            if reduced is not NotImplemented and NamedTuple in vars(value).get("__orig_bases__", ()):
+                # cloudpickle 2.2.0 rebuilds the class from a body that typing.NamedTuple rejects.
+                body = reduced[1][3]
+                body.pop("__slots__", None)
+                body["__module__"] = value.__module__
             # Functions among the arguments are not recorded, because there can be a new one for every call.
             if reduced is not NotImplemented and (self._sent is None or isinstance(value, type)):
                 self.definitions.append((id(value), value))
