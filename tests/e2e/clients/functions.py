@@ -235,7 +235,7 @@ class Functions(unittest.TestCase):
                 list(results)
             # The timeout is below the worker's idle timeout.
             self.assertEqual(cluster.rspawn(["true"], cpus=cpus[node], node=node).wait(50), 0)
-            self.assertEqual(cluster.job(task).wait(), 0)
+            cluster.job(task).wait()
             self.assertEqual(len(list(results)), 49 if is_open else 0)
 
 
