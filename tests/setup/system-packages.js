@@ -60,7 +60,6 @@ export const systemPackages = /** @type {const} */ ({
   python3: 'python3',
   // See `pythonModules`.
   'python3-cloudpickle': 'cloudpickle',
-  'python3-distributed': 'dask-scheduler',
   'python3-pandas': 'pandas',
   'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
