@@ -458,12 +458,14 @@ class Calls:
         while self._needs_input:
             deadline = time.monotonic() + _GATHER_SECONDS
             calls: list[tuple[Any, ...]] = []
-            for call in islice(self._source, self._batch_calls):
+            # Worker threads change the batch size at any time.
+            size = self._batch_calls
+            for call in islice(self._source, size):
                 calls.append(call)
                 if time.monotonic() > deadline:
                     break
             else:
-                self._input_exhausted = len(calls) < self._batch_calls
+                self._input_exhausted = len(calls) < size
             with self._changed:
                 if calls:
                     self._waiting.append(_Batch(self._input_count, calls))

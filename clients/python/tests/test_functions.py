@@ -5,7 +5,7 @@ import unittest
 from itertools import count
 from typing import Any
 
-from muster._functions import Functions
+from muster._functions import Calls, Functions
 
 
 class _Api:
@@ -66,6 +66,17 @@ class Workers(unittest.TestCase):
         stopped.set()
         threading.Timer(0.05, is_awaited.set).start()
         self.assertIs(self.pool.acquire({}), worker)
+
+    def test_input_continues_if_the_batch_size_grows_while_a_batch_is_read(self) -> None:
+        def items() -> Any:
+            for number in count():
+                # Worker threads do this when a batch finishes quickly.
+                calls._batch_calls = 4
+                yield (number,)
+
+        calls = Calls(self.pool, abs, items(), {}, workers=1)
+        calls._feed()
+        self.assertFalse(calls._input_exhausted)
 
 
 if __name__ == "__main__":
