@@ -35,12 +35,12 @@ test('a table fits the terminal and is coloured', options, async (t) => {
     sendData(response, [{ ...key, expires_at: null }]),
   );
   t.after(() => node.close());
-  const wide = await inTerminal(node.home, 80, ['keys', 'list']);
+  const wide = await inTerminal(node.home, 100, ['keys', 'list']);
   assert.ok(wide.startsWith('\x1b[1mID\x1b[22m  '));
   assert.match(wide, /\nk1 {2}a-key-with-a-long-name {2}viewer/);
   const narrow = await inTerminal(node.home, 51, ['keys', 'list', '--no-color']);
   assert.match(narrow, /^ID {2}NAME .*\nk1 {2}a-key-wit… {2}viewer/);
-  const folded = await inTerminal(node.home, 30, ['keys', 'list', '--no-color']);
+  const folded = await inTerminal(node.home, 32, ['keys', 'list', '--no-color']);
   assert.match(folded, /^ID +k1\nNAME +a-key-with-a-long/);
 });
 
