@@ -49,7 +49,7 @@ export const files: readonly (readonly [
   ['Cluster:', 'login logout clusters', () => import('../accounts/cli/login-commands.ts')],
   [
     'This machine:',
-    'up join down leave upgrade signing-key uninstall lab daemon',
+    'up join down restart leave upgrade signing-key uninstall lab daemon',
     () => import('../daemon/cli/commands.ts'),
   ],
   [

@@ -6,6 +6,7 @@ import type { Environment, OutputStream } from '../../src/cli/environment.ts';
 const machineCommands = [
   'up',
   'down',
+  'restart',
   'join',
   'leave',
   'restore',
