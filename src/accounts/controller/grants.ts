@@ -78,7 +78,7 @@ export class Grants {
       const { kind, name } = resource;
       throw new MusterError('RESOURCE_EXHAUSTED', `the ${kind} ${name} has too many grants`, {
         details: `the limit is ${accountLimits.grantsPerResourceMax}`,
-        suggestion: `revoke one; list them with: muster ${kind}s grants ${name}`,
+        suggestion: `revoke one; list them with: muster ${kind}s list-grants ${name}`,
       });
     }
     const held = known?.granteeCreatedAt === granteeCreatedAt ? known.accepted : null;

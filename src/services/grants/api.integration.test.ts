@@ -301,7 +301,10 @@ test('the CLI grants, accepts, lists and revokes', async () => {
     /must now run: muster volumes accept models/,
   );
   await cli(bobKey, 'volumes accept models');
-  assert.match(await cli(bobKey, 'volumes grants'), /models +key:ann +user:bob +write +active/);
+  assert.match(
+    await cli(bobKey, 'volumes list-grants'),
+    /models +key:ann +user:bob +write +active/,
+  );
   assert.match(await cli(annKey, 'volumes grant models user:bob --revoke'), /revoked/);
-  assert.match(await cli(annKey, 'volumes grants models'), /no grants/);
+  assert.match(await cli(annKey, 'volumes list-grants models'), /no grants/);
 });

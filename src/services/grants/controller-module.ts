@@ -145,6 +145,6 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
 
 function noSuchGrant({ kind, name }: Resource, grantee: string): MusterError {
   return new MusterError('NOT_FOUND', `${grantee} has no grant on the ${kind} ${name}`, {
-    suggestion: `see: muster ${kind}s grants ${name}`,
+    suggestion: `see: muster ${kind}s list-grants ${name}`,
   });
 }

@@ -1,4 +1,4 @@
-/** Handlers for the `grant`, `accept` and `grants` commands of services, volumes and secrets. */
+/** Handlers for the `grant`, `accept` and `list-grants` commands of services, volumes and secrets. */
 
 import type { GrantKind } from '../../../accounts/model/grants.ts';
 import type { Cli } from '../../../cli/cli.ts';

@@ -5,7 +5,7 @@ import { leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 
 const exampleNames = { service: 'db', volume: 'data', secret: 'HF_TOKEN' } as const;
 
-/** Adds `grant`, `accept` and `grants` to the command group of one kind of resource. */
+/** Adds `grant`, `accept` and `list-grants` to the command group of one kind of resource. */
 export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): void {
   const actions = async () => (await import('./actions.ts')).grantActions(kind);
   const name = exampleNames[kind];
@@ -32,7 +32,7 @@ export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): 
     [`muster ${kind}s accept ${name}`, 'not needed for a grant from an operator'],
   ]).remoteAction(run(async () => (await actions()).accept));
 
-  leaf(parent, 'grants [name]', `list the grants on ${kind}s`, [
-    [`muster ${kind}s grants ${name}`, 'includes grants that are not accepted yet'],
+  leaf(parent, 'list-grants [name]', `list the grants on ${kind}s`, [
+    [`muster ${kind}s list-grants ${name}`, 'includes grants that are not accepted yet'],
   ]).remoteAction(run(async () => (await actions()).list));
 }
