@@ -241,12 +241,16 @@ export const stages = [
     wants: ['docker-compose', 'jupyterlab', 'llama.cpp=*=cpu*'],
   },
   {
-    name: 'receivers',
-    about: 'the traces of tasks in MLflow, which is a large download; not part of `npm test`',
-    tests: ['tests/receivers'],
+    name: 'large-peers',
+    about:
+      'tests against programs that are large downloads or slow to start; not part of `npm test`',
+    tests: ['tests/large-peers'],
     isOptIn: true,
     startsMuster: true,
-    needs: ['mlflow'],
+    wants: [
+      // For mlflow.test.ts.
+      'mlflow',
+    ],
   },
   {
     name: 'package',
