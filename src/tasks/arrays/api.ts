@@ -69,6 +69,10 @@ const timeout = Type.Optional(
   }),
 );
 const index = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+const indexRange = Type.Object(
+  { first: index, last: index, step: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000_000 })) },
+  closed,
+);
 const itemText = Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' });
 
 export const groups = defineEndpoints('tasks', {
@@ -97,13 +101,9 @@ export const groups = defineEndpoints('tasks', {
     input: {
       spec: refTo(Spec),
       ...optional({
-        array: Type.Object(
-          {
-            first: index,
-            last: index,
-            step: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000_000 })),
-          },
-          closed,
+        array: Type.Union(
+          [indexRange, Type.Array(indexRange, { minItems: 1, maxItems: taskLimits.groupElementsMax })],
+          { description: 'a range of indexes, or a list of ranges' },
         ),
         items: Type.Array(
           Type.Object(

@@ -4,6 +4,7 @@
  */
 import { Option } from 'commander';
 import { invalidFlagValue, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
+import { parseArraySelection } from '../arrays/model/index-ranges.ts';
 import { taskLimits } from '../limits.ts';
 import { TaskSpec, taskNotificationChannels } from '../model/spec.ts';
 import { missedRuns, overlaps } from '../schedules/model/schedule.ts';
@@ -121,21 +122,18 @@ function defineTimes(command: MusterCommand): void {
     );
 }
 
-/** The `--array` flag: an index range with an optional step. */
+/** The `--array` flag: index ranges in Slurm's syntax. */
 export function arrayOption(): Option {
   const parse = (text: string) => {
-    const [, first, last = first, step = '1'] =
-      /^(\d{1,15})(?:-(\d{1,15}))?(?::(\d{1,9}))?$/.exec(text) ?? [];
-    if (first !== undefined && Number(step) > 0) {
-      return { first: Number(first), last: Number(last), step: Number(step) };
-    }
+    const selection = parseArraySelection(text);
+    if (selection !== undefined) return selection;
     throw invalidFlagValue('--array', text, {
-      suggestion: 'use --array 1-1000, or --array 0-100:10 for a step of 10',
+      suggestion: 'use --array 1-1000, a list such as 1,3,5, 0-100:10 for a step of 10, or 1-100%4 for four at a time',
     });
   };
   return new Option(
-    '--array <first-last>',
-    'run one task per index, e.g. 1-1000 or 0-100:10',
+    '--array <indexes>',
+    'run one task per index, as in Slurm: 1-1000, 1,3,5, 0-100:10 or 1-100%4',
   ).argParser(parse);
 }
 

@@ -7,6 +7,7 @@ import type { Environment } from '../../cli/environment.ts';
 import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { parseHandle } from '../../memory/model/frames.ts';
+import type { ArraySelection } from '../arrays/model/index-ranges.ts';
 import { parseMount, parseVolume } from '../model/mount-options.ts';
 import type {
   DependencyCondition,
@@ -71,7 +72,7 @@ export interface RunOptions extends ContainerFlags {
   readonly zone?: string;
   readonly overlap?: ScheduleView['overlap'];
   readonly missed?: ScheduleView['missed'];
-  readonly array?: { readonly first: number; readonly last: number; readonly step: number };
+  readonly array?: ArraySelection;
   readonly each?: boolean;
   readonly maxRunning?: number;
   readonly keepOrder?: boolean;

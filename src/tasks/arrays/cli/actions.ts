@@ -40,10 +40,17 @@ export async function runJobArray(
   if (options.stdin) {
     throw invalid('--stdin cannot be used with a job array', 'upload a file instead: --input FILE');
   }
+  if (array?.maxRunning !== undefined && options.maxRunning !== undefined) {
+    throw invalid(
+      '--max-running cannot be used with a % limit in --array',
+      'remove one of the two limits',
+    );
+  }
   const spec = await prepareSpec(cli, command, options, false);
+  const [range, ...others] = array?.ranges ?? [];
   return await submit(
     cli,
-    { spec, ...(array && { array }), ...(each && { each_node: true }) },
+    { spec, ...(range && { array: others.length === 0 ? range : [range, ...others] }), ...(each && { each_node: true }) },
     options,
   );
 }
@@ -60,12 +67,13 @@ export async function submit(
 ): Promise<number> {
   const { output = [], outputDir: directory = '.', keepOrder = false, detach } = options;
   const hasFiles = output.length > 0;
+  const maxRunning = options.maxRunning ?? options.array?.maxRunning;
   if (hasFiles && !detach) await prepareDirectory(directory);
   const client = await cli.client();
   const group = await client.submitGroup({
     ...selection,
     // Zero means no limit.
-    ...(options.maxRunning && { max_running: options.maxRunning }),
+    ...(maxRunning && { max_running: maxRunning }),
     ...(options.failFast && { fail_fast: true }),
     ...(options.idempotencyKey !== undefined && { idempotency_key: options.idempotencyKey }),
   });

@@ -11,7 +11,7 @@ import type { TaskRecord } from '../../model/records.ts';
 import { isTerminal } from '../../model/states.ts';
 import type { Blobs } from '../../ports/blobs.ts';
 import { resultsMax } from '../api.ts';
-import { type GroupProgress, type GroupRecord, indexOf } from '../model/array.ts';
+import { type GroupProgress, type GroupRecord, indexOf, positionOfIndex } from '../model/array.ts';
 
 /** The consumer of the archive's bytes. */
 export interface ArchiveReader {
@@ -58,7 +58,7 @@ export async function writeGroupArchive(
     const tasks = await deps.store.elements(group.id, { by: 'index', after, limit: resultsMax });
     for (const task of tasks) {
       after = task.group?.index ?? after;
-      skipTo((after - group.first) / group.step);
+      skipTo(positionOfIndex(group, after));
       await addElement(archive, deps, task);
     }
     if (tasks.length < resultsMax) break;

@@ -26,7 +26,8 @@ import {
   type GroupView,
   resultsMax,
 } from '../api.ts';
-import { elementSpec, type GroupProgress, type GroupRecord, isEnding } from '../model/array.ts';
+import { elementSpec, type GroupProgress, type GroupRecord, indexOf, isEnding, positionOfIndex } from '../model/array.ts';
+import { indexesOf } from '../model/index-ranges.ts';
 import { hasPlaceholder } from '../model/placeholders.ts';
 import { filledLengthMax, itemLength } from '../model/template.ts';
 import { type ArchiveReader, noOutput, writeGroupArchive } from './archive.ts';
@@ -186,26 +187,14 @@ export class GroupOperations {
     { array, items, each_node: isEach }: Submission,
     spec: TaskSpec,
     owner: string,
-  ): Pick<GroupRecord, 'count' | 'first' | 'step' | 'items' | 'listBytes'> {
+  ): Pick<GroupRecord, 'count' | 'first' | 'step' | 'indexes' | 'items' | 'listBytes'> {
     if ([array, items, isEach || undefined].filter((one) => one !== undefined).length !== 1) {
       throw invalid(
         'specify exactly one of array, items and each_node',
         'each of these fields defines the elements of the job array',
       );
     }
-    if (array !== undefined) {
-      const { first, last, step = 1 } = array;
-      const count = Math.floor((last - first) / step) + 1;
-      if (count < 1)
-        throw invalid('the array is empty', `the first index is ${first} and the last is ${last}`);
-      if (count > taskLimits.groupElementsMax) {
-        throw invalid(
-          'the array has too many elements',
-          `the array has ${count} elements; the limit is ${taskLimits.groupElementsMax}`,
-        );
-      }
-      return { count, first, step, items: null, listBytes: 0 };
-    }
+    if (array !== undefined) return { ...indexesOf([array].flat()), items: null };
     if (items !== undefined) {
       // Safe for the same reason as the cast in `#newRecord`.
       const own = structuredClone(items) as NonNullable<GroupRecord['items']>;
@@ -280,22 +269,23 @@ export class GroupOperations {
   }
 
   async #results(
-    { id, first, step }: GroupRecord,
+    array: GroupRecord,
     by: 'rank' | 'index',
     after: number,
     hasFinished: boolean,
   ): Promise<readonly GroupResultView[]> {
     const { store, tasks } = this.#deps;
-    const found = await store.elements(id, { by, after, limit: resultsMax });
+    const found = await store.elements(array.id, { by, after, limit: resultsMax });
     const results: GroupResultView[] = [];
-    let expected = after < first ? first : after + step;
+    const indexAfter = (index: number) => indexOf(array, positionOfIndex(array, index + 1));
+    let expected = indexAfter(after);
     for (const task of found) {
       const { rank, outcome, group } = task;
       const index = group?.index ?? 0;
       // In index order, stop at the first element that has not ended or has no task yet.
       if (by === 'index' && !hasFinished && (rank === null || index !== expected)) break;
       if (rank === null) continue;
-      expected = index + step;
+      expected = indexAfter(index);
       const { stdout = noOutput, stderr = noOutput } = outcome ?? {};
       results.push({ rank, task: tasks.view(task), stdout, stderr });
     }

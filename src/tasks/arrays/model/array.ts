@@ -26,11 +26,13 @@ export interface GroupRecord {
   /** `MUSTER_INDEX` of the first element. Each later element adds `step`. */
   readonly first: number;
   readonly step: number;
+  /** All indexes in ascending order, if they come from several ranges. `step` does not apply then. */
+  readonly indexes?: readonly number[];
   /** Per-element data, or null if the elements differ only by index. */
   readonly items: readonly GroupItem[] | null;
   /** The command is `[SHELL, '-c', SCRIPT]`, and the values of the items are passed to the script as data. */
   readonly isShell?: boolean;
-  /** Size of `items` as JSON. */
+  /** Size of `items` or `indexes` as JSON. */
   readonly listBytes: number;
   /** Maximum number of concurrent tasks, or null for no limit. */
   readonly maxRunning: number | null;
@@ -117,8 +119,20 @@ function awaitsDependencies({ spec }: GroupRecord, { isOpen }: GroupProgress): b
 }
 
 /** Returns the index (`MUSTER_INDEX`) of the element at a position. */
-export function indexOf({ first, step }: GroupRecord, position: number): number {
-  return first + position * step;
+export function indexOf({ first, step, indexes }: GroupRecord, position: number): number {
+  return indexes?.[position] ?? first + position * step;
+}
+
+/** Returns the position of the first element whose index is at least `index`. */
+export function positionOfIndex({ first, step, indexes }: GroupRecord, index: number): number {
+  if (indexes === undefined) return Math.max(0, Math.ceil((index - first) / step));
+  let [low, high] = [0, indexes.length];
+  while (low < high) {
+    const middle = (low + high) >> 1;
+    if ((indexes[middle] ?? index) < index) low = middle + 1;
+    else high = middle;
+  }
+  return low;
 }
 
 /** Returns the task spec of the element at a position. */
@@ -230,8 +244,7 @@ export class GroupTurn {
    * Records that an element's task has ended. Returns its rank in order of ending, starting at 1.
    */
   end(index: number, { state, attempt, reason }: EndedElement): number {
-    const { first, step } = this.#group;
-    const position = (index - first) / step;
+    const position = positionOfIndex(this.#group, index);
     const { done, failed, cancelled, ended } = this.progress;
     const isFirst = awaitsDependencies(this.#group, this.progress);
     const counted = {
