@@ -23,6 +23,7 @@ const badges: Readonly<Record<string, readonly [level: Level, sign: string]>> = 
   rejected: ['danger', '✗'],
   lost: ['danger', '✗'],
   returned: ['off', '↩'],
+  preempted: ['off', '↩'],
   lent: ['ok', '●'],
   withheld: ['warning', '▲'],
   firing: ['danger', '▲'],

@@ -26,6 +26,7 @@ export interface TaskForm extends ContainerForm {
   readonly shouldReuse: boolean;
   readonly wantsReceipt: boolean;
   readonly priority: string;
+  readonly isPreemptible: boolean;
   /** `pack` or `spread`; empty for the default. */
   readonly placement: string;
   readonly node: string;
@@ -61,6 +62,7 @@ export const emptyForm: TaskForm = {
   shouldReuse: false,
   wantsReceipt: false,
   priority: 'normal',
+  isPreemptible: false,
   placement: '',
   node: '',
   hasNetwork: false,
@@ -175,6 +177,7 @@ export function specOf(form: TaskForm): SpecResult {
       ...(form.shouldReuse && { reuse: true }),
       ...(form.wantsReceipt && { receipt: true }),
       ...(priority !== undefined && priority !== 'normal' && { priority }),
+      ...(form.isPreemptible && { preemptible: true }),
       ...(placement !== undefined && { placement }),
       ...(form.hasNetwork && { network: true }),
       ...(form.hasHostNetwork && { host_network: true }),
@@ -206,6 +209,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     reuse: shouldReuse = false,
     receipt: wantsReceipt = false,
     priority = 'normal',
+    preemptible: isPreemptible = false,
     placement = '',
     network: hasNetwork = false,
     host_network: hasHostNetwork = false,
@@ -247,6 +251,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     shouldReuse,
     wantsReceipt,
     priority,
+    isPreemptible,
     placement,
     node,
     hasNetwork,

@@ -181,6 +181,7 @@ export function SubmitPanel() {
         <details
           class="more"
           open={
+            form.isPreemptible ||
             form.shouldReuse ||
             form.wantsReceipt ||
             advancedFields.some(([key]) => form[key] !== '')
@@ -191,6 +192,11 @@ export function SubmitPanel() {
             <SelectField label="Priority" value={field('priority')} options={priorities} />
             <SelectField label="Placement" value={field('placement')} options={placements} />
           </Fields>
+          <Checkbox
+            label="Preemptible: urgent tasks may stop and requeue it"
+            isOn={form.isPreemptible}
+            onChange={(isPreemptible) => set({ isPreemptible })}
+          />
           <Checkbox
             label="Reuse the result of an identical task"
             isOn={form.shouldReuse}

@@ -152,6 +152,8 @@ export class Oracle {
       if (run.machine.id === attempt.nodeId)
         this.#world.fail(`${key} is marked lost but is still running on its node`);
     }
+    if (attempt.state === 'preempted' && run?.isAlive)
+      this.#world.fail(`${key} is recorded as preempted but is still running`);
     if (attempt.state === 'rejected' && run)
       this.#world.fail(`${key} is rejected, but was started`);
   }

@@ -35,7 +35,9 @@ export class Referee {
   drained(nowMs: number, batch: Batch, isTickOverdue: boolean): void {
     for (const send of batch.sends) this.#checkAssignment(nowMs, send, isTickOverdue);
     for (const send of batch.sends) this.#checkStaleCancel(send);
+    for (const send of batch.sends) this.#checkPreemption(send);
     const tasks = new Map(batch.changed.map((task) => [task.id, task]));
+    for (const attempt of batch.attempts) this.#checkRequeued(attempt, tasks.get(attempt.taskId));
     for (const attempt of batch.attempts) {
       if (attempt.state !== 'lost' || attempt.outcome || this.#lost.has(keyOf(attempt))) continue;
       this.#lost.add(keyOf(attempt));
@@ -63,6 +65,24 @@ export class Referee {
     // With an overdue tick, the dispatcher handles pending input before it checks deadlines.
     if (silentMs > this.#timing.silentMs + 1 && !isTickOverdue)
       failAssignment(`silent for ${silentMs} ms`);
+  }
+
+  /** Checks that only a preemptible task is preempted, and only for an urgent task. */
+  #checkPreemption({ draft }: Send): void {
+    if (draft.message_type !== 'task_preempt') return;
+    const { task_id: taskId, reason } = draft.data;
+    const victim = this.#dispatcher.task(taskId);
+    if (victim && !victim.spec.preemptible) this.#world.fail(`${taskId} is not preemptible`);
+    const cause = this.#dispatcher.task(/urgent task (\w+)/.exec(reason)?.[1] ?? '');
+    if (cause && cause.spec.priority !== 'urgent')
+      this.#world.fail(`${taskId} is preempted for ${cause.id}, which is not urgent`);
+  }
+
+  /** Checks that preemption neither ends a task nor delays it with a backoff. */
+  #checkRequeued({ state, attempt }: AttemptRecord, task: TaskRecord | undefined): void {
+    if (state !== 'preempted' || task?.attempt !== attempt) return;
+    if (task.state !== 'queued' && task.state !== 'cancelled')
+      this.#world.fail(`${task.id} is ${task.state} after its preemption`);
   }
 
   /** Checks that a lost attempt is not stopped while it has no successor, unless it is exclusive. */

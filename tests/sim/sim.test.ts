@@ -9,7 +9,9 @@ import { SeedFailure, simulate } from './simulate.ts';
 import { SimFailure, World } from './world.ts';
 
 test('the invariants hold on every seed', () => {
-  for (const seed of seedsOr(seeds, 1000)) simulate(seed);
+  let preemptions = 0;
+  for (const seed of seedsOr(seeds, 1000)) preemptions += simulate(seed).preemptionCount;
+  assert.ok(preemptions > 0, 'the workload causes preemptions');
 });
 
 test('a seed replays exactly', () => {

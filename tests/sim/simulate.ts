@@ -42,6 +42,7 @@ export interface Summary {
   readonly eventCount: number;
   readonly taskCount: number;
   readonly attemptCount: number;
+  readonly preemptionCount: number;
 }
 
 /** A failed run. The message has the seed, the faults, the trace and the replay command. */
@@ -116,6 +117,8 @@ function runScenario(world: World, seed: number, faults: Faults): Summary {
     eventCount: world.eventCount,
     taskCount: store.tasks.size,
     attemptCount: oracle.runCount,
+    preemptionCount: [...store.attempts.values()].filter(({ state }) => state === 'preempted')
+      .length,
   };
 }
 

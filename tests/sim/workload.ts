@@ -88,6 +88,7 @@ export class Workload {
     const { random } = this.#world;
     const onDisconnect = random.pick(['reschedule', 'exclusive', 'exclusive', 'wait'] as const);
     const mayReplace = onDisconnect === 'reschedule' && random.chance(0.3);
+    const priority = random.pick(['low', 'normal', 'normal', 'high', 'urgent'] as const);
     return {
       command: commandOf({
         runMs: random.chance(0.02) ? 600_000 : Math.round(random.logarithmic(5, 120_000)),
@@ -98,7 +99,8 @@ export class Workload {
         cpus: random.pick([0.1, 0.5, 1, 2]),
         memory_bytes: random.pick([64, 256, 1024]) * 2 ** 20,
       },
-      priority: random.pick(['low', 'normal', 'normal', 'high', 'urgent'] as const),
+      priority,
+      ...(priority !== 'urgent' && random.chance(0.5) ? { preemptible: true } : {}),
       on_disconnect: onDisconnect,
       ...(mayReplace ? { replace_after_ms: Math.round(random.logarithmic(1000, 60_000)) } : {}),
       ...(random.chance(0.2) ? { timeout_ms: Math.round(random.logarithmic(10, 60_000)) } : {}),

@@ -70,7 +70,11 @@ const timeout = Type.Optional(
 );
 const index = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 const indexRange = Type.Object(
-  { first: index, last: index, step: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000_000 })) },
+  {
+    first: index,
+    last: index,
+    step: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000_000 })),
+  },
   closed,
 );
 const itemText = Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' });
@@ -102,7 +106,10 @@ export const groups = defineEndpoints('tasks', {
       spec: refTo(Spec),
       ...optional({
         array: Type.Union(
-          [indexRange, Type.Array(indexRange, { minItems: 1, maxItems: taskLimits.groupElementsMax })],
+          [
+            indexRange,
+            Type.Array(indexRange, { minItems: 1, maxItems: taskLimits.groupElementsMax }),
+          ],
           { description: 'a range of indexes, or a list of ranges' },
         ),
         items: Type.Array(

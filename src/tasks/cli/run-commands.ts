@@ -128,7 +128,8 @@ export function arrayOption(): Option {
     const selection = parseArraySelection(text);
     if (selection !== undefined) return selection;
     throw invalidFlagValue('--array', text, {
-      suggestion: 'use --array 1-1000, a list such as 1,3,5, 0-100:10 for a step of 10, or 1-100%4 for four at a time',
+      suggestion:
+        'use --array 1-1000, a list such as 1,3,5, 0-100:10 for a step of 10, or 1-100%4 for four at a time',
     });
   };
   return new Option(
@@ -201,6 +202,7 @@ export function defineOutcome(command: MusterCommand): void {
       [...taskNotificationChannels],
     )
     .choice('--priority <level>', 'scheduling priority', priority.enum)
+    .option('--preemptible', 'let urgent tasks stop this task, which is then queued again')
     .option('-d, --detach', 'print the task ID and return without waiting');
   defineResultFlags(command);
 }

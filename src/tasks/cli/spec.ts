@@ -65,6 +65,7 @@ export interface RunOptions extends ContainerFlags {
   readonly name?: string;
   readonly placement?: NonNullable<TaskSpec['placement']>;
   readonly priority?: PriorityName;
+  readonly preemptible?: boolean;
   readonly detach?: boolean;
   readonly after?: readonly string[];
   readonly at?: string;
@@ -292,6 +293,7 @@ export function taskSpec(
     host_network: options.hostNetwork,
     placement: options.placement,
     priority: options.priority,
+    preemptible: options.preemptible,
     timeout_ms: options.timeout,
     grace_ms: options.grace,
     max_retries: options.retries,

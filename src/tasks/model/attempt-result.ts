@@ -4,6 +4,7 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from './assignment.ts';
 import type { AttemptOutcome } from './outcome.ts';
+import type { TaskSpec } from './spec.ts';
 
 export type AttemptResult = DataOf<'task_result'>;
 export type ResultStatus = AttemptResult['status'];
@@ -34,7 +35,7 @@ export function attemptResult(
   interrupted: boolean,
 ): AttemptResult {
   const reported = bounded(outcome);
-  const { status, reason } = verdictOn(spec.timeout_ms ?? 0, ending, reported, interrupted);
+  const { status, reason } = verdictOn(spec, ending, reported, interrupted);
   return {
     task_id: taskId,
     attempt,
@@ -68,11 +69,23 @@ function bounded(outcome: AttemptOutcome): AttemptOutcome {
 }
 
 /**
+ * Whether a stopped attempt counts as unfinished even if its process exits with 0. A program that
+ * expects to be resumed often saves its state on SIGTERM and then exits normally.
+ */
+export function isUnfinished(spec: TaskSpec, ending: Ending | null, ranMs: number): boolean {
+  if (ending?.status === 'preempted') return true;
+  if (ending === null || !spec.preemptible) return false;
+  // The process may have finished in time while the daemon was stalled.
+  if (ending.status === 'timeout') return ranMs >= (spec.timeout_ms ?? 0);
+  return ending.status === 'returned' || ending.status === 'cancelled';
+}
+
+/**
  * Chooses the status of the result. A process that exited by itself, before the node stopped it, is
  * reported as completed or failed.
  */
 function verdictOn(
-  timeoutMs: number,
+  spec: TaskSpec,
   ending: Ending | null,
   outcome: AttemptOutcome,
   interrupted: boolean,
@@ -82,6 +95,7 @@ function verdictOn(
   // then exits with 0.
   if (ending?.status === 'failed') return ending;
   const isKnown = !interrupted && exitCode !== null;
+  if (ending && isUnfinished(spec, ending, executionMs)) return ending;
   if (isKnown && exitCode === 0 && reason === undefined) return { status: 'completed', reason };
   if (ending === null) return { status: interrupted ? 'lost' : 'failed', reason };
   // The node decided to stop the process, but the process may already have exited by itself while
@@ -89,7 +103,7 @@ function verdictOn(
   // process has an exit status, or the node reported a timeout but the process ran for less than
   // the timeout.
   const wasKilled = ending.status === 'lost';
-  const isEarly = ending.status === 'timeout' && executionMs < timeoutMs;
+  const isEarly = ending.status === 'timeout' && executionMs < (spec.timeout_ms ?? 0);
   if (isKnown && (wasKilled || isEarly)) return { status: 'failed', reason };
   // The process ended before its timeout and has no known exit status. This means that its
   // supervisor process killed it when the lease expired, and the daemon did not notice. Report the

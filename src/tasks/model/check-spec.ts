@@ -64,6 +64,7 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkGpus,
   checkTimes,
   checkResultOptions,
+  checkPreemptible,
   checkSize,
 ];
 
@@ -105,6 +106,13 @@ function checkResultOptions(spec: TaskSpec): Violation | undefined {
       'a task with a terminal, volumes or outputs in remote memory cannot be repeated on other nodes',
     );
   return undefined;
+}
+
+function checkPreemptible({ preemptible, priority, lifetime }: TaskSpec): Violation | undefined {
+  if (!preemptible) return undefined;
+  if (lifetime === 'service') return violation('preemptible', 'a service cannot be preempted');
+  if (priority !== 'urgent') return undefined;
+  return violation('preemptible', 'an urgent task is never preempted; choose a lower priority');
 }
 
 function checkNodeSelector({ requirements }: TaskSpec): Violation | undefined {

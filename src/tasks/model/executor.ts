@@ -23,6 +23,7 @@ import {
   type AttemptResult,
   attemptResult,
   type Ending,
+  isUnfinished,
   minimalResult,
   type ResultStatus,
 } from './attempt-result.ts';
@@ -167,6 +168,12 @@ export class Executor {
     return tracked ? this.#leaseEndMs(tracked) - nowMs : 0;
   }
 
+  /** Whether the attempt counts as unfinished even if its process exits with 0. See `isUnfinished`. */
+  isUnfinished(ref: { readonly taskId: string; readonly attempt: number }, ranMs: number): boolean {
+    const tracked = this.#current(ref);
+    return tracked !== undefined && isUnfinished(tracked.assignment.spec, tracked.ending, ranMs);
+  }
+
   /** Number of attempts that have not ended. */
   get activeCount(): number {
     let count = 0;
@@ -287,6 +294,8 @@ export class Executor {
         return this.#assigned(nowMs, message);
       case 'task_cancel':
         return this.#cancelled(nowMs, message.data);
+      case 'task_preempt':
+        return this.#preempt(nowMs, message.data);
       case 'ack':
         return this.#acknowledged(nowMs, message.data.original_message_id);
       case 'error':
@@ -615,6 +624,17 @@ export class Executor {
     this.#keepStopped(tracked);
     if (!mayRun(tracked)) return;
     this.#end(nowMs, tracked, 'cancelled', 'cancelled', data.signal);
+  }
+
+  #preempt(nowMs: number, { task_id: taskId, attempt, reason }: DataOf<'task_preempt'>): void {
+    const waiting = this.#waiting.get(taskId);
+    if (waiting?.attempt === attempt) {
+      this.#waiting.delete(taskId);
+      return this.#reject(waiting, reason);
+    }
+    const tracked = this.#current({ taskId, attempt });
+    if (tracked && mayRun(tracked) && !tracked.ending)
+      this.#end(nowMs, tracked, 'preempted', reason, 'SIGTERM');
   }
 
   /**

@@ -108,9 +108,17 @@ export const taskMessages = defineMessages({
       /**
        * How the attempt ended. `lost` means that the outcome is unknown, because the attempt's
        * supervisor process was killed, the lease expired or the machine restarted. `returned` means
-       * that the machine's owner stopped lending it to the cluster.
+       * that the machine's owner stopped lending it to the cluster. `preempted` follows `task_preempt`.
        */
-      status: Type.Enum(['completed', 'failed', 'cancelled', 'timeout', 'lost', 'returned']),
+      status: Type.Enum([
+        'completed',
+        'failed',
+        'cancelled',
+        'timeout',
+        'lost',
+        'returned',
+        'preempted',
+      ]),
       execution_time: Type.Number({ minimum: 0 }),
       result: AttemptOutcome,
     },
@@ -125,6 +133,11 @@ export const taskMessages = defineMessages({
       /** The API request that cancelled the task. */
       request_id: Type.Optional(RequestId),
     },
+  },
+
+  /** Stops a `preemptible` attempt with SIGTERM and its grace period, unless it is already stopping. */
+  task_preempt: {
+    data: { ...AttemptRef, reason: text(4096) },
   },
 
   /** Requests a summary of each attempt on the node. The controller uses it to describe orphans. */

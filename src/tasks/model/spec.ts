@@ -497,6 +497,10 @@ export const TaskSpec = Type.Object(
           'Default: the emptiest node',
       }),
       priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
+      preemptible: Type.Boolean({
+        description:
+          'an urgent task may stop this task, which is then queued again without using up a retry',
+      }),
       timeout_ms: Type.Integer({
         minimum: 1,
         maximum: taskLimits.timeoutMsMax,

@@ -3,8 +3,8 @@
  * is generated from these tables, and the property tests check against them.
  *
  * A task is `pending`, `queued`, `assigned` or `running` until it ends as `completed`, `failed`,
- * `cancelled` or `timeout`. An attempt starts as `assigned`, and can also end as `rejected`, `lost`
- * or `returned`. Invariant: a terminal state never changes, with one exception: a `lost` attempt
+ * `cancelled` or `timeout`. An attempt starts as `assigned`, and can also end as `rejected`, `lost`,
+ * `returned` or `preempted`. Invariant: a terminal state never changes, with one exception: a `lost` attempt
  * without a successor is adopted again if its node returns with it.
  */
 
@@ -27,7 +27,8 @@ export type AttemptState =
   | 'timeout'
   | 'rejected'
   | 'lost'
-  | 'returned';
+  | 'returned'
+  | 'preempted';
 
 /** For each task state, the states that may follow it and the cause of each transition. */
 export const taskTransitions: Readonly<
@@ -47,7 +48,7 @@ export const taskTransitions: Readonly<
   },
   assigned: {
     running: 'the node started the task',
-    queued: 'the node rejected the task, was lost or stopped lending',
+    queued: 'the node rejected the task, was lost or stopped lending, or the task was preempted',
     pending: 'the attempt failed before it ran, and a retry is scheduled',
     completed: 'the result arrived with or before the start report',
     failed: 'the attempt failed and no retry is left',
@@ -59,7 +60,8 @@ export const taskTransitions: Readonly<
     failed: 'the attempt failed and no retry is left',
     timeout: 'the attempt timed out and no retry is left',
     cancelled: 'the task was cancelled',
-    queued: 'the node was lost or stopped lending, or another node must verify the result',
+    queued:
+      'the node was lost or stopped lending, the task was preempted, or another node must verify the result',
     pending: 'the attempt failed, and a retry is scheduled',
   },
   completed: {},
@@ -80,6 +82,7 @@ export const attemptTransitions: Readonly<
     rejected: 'the node rejected the attempt, with a reason',
     lost: 'the node was lost or no longer had the attempt',
     returned: 'the node stopped lending',
+    preempted: 'an urgent task needed the resources',
   },
   running: {
     completed: 'the process exited with status 0',
@@ -88,6 +91,7 @@ export const attemptTransitions: Readonly<
     timeout: 'the attempt exceeded its timeout',
     lost: 'the node was unreachable for longer than its lease',
     returned: 'the node stopped lending',
+    preempted: 'an urgent task needed the resources',
   },
   completed: {},
   failed: {},
@@ -96,6 +100,7 @@ export const attemptTransitions: Readonly<
   rejected: {},
   lost: {},
   returned: {},
+  preempted: {},
 };
 
 /** Whether a state is terminal. A terminal state never changes. */

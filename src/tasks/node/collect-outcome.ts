@@ -28,12 +28,13 @@ export interface Collected {
 /**
  * Collects a finished attempt's exit status and log tails, and uploads its output files. Once
  * `stopping` aborts, it no longer waits for an unreachable controller or a stalled region transfer.
+ * @param exit `isUnfinished` means that an exit status of 0 is not a success.
  */
 export async function collectOutcome(
   deps: WorkerDeps,
   assignment: Assignment,
   directory: string,
-  exit: DriverExit,
+  exit: DriverExit & { readonly isUnfinished?: boolean },
   stopping: AbortSignal,
 ): Promise<Collected> {
   let readError: string | undefined;
@@ -54,7 +55,7 @@ export async function collectOutcome(
   const ownReason = ignoresOom
     ? undefined
     : ((await diagnoseFailure(deps, assignment, directory, exit, stderr)) ?? exit.reason);
-  const isDone = exit.exitCode === 0 && ownReason === undefined;
+  const isDone = exit.exitCode === 0 && ownReason === undefined && !exit.isUnfinished;
   // Missing outputs are an error only if the command succeeded.
   const missing = isDone ? stored.missing : undefined;
   const memoryError = isDone

@@ -617,7 +617,9 @@ export class Worker {
     const { assignment, directory, timer } = activeAttempts;
     const stopping = AbortSignal.any([this.#stopping.signal, activeAttempts.uploadAbort.signal]);
     const collectionMs = this.#deps.clock.now();
-    const collected = await collectOutcome(this.#deps, assignment, directory, exit, stopping);
+    const isUnfinished = this.#executor?.isUnfinished(key, exit.endedAt - exit.startedAt) ?? false;
+    const ended = { ...exit, isUnfinished };
+    const collected = await collectOutcome(this.#deps, assignment, directory, ended, stopping);
     activeAttempts.isOutputComplete = collected.isOutputComplete;
     activeAttempts.hasMissingOutputs = collected.hasMissingOutputs;
     const { outputs } = collected.outcome;
@@ -627,7 +629,7 @@ export class Worker {
       ...collected.outcome,
       ...(assignment.trace?.isSampled && { transfers: timer.transfers }),
     };
-    const isSigned = wantsReceipt(assignment.spec) && !exit.interrupted;
+    const isSigned = wantsReceipt(assignment.spec) && !exit.interrupted && !isUnfinished;
     const result = isSigned
       ? await this.#signed({ assignment, directory, exit, outcome })
       : outcome;

@@ -290,6 +290,7 @@ function formatMessage({ message_type, data }: OutgoingMessage): string {
   if (message_type === 'task_cancel') {
     return `${data.stale ? 'stale ' : ''}${data.signal} ${data.task_id}/${data.attempt}`;
   }
+  if (message_type === 'task_preempt') return `preempt ${data.task_id}/${data.attempt}`;
   return message_type === 'ack' ? `ack ${data.original_message_id}` : message_type;
 }
 

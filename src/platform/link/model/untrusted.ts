@@ -26,6 +26,7 @@ export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
   ...([
     'task_assign',
     'task_cancel',
+    'task_preempt',
     'attempt_deleted',
     'volume_deleted',
     'cache_deleted',

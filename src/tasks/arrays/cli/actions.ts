@@ -50,7 +50,11 @@ export async function runJobArray(
   const [range, ...others] = array?.ranges ?? [];
   return await submit(
     cli,
-    { spec, ...(range && { array: others.length === 0 ? range : [range, ...others] }), ...(each && { each_node: true }) },
+    {
+      spec,
+      ...(range && { array: others.length === 0 ? range : [range, ...others] }),
+      ...(each && { each_node: true }),
+    },
     options,
   );
 }

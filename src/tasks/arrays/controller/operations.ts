@@ -26,7 +26,14 @@ import {
   type GroupView,
   resultsMax,
 } from '../api.ts';
-import { elementSpec, type GroupProgress, type GroupRecord, indexOf, isEnding, positionOfIndex } from '../model/array.ts';
+import {
+  elementSpec,
+  type GroupProgress,
+  type GroupRecord,
+  indexOf,
+  isEnding,
+  positionOfIndex,
+} from '../model/array.ts';
 import { indexesOf } from '../model/index-ranges.ts';
 import { hasPlaceholder } from '../model/placeholders.ts';
 import { filledLengthMax, itemLength } from '../model/template.ts';

@@ -12,8 +12,14 @@ test('lists, steps and overlapping ranges select each index once, in order', () 
   for (const [text, expected] of Object.entries(cases)) {
     const group = groupOf(text);
     const positions = Array.from({ length: group.count }, (_, at) => at);
-    assert.deepEqual(positions.map((at) => indexOf(group, at)), expected);
-    assert.deepEqual(expected.map((index) => positionOfIndex(group, index)), positions);
+    assert.deepEqual(
+      positions.map((at) => indexOf(group, at)),
+      expected,
+    );
+    assert.deepEqual(
+      expected.map((index) => positionOfIndex(group, index)),
+      positions,
+    );
     assert.equal(positionOfIndex(group, (expected[0] ?? 0) + 1), 1);
   }
 });

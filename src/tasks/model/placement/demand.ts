@@ -98,6 +98,7 @@ export const features = [
   'receipt',
   'reuse',
   'verify',
+  'preemptible',
   // Not a field: the `protocol` and `publish_address` of a port.
   'port_options',
   // Not a field: `health.from_image`.

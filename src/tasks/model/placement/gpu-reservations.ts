@@ -27,6 +27,10 @@ export class GpuReservations {
     this.#held.delete(taskId);
   }
 
+  entries(): Iterable<readonly [taskId: string, reservation: GpuReservation]> {
+    return this.#held;
+  }
+
   /** Returns the UUIDs of the GPUs that the task holds. */
   of(taskId: string): readonly string[] {
     return this.#held.get(taskId)?.uuids ?? [];

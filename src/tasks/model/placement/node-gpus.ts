@@ -85,6 +85,21 @@ export class NodeGpus {
     return this.#gpus.some(({ uuid, freeBytes }) => freeBytes > (before.get(uuid) ?? -1));
   }
 
+  /**
+   * Returns a copy in which these tasks have ended. It also frees the memory of tasks that have ended
+   * since the last measurement.
+   */
+  without(taskIds: ReadonlySet<string>): NodeGpus {
+    const copy = new NodeGpus();
+    for (const [taskId, reservation] of this.reservations.entries())
+      if (!taskIds.has(taskId)) copy.reservations.reserve(taskId, reservation);
+    copy.#gpus = this.#gpus.map((gpu) => {
+      const freed = [...gpu.usedByTask].filter(([id]) => copy.reservations.of(id).length === 0);
+      return { ...gpu, freeBytes: freed.reduce((sum, [, bytes]) => sum + bytes, gpu.freeBytes) };
+    });
+    return copy;
+  }
+
   /** Whether any GPU passes the test. On a node without GPUs, the test is called once with null. */
   some(test: (gpu: LentGpu | null) => boolean): boolean {
     return this.#gpus.length === 0 ? test(null) : this.#gpus.some(test);

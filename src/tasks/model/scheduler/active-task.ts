@@ -65,6 +65,8 @@ export class ActiveTask implements ReadyTask {
   restarts = 0;
   /** Whether the node of the current attempt is not responding. The attempt may still be running. */
   isUnreachable = false;
+  /** Why the current attempt is being preempted, or null if it is not. */
+  preemptionReason: string | null = null;
   /** When the task last entered the queue, in wall-clock ms. Null if that was at its creation. */
   queuedAt: number | null = null;
   /** Description of how the previous attempt ended, or null if this controller has not seen one. */

@@ -340,6 +340,12 @@ export class ActiveTasks {
     if (state === 'assigned' || state === 'running') this.#setReason(task, reason);
   }
 
+  /** Records that the current attempt is being stopped for an urgent task. */
+  preempting(task: ActiveTask, reason: string): void {
+    task.preemptionReason = reason;
+    this.#setReason(task, `being ${reason}`);
+  }
+
   /** Marks a task as running. `reason` is why it is paused, or null if it is not. */
   started(at: Moment, task: ActiveTask, reason: string | null): void {
     if (task.record.state !== 'assigned') return;
@@ -390,6 +396,7 @@ export class ActiveTasks {
     const endedAt = outcome ? endOf(record, outcome, at) : at.wallMs;
     record.outcome = outcome;
     task.isUnreachable = false;
+    task.preemptionReason = null;
     // After a long stable run, earlier failures should not affect the backoff.
     if (endedAt - (record.startedAt ?? endedAt) >= lossCountResetMs) {
       record.losses = 0;

@@ -38,9 +38,9 @@ export function afterAttempt(
   if (end === 'completed' && spec.lifetime !== 'service') return { ...unchanged, state: end };
   if (end === 'cancelled') return { ...unchanged, state: end, reason: cancelReason ?? reason };
   if (cancelReason !== null) return { ...unchanged, state: 'cancelled', reason: cancelReason };
-  // `returned` means that the machine's owner stopped lending it to the cluster. The task did not
-  // fail, so requeue it without backoff.
-  if (end === 'returned') return { ...unchanged, state: 'queued' };
+  // `returned` means that the machine's owner stopped lending it to the cluster. Neither that nor
+  // preemption is a failure of the task, so requeue it without backoff.
+  if (end === 'returned' || end === 'preempted') return { ...unchanged, state: 'queued' };
   if (spec.lifetime === 'service' || end === 'completed') {
     const isFinal = end !== 'lost' && end !== 'rejected' && !isRestartedAfter(end, record);
     return isFinal ? { ...unchanged, state: end } : restartService(record, end, reason);

@@ -22,14 +22,20 @@ import { isResult, type Vote, voteOf } from '../../receipts/model/result.ts';
 import type { UsageRow } from '../../usage/model/meter.ts';
 import type { AttemptSummary } from '../link-messages.ts';
 import type { AttemptOutcome } from '../outcome.ts';
-import { type Demand, demandOf, placementRole } from '../placement/demand.ts';
+import {
+  type Demand,
+  demandKey,
+  demandOf,
+  placementRole,
+  priorityOf,
+} from '../placement/demand.ts';
 import type { Explanation } from '../placement/explanation.ts';
 import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
 import { type Estimate, kindOf } from '../placement/run-history.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { isTrustedFor } from '../placement/trust.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
-import { isAdoptable, type TaskRecord } from '../records.ts';
+import { isAdoptable, type TaskRecord, taskTitle } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import { isTerminal, type TaskState } from '../states.ts';
 import { mountedVolumesOf } from '../storage-spec.ts';
@@ -48,13 +54,18 @@ import {
   type Batch,
   cancelDraft,
   Outbox,
+  preemptDraft,
   type Send,
   type Signal,
 } from './outbox.ts';
 import { PeerContact } from './peer-contact.ts';
+import { mayPreempt, Preemption } from './preemption.ts';
 import { Reservation } from './reservation.ts';
 import { countVote, type WrongResult } from './verification.ts';
-import { whyWaiting } from './wait-reason.ts';
+import { explainPreemption, whyWaiting } from './wait-reason.ts';
+
+/** The start of the reason of a preempted attempt. */
+const preemptedBy = 'preempted by the urgent task';
 
 /** Events that the dispatcher handles. */
 export type DispatcherInput =
@@ -146,6 +157,9 @@ export class Dispatcher {
   #isPlacementDue = false;
   readonly #shares = new Shares();
   readonly #reservation: Reservation;
+  readonly #preemption: Preemption;
+  /** The nodes on which a claim has ended since the last placement pass began. */
+  readonly #unclaimed = new Set<FleetNode>();
   readonly #ownerOf: OwnerOf;
   readonly #peers: PeerContact;
   #wrongResults: WrongResult[] = [];
@@ -163,6 +177,10 @@ export class Dispatcher {
     this.#ownerOf = ownerOf;
     this.#tasks = new ActiveTasks(timing, this.#outbox, ownerOf);
     this.#reservation = new Reservation((id) => this.#tasks.get(id), this.#shares);
+    this.#preemption = new Preemption(
+      (id) => this.#tasks.get(id),
+      (node) => this.#unclaimed.add(node),
+    );
     this.#fleet = new Fleet(timing, volumes, () => {
       this.#isPlacementDue = true;
     });
@@ -337,17 +355,30 @@ export class Dispatcher {
     task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
   ): Explanation {
     const owner = this.#ownerOf(task.owner ?? '');
+    const active = this.#tasks.get(task.id ?? '');
+    const demand = this.demandFor(spec, task.owner ?? '');
+    const priority = priorityOf(spec);
+    const claimant = active ?? { ...owner, demand, demandKey: demandKey(demand, priority) };
     const context = {
       nodes: [...this.#fleet.values()],
       reservation: this.#reservation,
+      claimOn: (node: FleetNode) => this.#preemption.blockerOf(claimant, node),
       reachedLimit: this.#shares.reachedLimitOf(owner.account, demandOf(spec)),
       taskOf: (id: string) => this.#tasks.get(id),
       wallMs,
     };
-    const demand = this.demandFor(spec, task.owner ?? '');
     // An unfinished task is placed with the role that its owner had when it was created.
-    const { policy, voters } = this.#tasks.get(task.id ?? '')?.demand ?? demand;
-    return whyWaiting(context, { ...demand, policy, voters }, task.id);
+    const { policy, voters } = active?.demand ?? demand;
+    const found = whyWaiting(context, { ...demand, policy, voters }, task.id);
+    const { reason = null } = active?.record ?? {};
+    if (reason?.startsWith(preemptedBy))
+      return { ...found, summary: `${reason}; ${found.summary}` };
+    const isWaiting = context.reachedLimit === null && !found.nodes.some(({ fits }) => fits);
+    const mayUse = (node: FleetNode) =>
+      !mayPreempt(this.#reservation.taskFor(node) ?? { priority: 0 });
+    const plan = isWaiting && mayPreempt({ priority }) && this.#preemption.plan(claimant, mayUse);
+    if (!plan) return found;
+    return { ...found, summary: explainPreemption(plan, this.#preemption.stoppingOn(plan.node)) };
   }
 
   /**
@@ -477,11 +508,12 @@ export class Dispatcher {
   /** Places all tasks that fit, then returns everything that was decided since the last drain. */
   drain(at: Moment): Batch {
     if (this.#tasks.releaseDependents(at)) this.#isPlacementDue = true;
-    if (this.#isPlacementDue || this.#reservation.needsRelease) {
+    this.#preemption.releaseObsolete();
+    if (this.#isPlacementDue || this.#reservation.needsRelease || this.#unclaimed.size > 0) {
       this.#isPlacementDue = false;
       if (this.#fleet.takeResized()) this.#shares.measure(this.#fleet.values());
       do this.#placeAll(at);
-      while (this.#reservation.needsRelease);
+      while (this.#reservation.needsRelease || this.#unclaimed.size > 0);
     }
     return this.#outbox.drain();
   }
@@ -490,6 +522,8 @@ export class Dispatcher {
     const { openings } = this.#fleet;
     const freed = this.#reservation.releaseIfObsolete();
     if (freed) openings.add(freed);
+    for (const node of this.#unclaimed) openings.add(node);
+    this.#unclaimed.clear();
     openings.measure();
     this.#tasks.assignAll({
       choose: (task, demand) => this.#place(at, task, demand),
@@ -500,6 +534,7 @@ export class Dispatcher {
       shareOf: (account) => this.#shares.of(account),
       shouldRetry: (waiting) =>
         (this.#reservation.isVacant && waiting.retryAtMs <= at.nowMs) ||
+        (mayPreempt(waiting.task) && this.#preemption.isActive) ||
         openings.mightAdmit(waiting),
     });
     openings.clear();
@@ -509,15 +544,38 @@ export class Dispatcher {
    * Returns the node for a task, or else the time at which to retry even if no resources are freed.
    */
   #place(at: Moment, task: ActiveTask, demand: Demand): FleetNode | number {
-    if (this.#shares.reachedLimitOf(task.account, demand) !== null) return 0;
-    const mayUse = (node: FleetNode) => !this.#reservation.isBlocked(at, task, node);
+    if (this.#shares.reachedLimitOf(task.account, demand) !== null) {
+      this.#preemption.release(task);
+      return 0;
+    }
+    const claimed = this.#preemption.claimedBy(task);
+    const isOpen = (node: FleetNode) =>
+      node === claimed || !this.#reservation.isBlocked(at, task, node);
+    const mayUse = (node: FleetNode) => isOpen(node) && !this.#preemption.blockerOf(task, node);
     const node = this.#fleet.bestFor(task.demandKey, demand, mayUse);
     if (node !== null) return node;
     this.#fleet.openings.recordAttempt();
+    if (mayPreempt(task) && this.#preemptFor(task, isOpen)) return 0;
     const retryAtMs = this.#reservation.recordUnplaced(at, task, this.#fleet.values());
     // A task with volumes can become placeable when a volume is released or moved, even if no node
     // changes. Return 0, so that the task is tried in every placement pass.
     return demand.volumes.length > 0 ? 0 : retryAtMs;
+  }
+
+  /** Claims a node for an urgent task, and stops tasks there. Returns false if no node can be freed. */
+  #preemptFor(task: ActiveTask, mayUse: (node: FleetNode) => boolean): boolean {
+    const plan = this.#preemption.plan(task, mayUse);
+    if (plan === null) {
+      this.#preemption.release(task);
+      return false;
+    }
+    this.#preemption.claim(task, plan.node);
+    for (const victim of plan.victims) {
+      const reason = `${preemptedBy} ${task.id} (${taskTitle(task.record.spec)})`;
+      this.#tasks.preempting(victim, reason);
+      this.#send(plan.node, preemptDraft(victim.ref, reason));
+    }
+    return true;
   }
 
   #hold(at: Moment, node: FleetNode, task: ActiveTask, sentMs: number | null): void {
@@ -526,9 +584,11 @@ export class Dispatcher {
     task.meteredCpuMs = sentMs === null ? null : 0;
     node.hold(task.id, task.demand, sentMs);
     this.#shares.hold(task.account, task.demand);
+    this.#preemption.hold(node, task);
   }
 
   #free(node: FleetNode, task: ActiveTask): void {
+    this.#preemption.free(node, task);
     if (node.release(task.id, task.demand)) this.#shares.release(task.account, task.demand);
   }
 
@@ -638,10 +698,11 @@ export class Dispatcher {
         if (isSameBoot && node.tasks.get(taskId) !== null && task.record.cancelReason === null) {
           node.tasks.set(taskId, at.nowMs);
           this.#send(node, this.#assignment(task, node));
+          this.#resendPreemption(node, task);
         } else this.#endAttempt(at, task, 'lost', 'the node reconnected without the attempt', null);
       } else if (task.record.cancelReason !== null) {
         this.#send(node, cancelDraft(task.ref, 'SIGTERM'));
-      }
+      } else this.#resendPreemption(node, task);
       // The machine may have restarted the process, so its old health check result is void.
       if (task.isUnreachable && !isSameBoot) task.readiness = null;
     }
@@ -665,6 +726,10 @@ export class Dispatcher {
     this.#updatePauseReasons(node);
     this.#afterContact(at, node, false);
     this.#isPlacementDue = true;
+  }
+
+  #resendPreemption(node: FleetNode, { ref, preemptionReason }: ActiveTask): void {
+    if (preemptionReason !== null) this.#send(node, preemptDraft(ref, preemptionReason));
   }
 
   /** Makes a lost attempt current again if it has no successor. Returns its task in that case. */
@@ -873,6 +938,9 @@ export class Dispatcher {
     reason: string | null,
     outcome: AttemptOutcome | null,
   ): void {
+    // A daemon that restarted during the grace period does not know why the process has ended.
+    if (task.preemptionReason !== null && (state === 'failed' || state === 'rejected'))
+      return this.#endAttempt(at, task, 'preempted', task.preemptionReason, outcome);
     const ran = this.#fleet.get(task.record.nodeId ?? '');
     if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
     if (ran) this.#free(ran, task);

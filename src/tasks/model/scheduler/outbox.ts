@@ -189,6 +189,10 @@ export function cancelDraft(
   return { message_type: 'task_cancel', data };
 }
 
+export function preemptDraft(ref: AttemptRef, reason: string): OutgoingMessage {
+  return { message_type: 'task_preempt', data: { ...ref, reason } };
+}
+
 export function ackDraft(messageId: string, result: unknown): OutgoingMessage {
   return {
     message_type: 'ack',

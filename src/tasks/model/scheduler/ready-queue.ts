@@ -39,7 +39,7 @@ interface Bucket<Task> {
  * A bucket's position in its account's queue. The priority and age of the bucket's first task
  * determine the position, so the bucket gets a new entry when its first task changes.
  */
-interface Entry<Task> extends Waiting {
+interface Entry<Task> extends Omit<Waiting, 'task'> {
   readonly bucket: Bucket<Task>;
   readonly task: Task;
   /** Whether a newer entry has replaced this one. */
@@ -49,6 +49,7 @@ interface Entry<Task> extends Waiting {
 
 /** A task for which the last placement attempt found no node. */
 export interface Waiting extends UnplacedDemand {
+  readonly task: Pick<ReadyTask, 'priority'>;
   /**
    * When to try the task again, as returned by `Decisions.choose`. 0 means in every pass over the
    * queue.

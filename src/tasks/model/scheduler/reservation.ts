@@ -22,7 +22,7 @@ const scansMax = 4;
  */
 const unhostableMax = 10_000;
 /** The placement rules that a node can pass again once other tasks have ended. */
-const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
+export const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
 
 /**
  * Reserves one node for the longest-waiting task that fits nowhere because smaller tasks take every

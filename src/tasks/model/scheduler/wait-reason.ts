@@ -7,11 +7,14 @@ import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from '../p
 import { progressOf } from '../states.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { FleetNode } from './fleet-node.ts';
+import type { PreemptionPlan } from './preemption.ts';
 import type { Reservation } from './reservation.ts';
 
 interface WaitContext {
   readonly nodes: readonly FleetNode[];
   readonly reservation: Reservation;
+  /** Returns the urgent task for which preemption has freed what this task needs on the node. */
+  claimOn(node: FleetNode): ActiveTask | null;
   /** Describes the account's limit that holds the task back, or is null. */
   readonly reachedLimit: string | null;
   taskOf(id: string): ActiveTask | undefined;
@@ -31,6 +34,12 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
   if (reachedLimit !== null && nodes.length > 0) return explainAccountLimit(found, reachedLimit);
   const verdicts = found.nodes.map((verdict, index) => {
     const node = nodes[index];
+    const urgent = node && verdict.fits ? context.claimOn(node) : null;
+    if (urgent) {
+      const detail = `the free resources are reserved for the urgent task ${nameOf(urgent)}`;
+      const rule: RuleVerdict = { rule: 'preemption', pass: false, detail };
+      return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
+    }
     const other = node && reservation.taskFor(node);
     if (!other || other.id === taskId) return verdict;
     const detail = `the node is reserved for ${nameOf(other)}, which has waited longest`;
@@ -51,6 +60,20 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
     return describeBlocker(rule, at, context, demand) ?? blockersText(group);
   });
   return { summary: clauses.join('; '), nodes: verdicts };
+}
+
+/** Summarises how an urgent task gets its node. `stopping` are the tasks there that are being stopped. */
+export function explainPreemption(
+  { node, victims }: PreemptionPlan,
+  stopping: readonly ActiveTask[],
+): string {
+  if (victims.length > 0) return `the task preempts ${listed(victims.map(nameOf))} on ${node.name}`;
+  if (stopping.length === 0)
+    return `the task starts on ${node.name} when the freed memory is reported`;
+  const verb = stopping.some(({ preemptionReason }) => preemptionReason !== null)
+    ? 'preemption'
+    : 'cancellation';
+  return `the task starts on ${node.name} after the ${verb} of ${listed(stopping.map(nameOf))}`;
 }
 
 /** Explains a wait that is caused by the account's limit, regardless of free capacity. */

@@ -60,7 +60,7 @@ export function voteOf(
   state: AttemptState,
   outcome: AttemptOutcome | null,
 ): Vote | null {
-  if (outcome === null || state === 'lost' || state === 'rejected' || state === 'returned')
+  if (outcome === null || ['lost', 'rejected', 'returned', 'preempted'].includes(state))
     return null;
   return { nodeId, outcome: isResult(state, outcome) ? outcome : null };
 }
