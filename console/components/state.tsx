@@ -42,11 +42,12 @@ const badges: Readonly<Record<string, readonly [level: Level, sign: string]>> = 
   disabled: ['off', '○'],
 };
 
-/** A node's state, with a note if it is untrusted, draining or not lending. */
+/** A node's state, with a note if it is untrusted, outbound-only, draining or not lending. */
 export function NodeState({ node }: { readonly node: NodeView }) {
   const isNotLending = node.state === 'online' && node.lending?.is_open === false;
   const notes = [
     !node.trusted && 'untrusted',
+    node.outbound_only && 'outbound-only',
     node.draining && 'draining',
     isNotLending && 'not lending',
   ].filter(Boolean);

@@ -9,6 +9,7 @@ import { ArchiveDirectory, sizeSetting } from '../cluster/backups/archive-direct
 import { createArchiver } from '../cluster/backups/archiver.ts';
 import type { BackupSettings } from '../cluster/backups/controller.ts';
 import type { ControllerRole } from '../cluster/controllers/role.ts';
+import { dialBack } from '../cluster/enrolment/dial-back.ts';
 import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
 import { AuthorityStore } from '../cluster/pki/x509/authority-store.ts';
 import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
@@ -67,6 +68,7 @@ export async function openControllerDeps(
   const authorities = new AuthorityStore(home, clock, localAddresses.domain);
   const accounts = await host.accounts(log);
   const roles = hostRoles(config);
+  const ownAddress = () => localAddresses.advertised()[0] ?? localAddresses.self;
   let listener: TlsListener | null = null;
   const controllerDeps: ControllerDeps = {
     ...callbacks,
@@ -105,6 +107,10 @@ export async function openControllerDeps(
       isNodeAt: async (nodeId, to) =>
         isPermittedAddress(to.host) && (await isNodeAt(nodeId, to, context.credentials().caPem)),
       resolveName: (name) => lookUpHost(name, clock),
+    },
+    dialBack: {
+      ownAddress,
+      succeeds: (to, token) => dialBack(ownAddress(), to, token, clock),
     },
     async openAuthority(cluster) {
       const opened = await authorities.of(cluster);

@@ -37,6 +37,8 @@ export function createNodeDeps(home: string, config: Config): NodeDeps {
     streams: (at, timeoutMs) => new TcpStreams(at, timeoutMs),
     freePort,
     resolve: resolveEndpoints,
+    listenForDialBack: async (at, token) =>
+      (await import('../cluster/enrolment/dial-back.ts')).listenForDialBack(at, token),
     makeRequest: createCertificateRequest,
     joinClient: (address) => new HttpsJoinClient(address),
     probeControllerAt: probeController,

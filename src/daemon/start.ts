@@ -18,11 +18,17 @@ import { checkPorts } from '../drivers/network/free-port.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Log } from '../lib/ports/log.ts';
+import { type OutboundCause, outboundCauseTexts } from '../lib/reach.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { openTelemetry } from '../observability/export/telemetry.ts';
 import { observabilityLimits } from '../observability/limits.ts';
 import { createRateLimitedLog, createTappedLog, LocalLog } from '../observability/logs/node-log.ts';
-import { type Config, textOf } from '../platform/config/model/config.ts';
+import {
+  type Config,
+  configuredReach,
+  outboundCauseOf,
+  textOf,
+} from '../platform/config/model/config.ts';
 import type { NodeContext, NodeDeps } from '../platform/node/context.ts';
 import {
   type ControllerStore,
@@ -79,6 +85,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
       ? await (await import('../cluster/enrolment/node.ts')).assertNotMember(readStored(), wallNow)
       : await readStored();
     const isController = stored?.node.roles.includes('controller') ?? join === null;
+    if (isController && configuredReach(config) === 'outbound') throw outboundController(config);
     if (stored && isController) await assertNoRunningClone(stored);
     const setting = textOf(config, 'store');
     const open = () =>
@@ -96,7 +103,10 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     const context = await contextOf(options, machine, identity, membership);
     const { https, gossip, link } = context.ports;
     // Port 0 means any free port.
-    const ports = [https, gossip, ...(isController ? [link] : [])].filter((port) => port > 0);
+    const outbound = outboundCauseOf(config, membership);
+    const ports = [https, outbound ? 0 : gossip, isController ? link : 0].filter(
+      (port) => port > 0,
+    );
     for (const attempt of await host.reclaimPorts(ports)) {
       log.warn('killed a task that was listening on a port of this node', { attempt });
     }
@@ -112,11 +122,13 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     });
     await node.start();
     void node.stopped.then(keepStartupBallast(home, machine.clock));
+    const notice = !stored && outbound && outbound !== 'setting' && outboundNotice(outbound);
+    const warning = [node.exposure, notice].filter(Boolean).join('; ');
     report({
       ready: true,
       created: !stored && join === null,
       node: membership.node.name,
-      ...(node.exposure !== null && { warning: node.exposure }),
+      ...(warning !== '' && { warning }),
     });
     return node;
   } catch (error) {
@@ -135,7 +147,11 @@ async function becomeMember(
   if (join !== null) await assertNoClusterCa(home);
   // Check before joining, so that a wrong address leaves no membership behind.
   const { link, https, gossip } = portsOf(config);
-  await checkPorts(textOf(config, 'bind'), [https, gossip, ...(store ? [link] : [])]);
+  await checkPorts(textOf(config, 'bind'), [
+    https,
+    ...(configuredReach(config) === 'outbound' ? [] : [gossip]),
+    ...(store ? [link] : []),
+  ]);
   let membership: JoinAnswer;
   if (store) {
     const { createCluster, clusterOptionsFromConfig: wantedCluster } = await import(
@@ -168,6 +184,17 @@ async function becomeMember(
   }
   await saveMembership(home, identity, membership);
   return membership;
+}
+
+function outboundNotice(cause: OutboundCause): string {
+  return `this node is outbound-only because ${outboundCauseTexts[cause]}: it runs tasks and services, but has no remote memory or multi-node jobs`;
+}
+
+function outboundController({ reach }: Config): MusterError {
+  return new MusterError('INVALID_CONFIG', 'a controller cannot be outbound-only', {
+    details: `${reach.origin}: reach is "outbound", but workers must connect to a controller`,
+    suggestion: 'remove the setting, or join an existing cluster: muster join CODE',
+  });
 }
 
 function databaseInUse(): MusterError {

@@ -9,7 +9,7 @@ import { MusterError } from '../lib/errors.ts';
 import { addressText } from '../lib/ip-address.ts';
 import { parseSize } from '../lib/size.ts';
 import { version } from '../lib/version.ts';
-import { textOf } from '../platform/config/model/config.ts';
+import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { DataOf, LinkResponse } from '../platform/link/model/messages.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
@@ -131,7 +131,8 @@ function lentBytes(
   key: 'memory.lend' | 'memory.lend_gpu',
   totalBytes: number,
 ): number {
-  if (!membership().node.roles.includes('memory')) return 0;
+  if (!membership().node.roles.includes('memory') || outboundCauseOf(config, membership()))
+    return 0;
   const { text } = config[key];
   if (text !== null) return parseSize(text);
   // `memory.lend = 0` also disables GPU memory unless `memory.lend_gpu` is set.

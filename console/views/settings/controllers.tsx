@@ -125,8 +125,11 @@ function AddController({
   const chosen = useSignal('');
   const options = (fleet?.nodes ?? [])
     .filter(
-      ({ id, state, trusted }) =>
-        state === 'online' && trusted && !view.controllers.some((each) => each.id === id),
+      ({ id, state, trusted, outbound_only: isOutbound }) =>
+        state === 'online' &&
+        trusted &&
+        !isOutbound &&
+        !view.controllers.some((each) => each.id === id),
     )
     .map(({ id, name }) => [id, sanitise(name)] as const);
   return (

@@ -5,6 +5,7 @@ import { access, cp, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join } from 'node:path';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { outboundOnlyError } from '../../lib/reach.ts';
 import { syncPath } from '../../lib/system/private-files.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 import { storeFileName } from '../../platform/store/data-directory.ts';
@@ -140,6 +141,7 @@ async function prepareStore(path: string, membership: JoinAnswer): Promise<reado
     if (cluster?.id !== membership.cluster.id) throw unsuitable('it is from another cluster');
     if (own?.state !== 'active' || own.isUntrusted)
       throw unsuitable('it does not list this node as a trusted member');
+    if (membership.outbound) throw outboundOnlyError(own.name, 'be a controller');
     const fingerprint = createHash('sha256').update(raw).digest('hex');
     if (cluster.formerCas?.some((former) => former.fingerprint === fingerprint))
       throw unsuitable('this node has missed a CA rotation that the backup includes');

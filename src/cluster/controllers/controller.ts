@@ -1,10 +1,12 @@
 /** The leader's side of the controller set: it stores the set and handles the controller endpoints. */
+
 import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
+import { outboundOnlyError } from '../../lib/reach.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
@@ -170,7 +172,8 @@ export class Controllers {
   }
 
   #checkEligible(nodeId: string): void {
-    const { name, state, isUntrusted } = findNode(this.#deps.later().queue, nodeId);
+    const { name, state, isUntrusted, isOutbound } = findNode(this.#deps.later().queue, nodeId);
+    if (isOutbound) throw outboundOnlyError(name, 'be a controller');
     if (isUntrusted) {
       throw new MusterError('CONFLICT', `node ${name} is untrusted and cannot be a controller`, {
         details: 'a controller holds the CA key and all secrets',

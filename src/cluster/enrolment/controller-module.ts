@@ -10,13 +10,14 @@ import type { ControllerView } from '../api.ts';
 import type { NodeRecord } from '../identity/model/node-record.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import { joining } from './api.ts';
-import type { JoinRequestInfo, RenewalRequest } from './controller/admission.ts';
+import type { DialBack, JoinRequestInfo, RenewalRequest } from './controller/admission.ts';
 import { Enrolment } from './controller/enrolment.ts';
 import { JoinOperations, joiningOperations } from './controller/operations.ts';
 import type { ClusterFacts } from './model/join-messages.ts';
 
 export interface EnrolmentAdapters {
   readonly lanProbe: LanProbe;
+  readonly dialBack?: DialBack;
   /** Called when a machine is waiting for approval to join. */
   onJoinRequest(request: JoinRequestInfo): void;
 }
@@ -45,6 +46,7 @@ export function enrolmentModule(
     random,
     cluster,
     lanProbe,
+    dialBack: context.dialBack,
     facts: () => later().clusterInfo(),
     isService: (name) => later().services.find(name) !== undefined,
     stableName: context.stableName,
@@ -83,7 +85,13 @@ export function enrolmentModule(
         return { certificate_pem };
       },
     },
-    onRegister(nodeId, { name }) {
+    onRegister(nodeId, { name, reach }) {
+      if (reach !== undefined) {
+        enrolment.applyConfiguredReach(nodeId, reach).catch((error: unknown) => {
+          const problem = toMusterError(error).message;
+          log.warn('could not apply the reach setting of a node', { nodeId, reach, problem });
+        });
+      }
       if (name === undefined) return [];
       enrolment.applyConfiguredName(nodeId, name).catch((error: unknown) => {
         const problem = toMusterError(error).message;

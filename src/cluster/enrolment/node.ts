@@ -1,6 +1,7 @@
 /**
  * The joining node's side of enrolment: joins a cluster with a join code or by operator approval.
  */
+
 import { createHash, X509Certificate } from 'node:crypto';
 import { equalBytes, toHex } from '../../lib/bytes.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
@@ -9,6 +10,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
+import { configuredReach, textOf } from '../../platform/config/model/config.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
 import type { JoinClient } from '../../tasks/ports/controller-client.ts';
 import { validityOf } from '../identity/node/membership.ts';
@@ -35,6 +37,8 @@ export interface Applicant {
   readonly name: string;
   /** IP addresses of this machine. */
   readonly addresses: readonly string[];
+  /** Absent for a node that accepts connections and needs no test. */
+  readonly reach?: Pick<JoinApplication, 'outbound' | 'dial_back'>;
 }
 
 /**
@@ -47,14 +51,35 @@ export async function joinCluster(
   codeOrAddress: string,
   onDigits: (digits: string, clusterName: string) => void,
 ): Promise<JoinAnswer> {
-  const { config, clock, random, localAddresses, makeRequest, joinClient } = machine;
+  const { config, random, localAddresses, makeRequest } = machine;
+  const reach = configuredReach(config);
+  const token = toHex(random.bytes(16));
+  const at = { host: textOf(config, 'bind'), port: Number(textOf(config, 'ports.gossip')) };
+  const listener = reach === undefined ? await machine.listenForDialBack(at, token) : null;
   const name = config.name.text ?? localAddresses.hostName;
   const applicant: Applicant = {
     identity,
     makeRequest,
     name,
     addresses: localAddresses.advertised(),
+    reach: {
+      ...(reach === 'outbound' && { outbound: 'setting' }),
+      ...(listener && { dial_back: { port: listener.port, token } }),
+    },
   };
+  try {
+    return await apply(machine, applicant, codeOrAddress, onDigits);
+  } finally {
+    await listener?.close();
+  }
+}
+
+async function apply(
+  { clock, random, joinClient }: NodeDeps,
+  applicant: Applicant,
+  codeOrAddress: string,
+  onDigits: ApprovalOptions['onDigits'],
+): Promise<JoinAnswer> {
   if (/^\s*muster1/i.test(codeOrAddress)) {
     const code = decodeJoinCode(codeOrAddress);
     if (!code.ok) {
@@ -217,6 +242,7 @@ async function buildApplication(
   const { pem, digest } = await applicant.makeRequest(identity.tlsKeyPem);
   const signature = identity.sign(joinStatement(digest, name, addresses));
   const application = {
+    ...applicant.reach,
     name,
     identity_public_key: Buffer.from(identity.publicKey).toString('base64'),
     certificate_request: pem,

@@ -58,7 +58,8 @@ export function gossipModule(
       const id = decodeNodeTags(tags)?.id;
       const isDown = status === 'failed' || status === 'left';
       const node = isDown && id !== undefined ? enrolment.node(id) : undefined;
-      if (node && (node.state === 'removed' || node.name !== name)) context.prune(name);
+      if (node && (node.state === 'removed' || node.outbound || node.name !== name))
+        context.prune(name);
     }
   }
 
@@ -77,8 +78,8 @@ export function gossipModule(
       await keyRotation.start();
     },
     stop: () => keyRotation.stop(),
-    onMemberChanged({ state }) {
-      if (state === 'removed') keyRotation.begin();
+    onMemberChanged({ state, hasNoGossipKey }) {
+      if (state === 'removed' && !hasNoGossipKey) keyRotation.begin();
     },
   };
   return { ...module, keyRotation, onGossipMembers };

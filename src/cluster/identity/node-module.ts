@@ -21,6 +21,8 @@ interface IdentityDeps {
   onPeersChanged(): void;
   /** Called when the controller set may have changed. */
   onControllersChanged(): void;
+  /** Called when the node may have stopped being outbound-only. */
+  onReachKnown(): Promise<void>;
   stopDaemon(): void;
 }
 
@@ -53,8 +55,9 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     // Leave the CAs to `certificate.follow` below, because the node must have a certificate from
     // one of the new CAs before it switches to them.
     const { ca_pem, former_cas, ...others } = { other_gossip_keys: [], ...info };
-    await changeMembership((current) => ({ ...current, ...others }));
+    await changeMembership(({ outbound: _previous, ...current }) => ({ ...current, ...others }));
     gossip.useKeys(gossipKeys(config, membership()));
+    await deps.onReachKnown();
     await certificate.follow({
       ...(ca_pem !== undefined && { ca_pem }),
       ...(former_cas !== undefined && { former_cas }),

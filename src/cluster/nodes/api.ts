@@ -49,6 +49,9 @@ export const Node = namedObject('Node', {
   trusted: Type.Boolean({
     description: 'set by an admin; an untrusted node runs only work with `allow_untrusted`',
   }),
+  outbound_only: Type.Boolean({
+    description: 'whether the node accepts no connections, and takes no part in gossip',
+  }),
   /** Null until the node has reported it. The same applies to the other self-reported fields. */
   lending: nullable(lending),
   roles: Texts,

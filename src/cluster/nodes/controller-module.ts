@@ -8,7 +8,7 @@ import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import { type ControllerSet, fieldsOf } from '../controllers/model/controller-set.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
-import type { ClusterFacts } from '../enrolment/model/join-messages.ts';
+import { type ClusterFacts, factsFor } from '../enrolment/model/join-messages.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import { nodes as nodeEndpoints } from './api.ts';
 import { NodeMetrics } from './controller/metrics.ts';
@@ -52,13 +52,14 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   }
 
   function broadcastClusterInfo(): void {
-    links.broadcast({ message_type: 'cluster_info', data: clusterInfo() });
+    const facts = clusterInfo();
+    for (const nodeId of links.nodeIds) links.get(nodeId)?.send(clusterInfoFor(nodeId, facts));
   }
 
   /** The `cluster_info` message for one node, which also carries that node's name. */
-  function clusterInfoFor(nodeId: string): OutgoingMessage {
-    const { name } = enrolment.node(nodeId) ?? {};
-    const data = { ...clusterInfo(), ...(name !== undefined && { node_name: name }) };
+  function clusterInfoFor(nodeId: string, facts = clusterInfo()): OutgoingMessage {
+    const node = enrolment.node(nodeId);
+    const data = node ? { ...factsFor(node, facts), node_name: node.name } : facts;
     return { message_type: 'cluster_info', data };
   }
 
@@ -67,10 +68,13 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       endpoints.add(nodeEndpoints, nodeOperations({ ...deps, clock, metrics, links })),
     onRegister: (nodeId) => [clusterInfoFor(nodeId)],
     onMemberChanged(node) {
-      const { name: previousName, isUntrusted = false } = queue.dispatcher.node(node.id) ?? {};
+      const previous = queue.dispatcher.node(node.id);
+      const isUntrusted = previous?.isUntrusted ?? false;
+      const isChanged =
+        previous?.name !== node.name || previous.isOutbound !== (node.outbound !== undefined);
       queue.memberChanged(node);
       if (isUntrusted !== (node.isUntrusted ?? false)) broadcastClusterInfo();
-      if (previousName !== node.name) links.get(node.id)?.send(clusterInfoFor(node.id));
+      if (isChanged) links.get(node.id)?.send(clusterInfoFor(node.id));
       if (node.state !== 'removed') return;
       metrics.forget(node.id);
       // The other nodes must reject the removed node from now on.

@@ -105,8 +105,9 @@ export class NodeCertificate {
     // while a CA rotation requires keeping the current certificate (see `follow`).
     const canRenew =
       this.#callbacks.controller() !== null || this.#callbacks.link()?.isConnected === true;
-    // The controller cannot verify the addresses of an untrusted node, and no client uses them.
-    if (!canRenew || this.#isHeld || this.#isUntrusted()) {
+    // The controller cannot verify the addresses of an untrusted or outbound-only node.
+    const isOutbound = this.#context.membership().outbound !== undefined;
+    if (!canRenew || this.#isHeld || this.#isUntrusted() || isOutbound) {
       this.#addressKey = '';
       return;
     }

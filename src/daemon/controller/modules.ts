@@ -237,13 +237,13 @@ export function createControllerModules(
     auditRejection: (address, reason) =>
       void accounts.signin.recordRejectedClient(address, 'link', reason),
   });
-  /** The trusted workers on other machines, longest-standing first. */
+  /** The trusted workers on other machines, longest-standing first. Outbound-only nodes come last. */
   const trustedWorkers = () =>
     enrolment
       .listNodes()
       .filter(({ state, isUntrusted }) => state === 'active' && !isUntrusted)
       .filter(({ id, roles }) => id !== context.node().id && roles.includes('worker'))
-      .toSorted((a, b) => a.joinedAt - b.joinedAt);
+      .toSorted((a, b) => Number(!b.outbound) - Number(!a.outbound) || a.joinedAt - b.joinedAt);
   const { links } = queue;
   const backups = backupsModule(context, {
     links,

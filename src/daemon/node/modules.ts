@@ -109,6 +109,10 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
     certificate: pki.certificate,
     controller: () => controller()?.instance ?? null,
     onPeersChanged: () => notifyWorker(false),
+    async onReachKnown() {
+      await gossip.start?.();
+      await discovery.start?.();
+    },
     onControllersChanged: deps.onControllersChanged,
     stopDaemon,
   });

@@ -291,6 +291,12 @@ export interface LocalAddresses {
   readonly self: string;
 }
 
+/** Responds to the controller's dial-back test while a machine joins. */
+export interface DialBackListener {
+  readonly port: number;
+  close(): Promise<void>;
+}
+
 /** Lets a controller probe the names and nodes on its local network. No method rejects. */
 export interface LanProbe {
   /** The local network's domain, such as `lan`, or null if it has none. */

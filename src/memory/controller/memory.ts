@@ -11,6 +11,7 @@ import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { outboundOnlyError } from '../../lib/reach.ts';
 import { formatSize } from '../../lib/size.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
@@ -283,7 +284,8 @@ export class Memory {
   /** Returns the online nodes that can hold new regions. */
   #nodes(allowUntrusted = false): readonly NodeStatus[] {
     return addressableNodes(this.#deps.queue.nodes()).filter(
-      ({ state, isUntrusted }) => state === 'online' && (allowUntrusted || !isUntrusted),
+      ({ state, isUntrusted, isOutbound }) =>
+        state === 'online' && !isOutbound && (allowUntrusted || !isUntrusted),
     );
   }
 
@@ -323,6 +325,8 @@ export class Memory {
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
       return await this.#findAt(home, query);
     }
+    if (only?.[0] && only.every((node) => node.isOutbound))
+      throw outboundOnlyError(only[0].name, 'hold remote memory');
     if (only?.[0] && !allowUntrusted && only.every((node) => node.isUntrusted))
       throw untrustedNode(only[0]);
     const nodes = this.#nodes(allowUntrusted).filter(isCandidate);
@@ -343,6 +347,7 @@ export class Memory {
   ): Promise<Found> {
     if (node === undefined) throw regionNotFound();
     if (node.state === 'removed') throw nodeRemoved(node);
+    if (node.isOutbound) throw outboundOnlyError(node.name, 'serve remote memory');
     // The node may still have the region: in its memory server, or on disk if it is persistent.
     if (node.state !== 'online' || node.address === null) throw nodeUnresponsive(node);
     try {

@@ -3,7 +3,7 @@
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
 import type { ControllerTarget } from '../../tasks/ports/controller-client.ts';
-import { timingOf } from '../config/model/config.ts';
+import { outboundCauseOf, timingOf } from '../config/model/config.ts';
 import type { NodeContext, NodeWorkerDeps } from '../node/context.ts';
 import type { NodeModule } from '../node/module.ts';
 import { handle, mergeLinkHandlers } from './api.ts';
@@ -60,6 +60,7 @@ export function linkModule(
     dial,
     targets: () => controllers().flatMap((controller) => targetOf(controller, 'link') ?? []),
     hasSeveralControllers: () => context.membership().controllers.length > 1,
+    isOutbound: () => outboundCauseOf(config, context.membership()) !== null,
     envelope: new LinkEnvelope({ senderId: identity.nodeId, boot }),
     clock,
     random,

@@ -32,6 +32,12 @@ const backOffMinMs = 500;
 const backOffMaxMs = 30_000;
 /** With several controllers, a new leader is expected within seconds. */
 const failoverBackOffMaxMs = 2000;
+/**
+ * Gossip does not prompt an outbound-only node to reconnect, so it retries at this interval for as long as
+ * its attempts can still be saved.
+ */
+const outboundBackOffMaxMs = 4000;
+const outboundFastRetriesMax = 20;
 /** With several controllers, the others are dialled when a heartbeat is unacknowledged for this long. */
 const suspectLeaderMs = 2000;
 
@@ -72,6 +78,8 @@ interface LinkClientDeps {
   readonly targets: () => readonly LineTarget[];
   /** Default: false. */
   readonly hasSeveralControllers?: () => boolean;
+  /** Default: false. */
+  readonly isOutbound?: () => boolean;
   readonly envelope: LinkEnvelope;
   readonly clock: Clock;
   readonly random: RandomSource;
@@ -385,7 +393,9 @@ export class LinkClient {
     // certificate renewal and the old link is still open.
     if (this.#isStopped || this.#connection) return;
     const { clock, random } = this.#deps;
-    const maxMs = this.#deps.hasSeveralControllers?.() ? failoverBackOffMaxMs : backOffMaxMs;
+    const isUrgent = this.#deps.isOutbound?.() && this.#failures < outboundFastRetriesMax;
+    const singleMaxMs = isUrgent ? outboundBackOffMaxMs : backOffMaxMs;
+    const maxMs = this.#deps.hasSeveralControllers?.() ? failoverBackOffMaxMs : singleMaxMs;
     const ceilingMs = Math.min(maxMs, backOffMinMs * 2 ** Math.min(this.#failures, 10));
     this.#failures += 1;
     // Randomise half of the delay, so that nodes do not all reconnect at the same time.

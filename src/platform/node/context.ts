@@ -29,6 +29,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogTap, NodeLog } from '../../lib/ports/log.ts';
 import type {
   Datagrams,
+  DialBackListener,
   DialLine,
   Endpoint,
   Lan,
@@ -72,6 +73,7 @@ export interface NodeDeps {
   freePort(host: string): Promise<number>;
   /** Resolves `HOST` or `HOST:PORT`. Rejects if the name is unknown. */
   resolve(text: string, defaultPort: number): Promise<readonly Endpoint[]>;
+  listenForDialBack(at: Endpoint, token: string): Promise<DialBackListener>;
   readonly makeRequest: MakeCertificateRequest;
   /** @param address The `host:port` of a controller's API server. */
   joinClient(address: string): JoinClient;

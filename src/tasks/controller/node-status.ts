@@ -23,6 +23,7 @@ export function nodeStatus(
     draining: record.draining,
     lending: live?.lending ?? null,
     isUntrusted: record.isUntrusted ?? false,
+    isOutbound: record.outbound !== undefined,
     roles: effectiveRoles(record),
     address,
     gatewayPort: record.isUntrusted ? null : (registration?.gateway_port ?? null),

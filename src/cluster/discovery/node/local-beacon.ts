@@ -9,6 +9,7 @@ import {
   beaconsAreOn,
   gossipKeys,
   listOf,
+  outboundCauseOf,
   textOf,
   timingOf,
 } from '../../../platform/config/model/config.ts';
@@ -49,6 +50,7 @@ export class LocalBeacon {
   readonly #context: NodeContext;
   readonly #deps: LocalBeaconDeps;
   #service: BeaconService | null = null;
+  #isStarted = false;
   /** Resolved addresses of the `beacon.peers` setting. */
   #configured: readonly Address[] = [];
   #descriptor: { readonly text: string; readonly card: JsonObject | null } = {
@@ -62,9 +64,11 @@ export class LocalBeacon {
     this.#deps = deps;
   }
 
+  /** Does nothing while the node is outbound-only, or after an earlier start or stop. */
   async start(): Promise<void> {
-    const { config, clock, log, random, lan } = this.#context;
-    if (!beaconsAreOn(config)) return;
+    const { config, clock, log, random, lan, membership } = this.#context;
+    if (this.#isStarted || !beaconsAreOn(config) || outboundCauseOf(config, membership())) return;
+    this.#isStarted = true;
     const startedAtMs = await this.#context.startTime();
     this.#service = new BeaconService({
       beacon: {
@@ -87,6 +91,7 @@ export class LocalBeacon {
 
   /** Idempotent, and safe to call before `start`. */
   async stop(): Promise<void> {
+    this.#isStarted = true;
     await this.#service?.stop();
   }
 

@@ -2,13 +2,15 @@
  * Verifies join and renewal requests, and decides which names and addresses a node certificate may
  * list.
  */
+
 import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
 import type { Creator } from '../../../accounts/model/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { canonicalAddress } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { LanProbe } from '../../../lib/ports/network.ts';
+import type { Endpoint, LanProbe } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
+import { dialBackPlan, type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
@@ -25,11 +27,12 @@ import type { Authority } from '../../identity/ports.ts';
 import { clusterLimits } from '../../limits.ts';
 import { lanNames } from '../../pki/model/certificates.ts';
 import { joinStatement, renewalStatement } from '../model/approval.ts';
-import type {
-  ClusterFacts,
-  JoinAnswer,
-  JoinApplication,
-  JoinRequestState,
+import {
+  type ClusterFacts,
+  factsFor,
+  type JoinAnswer,
+  type JoinApplication,
+  type JoinRequestState,
 } from '../model/join-messages.ts';
 import type { NodeRegistry } from './node-registry.ts';
 
@@ -50,6 +53,17 @@ export interface JoinRequestInfo {
   readonly expiresAt: number;
 }
 
+/** The controller's side of the test in `../dial-back.ts`. */
+export interface DialBack {
+  /** The address at which the controller takes part in gossip. */
+  ownAddress(): string;
+  /** Never rejects. */
+  succeeds(to: Endpoint, token: string): Promise<boolean>;
+}
+
+/** The parts of a join request that decide whether the node is outbound-only. */
+export type ReachClaim = Pick<JoinApplication, 'addresses' | 'outbound' | 'dial_back'>;
+
 /** Dependencies of `Enrolment` and its components. */
 export interface EnrolmentDeps {
   readonly store: Store;
@@ -64,6 +78,8 @@ export interface EnrolmentDeps {
    * they joined with.
    */
   readonly lanProbe?: LanProbe;
+  /** Without it, a node is outbound-only only if it requests that. */
+  readonly dialBack?: DialBack | undefined;
   /** Whether the API key or account that created a join code may still invite. Defaults to true. */
   mayInvite?(maker: Creator): boolean;
   /** Whether a service has this name, in which case no node may use it. Defaults to false. */
@@ -104,6 +120,9 @@ export interface CheckedApplication {
   readonly name: string;
   readonly addresses: readonly string[];
   readonly certificateRequest: string;
+  readonly reach: ReachClaim;
+  /** Source address of the request. */
+  readonly source: string;
 }
 
 /**
@@ -145,7 +164,25 @@ export class Admission {
       name: cleanNodeName(application.name),
       addresses: seenAddresses(application.addresses, source),
       certificateRequest: application.certificate_request,
+      reach: application,
+      source,
     };
+  }
+
+  /**
+   * Returns why a joining node is outbound-only, or undefined if it is not. This can take seconds. Call it
+   * only for a valid join code or an approved request, because it opens a connection.
+   */
+  async detectOutbound(
+    { addresses, outbound, dial_back: test }: ReachClaim,
+    source: string,
+  ): Promise<OutboundCause | undefined> {
+    const { dialBack } = this.#deps;
+    if (outbound !== undefined || test === undefined || dialBack === undefined) return outbound;
+    const plan = dialBackPlan(addresses, source, dialBack.ownAddress());
+    if (typeof plan === 'string') return plan === 'nat' ? plan : undefined;
+    const isReached = await dialBack.succeeds({ ...plan, port: test.port }, test.token);
+    return isReached ? undefined : 'unreachable';
   }
 
   /**
@@ -156,11 +193,14 @@ export class Admission {
     application: CheckedApplication,
     grant: Grant,
     audit: AuditedCommit,
+    outbound: OutboundCause | undefined,
   ): Promise<JoinAnswer> {
     const { nodeId } = application;
     if (this.#registry.revocations.hasNode(nodeId)) throw removedNode(nodeId);
     const known = this.#registry.get(nodeId);
     if (!known && this.#registry.active().length >= clusterLimits.nodesMax) throw clusterFull();
+    const roles = known?.roles ?? grant.roles;
+    if (outbound) checkOutboundRoles(roles, outbound);
     const now = this.#deps.clock.wallNow();
     const others = this.#registry.active().filter((node) => node.id !== nodeId);
     const name = known?.name ?? this.freeName(application.name, nodeId);
@@ -173,7 +213,7 @@ export class Admission {
       ...known,
       id: nodeId,
       name,
-      roles: known?.roles ?? grant.roles,
+      roles,
       state: 'active',
       identityPublicKey: Buffer.from(application.publicKey).toString('base64'),
       certificateSerial: issued.serial,
@@ -186,9 +226,15 @@ export class Admission {
       draining: known?.draining ?? false,
       localRole: isLosingTrust ? 'none' : (known?.localRole ?? grant.localRole),
       ...(isUntrusted && { isUntrusted, localUser: undefined }),
+      ...((outbound ?? known?.outbound) && {
+        outbound,
+        hasNoGossipKey: outbound !== undefined && (!known || known.hasNoGossipKey === true),
+      }),
     };
     await this.#registry.commit(node, audit);
-    return this.#membership(node, issued.pem);
+    const from = canonicalAddress(application.source) ?? '';
+    const isOwn = application.addresses.includes(from);
+    return { ...this.#membership(node, issued.pem), ...(isOwn && { joined_from: from }) };
   }
 
   /** Returns the requested name, with a numeric suffix if it is taken. */
@@ -245,13 +291,26 @@ export class Admission {
   #membership(node: NodeRecord, certificatePem: string): JoinAnswer {
     const { id, name, domain } = this.#deps.cluster;
     return {
-      ...this.#deps.facts(),
+      ...factsFor(node, this.#deps.facts()),
       certificate_pem: certificatePem,
       ca_pem: this.#deps.authority.certificatePem,
       cluster: { id, name, domain },
       node: { id: node.id, name: node.name, roles: [...node.roles] },
     };
   }
+}
+
+function checkOutboundRoles(roles: readonly NodeRole[], cause: OutboundCause): void {
+  if (roles.includes('worker') && !roles.includes('controller')) return;
+  throw new MusterError(
+    'CONFLICT',
+    'an outbound-only node must be a worker, and not a controller',
+    {
+      details: `this node has the roles ${roles.join(', ')}, and ${outboundCauseTexts[cause]}`,
+      suggestion:
+        'create a code with: muster nodes invite --role worker; or join with --reach direct',
+    },
+  );
 }
 
 function ed25519Key(publicKey: Buffer): KeyObject | undefined {

@@ -130,8 +130,9 @@ export class Enrolment {
    * PERMISSION_DENIED for a removed node.
    */
   async redeemJoinCode(message: JoinByCode, source: string): Promise<JoinAnswer> {
-    await this.#codes.screen(message);
-    return await this.#exclusive.run(() => this.#codes.redeem(message, source));
+    const isValid = await this.#codes.screen(message);
+    const outbound = isValid ? await this.#admission.detectOutbound(message, source) : undefined;
+    return await this.#exclusive.run(() => this.#codes.redeem(message, source, outbound));
   }
 
   /**
@@ -180,17 +181,19 @@ export class Enrolment {
    * Approves a join request. Rejects with NOT_FOUND, or with CONFLICT if the request is already
    * decided or the node has not yet revealed its nonce.
    */
-  approve(
+  async approve(
     requestId: string,
     audit: AuditedCommit,
     grant: Partial<Grant> = {},
   ): Promise<NodeRecord> {
-    return this.#exclusive.run(async () => {
+    const { reach, source } = this.#requests.approvable(requestId);
+    const outbound = await this.#admission.detectOutbound(reach, source);
+    return await this.#exclusive.run(async () => {
       const application = this.#requests.approvable(requestId);
       const localRole = defaultLocalRoleFor(grant.isUntrusted === true);
       const fullGrant = { roles: defaultRoles, localRole, ...grant };
       checkTrustAllows(grant.isUntrusted, fullGrant);
-      const membership = await this.#admission.admit(application, fullGrant, audit);
+      const membership = await this.#admission.admit(application, fullGrant, audit, outbound);
       this.#requests.approve(requestId, membership);
       return this.#member(application.nodeId);
     });
@@ -237,7 +240,7 @@ export class Enrolment {
     const { addresses } = node;
     return await this.#renew(nodeId, request, async () => {
       if (!lanProbe) return { addresses, names: [] };
-      if (claim) return await verifyClaim(node, claim, lanProbe);
+      if (claim && !node.outbound) return await verifyClaim(node, claim, lanProbe);
       return { addresses, names: await freeNames(node, addresses, lanProbe) };
     });
   }
@@ -381,6 +384,17 @@ export class Enrolment {
         node.name.startsWith(`${name}-`) && /^\d+$/.test(node.name.slice(name.length + 1));
       if (free === node.name || (free !== name && isNumbered)) return;
       await this.#registry.commit({ ...node, ...this.#renamed(node, free) }, commitWith());
+    });
+  }
+
+  /** Applies the `reach` setting of a node. A controller with the setting `outbound` does not start. */
+  applyConfiguredReach(nodeId: string, reach: 'direct' | 'outbound'): Promise<void> {
+    return this.#exclusive.run(async () => {
+      const node = this.#member(nodeId);
+      const isOutbound = reach === 'outbound';
+      if (isOutbound === (node.outbound !== undefined) || this.#isController(nodeId)) return;
+      const outbound = isOutbound ? 'setting' : undefined;
+      await this.#registry.commit({ ...node, outbound, hasNoGossipKey: false }, commitWith());
     });
   }
 

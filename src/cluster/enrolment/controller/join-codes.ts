@@ -1,7 +1,9 @@
 /** Creates, revokes and redeems single-use join codes. */
+
 import type { Creator } from '../../../accounts/model/roles.ts';
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { type ErrorCode, MusterError } from '../../../lib/errors.ts';
+import type { OutboundCause } from '../../../lib/reach.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../platform/store/ports.ts';
 import type { AuditRecord } from '../../../tasks/model/records.ts';
@@ -129,19 +131,25 @@ export class JoinCodes {
   /**
    * A cheap pre-check that rejects with UNAUTHENTICATED unless the code id is usable. It runs
    * outside the mutex, so that clients without a code cannot block other operations.
+   * Resolves with whether the secret is correct.
    */
-  async screen(message: JoinByCode): Promise<void> {
+  async screen(message: JoinByCode): Promise<boolean> {
     const claimed = nodeIdOfKey(sha256, Buffer.from(message.identity_public_key, 'base64'));
     const secretHash = sha256(fromHex(message.secret) ?? new Uint8Array());
     const record = await this.#get(message.code_id);
     const verdict = joinCodeVerdict(record, secretHash, claimed, this.#deps.clock.wallNow());
     if (verdict !== 'good' && verdict !== 'wrong') throw verdictError(verdict);
+    return verdict === 'good';
   }
 
   /**
    * Admits a node. Rejects with UNAUTHENTICATED if the code is invalid, and counts wrong secrets.
    */
-  async redeem(message: JoinByCode, source: string): Promise<JoinAnswer> {
+  async redeem(
+    message: JoinByCode,
+    source: string,
+    outbound: OutboundCause | undefined,
+  ): Promise<JoinAnswer> {
     const application = await this.#admission.check(message, source);
     const now = this.#deps.clock.wallNow();
     const record = await this.#get(message.code_id);
@@ -158,7 +166,7 @@ export class JoinCodes {
       const used = { ...record, usedBy: application.nodeId };
       const audit: AuditRecord = { ...auditFields, result: 'ok', details: application.name };
       const commit = commitWith(put(used), auditWrite(audit));
-      return this.#admission.admit(application, record, commit);
+      return this.#admission.admit(application, record, commit, outbound);
     }
     if (record && verdict === 'wrong') {
       const wrong = { ...record, wrongTries: record.wrongTries + 1 };

@@ -90,7 +90,7 @@ export class NodeRegistry {
       put('nodes', node.id, removed),
       put('revocations', node.id, revocation),
       ...forgotten.flatMap((id) => [remove('nodes', id), remove('revocations', id)]),
-      keyRotationDue,
+      ...(node.hasNoGossipKey ? [] : [keyRotationDue]),
     ]);
     for (const id of forgotten) {
       this.#nodes.delete(id);

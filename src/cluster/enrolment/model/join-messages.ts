@@ -9,6 +9,8 @@
  * verification. On connections verified with the offered CA, it then sends `JoinReveal`, and
  * repeats `JoinPoll` (which returns `JoinProgress`) until the request is decided.
  */
+
+import { type OutboundCause, outboundCauses } from '../../../lib/reach.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import { gossipKeyPattern } from '../../gossip/model/wire/key-ring.ts';
@@ -21,7 +23,19 @@ const pem = (description: string) => Type.String({ minLength: 1, maxLength: 8192
 const text = (max: number) => Type.String({ minLength: 1, maxLength: max });
 const ServerAddress = Type.String({ maxLength: 262, description: 'host:port' });
 
+const Outbound = Type.Enum([...outboundCauses], { description: 'why the node is outbound-only' });
+
 const application = {
+  outbound: Type.Optional(Outbound),
+  dial_back: Type.Optional(
+    Type.Object(
+      {
+        port: Type.Integer({ minimum: 1, maximum: 65_535 }),
+        token: hex(16, 'random value with which the listener on that port replies'),
+      },
+      { description: 'requests a test of whether the node accepts connections' },
+    ),
+  ),
   name: Type.String({
     maxLength: 255,
     description: 'requested node name; the controller sanitises it and makes it unique',
@@ -158,7 +172,10 @@ export const ClusterFacts = Type.Object({
       revision: Type.Integer({ minimum: 0 }),
     }),
   ),
+  /** Empty for an outbound-only node. */
   gossip_key: GossipKey,
+  /** Present if the receiving node is outbound-only. */
+  outbound: Type.Optional(Outbound),
   /** Keys that are accepted but not used for sending, during a key rotation. */
   other_gossip_keys: Type.Optional(Type.Array(GossipKey, { maxItems: gossipKeysMax - 1 })),
   /** Ids of removed nodes. Their certificates must be rejected even if they have not expired. */
@@ -170,6 +187,14 @@ export const ClusterFacts = Type.Object({
 });
 export type ClusterFacts = Static<typeof ClusterFacts>;
 
+/** The facts that one node may have. An outbound-only node gets no gossip key. */
+export function factsFor(
+  { outbound }: { readonly outbound?: OutboundCause | undefined },
+  facts: ClusterFacts,
+): ClusterFacts {
+  return outbound ? { ...facts, gossip_key: '', other_gossip_keys: [], outbound } : facts;
+}
+
 /**
  * The response to a successful join, which the node stores as its membership. It contains the
  * gossip key, so send it only on verified connections.
@@ -180,6 +205,8 @@ export const JoinAnswer = Type.Object({
     'certificate of the node, followed by the chain to previous CAs that peers may trust',
   ),
   ca_pem: pem('certificate of the cluster CA'),
+  /** The local address from which the node joined. Gossip prefers it to the node's other addresses. */
+  joined_from: Type.Optional(Type.String({ maxLength: 45 })),
   cluster: ClusterName,
   node: Type.Object({
     id: text(64),

@@ -2,6 +2,7 @@
  * Test fixtures for enrolment: a manual clock, node identities, a controller and an in-process join
  * client.
  */
+
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -24,6 +25,7 @@ import type {
 import { p256KeyPem } from '../../pki/testing/certificates.ts';
 import { createAuthority, openAuthority } from '../../pki/x509/authority.ts';
 import { createCertificateRequest } from '../../pki/x509/certificate-request.ts';
+import type { DialBack } from '../controller/admission.ts';
 import { createCluster, readCluster } from '../controller/create-cluster.ts';
 import { Enrolment } from '../controller/enrolment.ts';
 import {
@@ -107,7 +109,7 @@ export interface TestController {
   /** Ids of the nodes that `onChanged` reported as removed. */
   readonly removed: readonly string[];
   /** Simulates a controller restart on the same store. */
-  restart(lanProbe?: LanProbe): Promise<Enrolment>;
+  restart(lanProbe?: LanProbe, dialBack?: DialBack): Promise<Enrolment>;
 }
 
 /** Creates a one-node cluster on the in-memory store. */
@@ -143,7 +145,7 @@ export async function testController(
   const authority = authorities[0] ?? raise();
   const cluster = (await readCluster(store)) ?? raise();
   const removed: string[] = [];
-  const restart = async (lanProbe?: LanProbe) => {
+  const restart = async (lanProbe?: LanProbe, dialBack?: DialBack) => {
     const enrolment = new Enrolment({
       store,
       clock,
@@ -152,6 +154,7 @@ export async function testController(
       cluster,
       isService: (name) => name === 'web',
       facts: () => membership,
+      dialBack,
       ...(lanProbe && { lanProbe }),
       onChanged: (node) => {
         if (node.state === 'removed') removed.push(node.id);

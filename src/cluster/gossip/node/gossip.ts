@@ -11,10 +11,12 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { type Address, addressText, splitHostPort } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import { outboundOnlyError } from '../../../lib/reach.ts';
 import { version } from '../../../lib/version.ts';
 import {
   gossipKeys,
   isKeyPinned,
+  outboundCauseOf,
   textOf,
   timingOf,
 } from '../../../platform/config/model/config.ts';
@@ -61,18 +63,25 @@ interface GossipDeps {
 /** This node's membership in the cluster's gossip pool. */
 export class Gossip {
   readonly #context: NodeContext;
-  readonly #keyRing: KeyRing | null;
+  #keyRing: KeyRing | null = null;
+  #isStarted = false;
   readonly #supervisor: GossipSupervisor;
   #leaderTag: string | null = null;
 
   constructor(context: NodeContext, callbacks: GossipDeps) {
-    const { clock, log, config, membership } = context;
+    const { clock, log, membership, localAddresses } = context;
     this.#context = context;
-    this.#keyRing = context.keyRing(gossipKeys(config, membership()));
     this.#supervisor = new GossipSupervisor({
       clock,
       log,
-      addresses: context.localAddresses.reachable,
+      addresses() {
+        const isPreferred = (address: string) => Number(address === membership().joined_from);
+        const { roles } = membership().node;
+        const all = localAddresses.reachable();
+        // A controller publishes its first address, so it must use that one in gossip too.
+        if (roles.includes('controller')) return all;
+        return all.toSorted((a, b) => isPreferred(b) - isPreferred(a));
+      },
       create: (host, own) =>
         this.#create(host, {
           ...own,
@@ -88,13 +97,18 @@ export class Gossip {
     });
   }
 
+  /** Does nothing while the node is outbound-only, or after an earlier start or stop. */
   async start(): Promise<void> {
-    const { ports, config } = this.#context;
+    const { ports, config, membership } = this.#context;
+    if (this.#isStarted || outboundCauseOf(config, membership())) return;
+    this.#isStarted = true;
+    this.#keyRing = this.#context.keyRing(gossipKeys(config, membership()));
     if (ports.gossip === 0) ports.gossip = await this.#context.freePort(textOf(config, 'bind'));
     await this.#supervisor.start();
   }
 
   stop(): Promise<void> {
+    this.#isStarted = true;
     return this.#supervisor.stop();
   }
 
@@ -106,6 +120,9 @@ export class Gossip {
   /** Returns the Serf node. Throws UNAVAILABLE while gossip is not running. */
   running(): SerfNode {
     if (this.serf !== null) return this.serf;
+    const { config, membership } = this.#context;
+    if (outboundCauseOf(config, membership()))
+      throw outboundOnlyError(membership().node.name, 'take part in gossip');
     throw new MusterError('UNAVAILABLE', 'gossip is not running on this node', {
       suggestion: 'retry in a few seconds, or check the daemon log',
     });

@@ -1,5 +1,6 @@
 /** The stored records of nodes and of the cluster. */
 
+import type { OutboundCause } from '../../../lib/reach.ts';
 import type { CaState } from '../../pki/model/ca-rotation.ts';
 import type { LocalRole, NodeRole } from './node-roles.ts';
 
@@ -49,6 +50,10 @@ export interface NodeRecord {
   readonly localUser?: { readonly name: string; readonly createdAt: number } | undefined;
   /** Set only by an admin, never from a node's own reports. Absent means that the node is trusted. */
   readonly isUntrusted?: boolean;
+  /** Why the node is outbound-only. Absent if it accepts connections. */
+  readonly outbound?: OutboundCause | undefined;
+  /** True if the node has always been outbound-only, so that its removal needs no key rotation. */
+  readonly hasNoGossipKey?: boolean;
   /** User-assigned labels. Absent if there are none. */
   readonly labels?: Readonly<Record<string, string>>;
   /** Set by an admin for policies, in a unit of the admin's choice. Absent if there is none. */

@@ -8,8 +8,9 @@ import type { LocalRole, NodeRole } from './node-roles.ts';
 const trustedRoles: readonly NodeRole[] = ['controller', 'gateway'];
 
 /** The roles in effect. The record keeps all of them, so that they return if trust is restored. */
-export function effectiveRoles({ roles, isUntrusted }: NodeRecord): readonly NodeRole[] {
-  return isUntrusted ? roles.filter((role) => !trustedRoles.includes(role)) : roles;
+export function effectiveRoles({ roles, isUntrusted, outbound }: NodeRecord): readonly NodeRole[] {
+  const usable = outbound ? roles.filter((role) => role !== 'memory') : roles;
+  return isUntrusted ? usable.filter((role) => !trustedRoles.includes(role)) : usable;
 }
 
 /** The local role of a new node if the admin chooses none. */

@@ -19,6 +19,7 @@ export function testNode(name: string, usage: number): NodeView {
     gateway_port: null,
     transfer_bytes_per_second: null,
     trusted: true,
+    outbound_only: false,
     version: null,
     platform: null,
     os: null,

@@ -35,6 +35,7 @@ const stateField = {
 function stateText(node: NodeView): string {
   const notes = [
     !node.trusted && 'untrusted',
+    node.outbound_only && 'outbound-only',
     node.draining && 'draining',
     isNotLending(node) && 'not lending',
   ];
@@ -82,6 +83,7 @@ const nodeFields: Fields<NodeView> = {
   cause: { title: 'reason' },
   draining: { as: yesNo },
   trusted: { as: yesNo },
+  outbound_only: { title: 'outbound-only', as: yesNo },
   lending: [
     {
       key: 'lent',

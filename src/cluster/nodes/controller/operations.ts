@@ -349,6 +349,7 @@ export function nodeView(node: NodeStatus): NodeView {
     cause: node.cause,
     draining: node.draining,
     trusted: !node.isUntrusted,
+    outbound_only: node.isOutbound,
     lending: node.lending && lendingView(node.lending),
     roles: node.roles,
     address: node.address,

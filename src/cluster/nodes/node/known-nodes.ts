@@ -123,6 +123,7 @@ const unknown: DeviceView = {
   cause: 'beacon received',
   draining: false,
   trusted: true,
+  outbound_only: false,
   lending: null,
   roles: [],
   address: null,

@@ -8,6 +8,7 @@ import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { version } from '../../../lib/version.ts';
 import {
   type Config,
+  configuredReach,
   listOf,
   textOf,
   timingOf,
@@ -47,6 +48,7 @@ export function registration(
 ): DataOf<'register'> {
   const { system_metrics: metrics, gpus = [] } = measured;
   const { roles } = membership().node;
+  const reach = configuredReach(config);
   const device = probe.deviceInfo();
   const machine = probe.machine();
   const { cpus: cpuCount, memoryBytes } = capacity();
@@ -64,6 +66,7 @@ export function registration(
   return {
     boot,
     ...(config.name.text !== null && { name: config.name.text }),
+    ...(reach && { reach }),
     device_info: { ...device, role: roles.join(','), version },
     hardware_specs: {
       cpu_cores: lending.cpus,

@@ -28,6 +28,7 @@ function machine(name: string): NodeStatus {
     cause: 'control link is open',
     draining: false,
     isUntrusted: false,
+    isOutbound: false,
     lending: null,
     roles: ['worker'],
     address: null,

@@ -11,6 +11,7 @@ import { isDomainName } from '../../../lib/domain-name.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ipToBytes } from '../../../lib/ip-address.ts';
+import type { OutboundCause } from '../../../lib/reach.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { transferBytesPerSecondMin } from '../../../lib/transfer-cap.ts';
@@ -412,6 +413,16 @@ export function gossipKeys(
   const pinned = config['gossip.key'].text;
   if (pinned !== null) return [pinned];
   return key === '' ? [] : [key, ...others];
+}
+
+/** Why this node is outbound-only, or null if it is not. The setting applies before the cluster knows it. */
+export function outboundCauseOf(config: Config, { outbound }: JoinAnswer): OutboundCause | null {
+  return outbound ?? (config.reach.text === 'outbound' ? 'setting' : null);
+}
+
+/** The `reach` setting, or undefined if it is `auto`. */
+export function configuredReach({ reach: { text } }: Config): 'direct' | 'outbound' | undefined {
+  return text === 'direct' || text === 'outbound' ? text : undefined;
 }
 
 /** Whether this node's settings fix the gossip key, so that the cluster cannot rotate it. */

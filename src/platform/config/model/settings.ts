@@ -99,6 +99,14 @@ const table = [
     description: 'IP address that the servers of this node listen on',
   },
   {
+    key: 'reach',
+    flag: '--reach',
+    kind: { oneOf: ['auto', 'direct', 'outbound'] },
+    default: 'auto',
+    description:
+      '`outbound` for a worker that accepts no connections, as behind NAT, or `direct` if all nodes can connect to it; `auto` detects this when the node joins, and afterwards keeps the current mode',
+  },
+  {
     key: 'socket_group',
     kind: 'name',
     description:

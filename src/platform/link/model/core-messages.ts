@@ -39,6 +39,8 @@ export const coreMessages = defineMessages({
       boot: Type.Optional(text(64)),
       /** The configured node name. If absent, the cluster chooses the name. */
       name: Type.Optional(text(platformLimits.nodeNameLengthMax)),
+      /** The `reach` setting. If absent, the node keeps its current mode. */
+      reach: Type.Optional(Type.Enum(['direct', 'outbound'])),
       device_info: DeviceInfo,
       hardware_specs: HardwareSpecs,
       /** The full hardware and OS profile. */

@@ -23,6 +23,8 @@ export interface Candidate {
   readonly draining: boolean;
   /** Whether an admin has marked the node as untrusted. Default false. */
   readonly isUntrusted?: boolean;
+  /** Whether the node accepts no connections from other machines. Default false. */
+  readonly isOutbound?: boolean;
   /**
    * Why the node's owner is not lending it to the cluster right now, or null if it accepts tasks.
    */

@@ -67,6 +67,18 @@ export const rules: readonly Rule[] = [
     },
   },
   {
+    name: 'reach',
+    isPermanent: true,
+    passes: ({ isOutbound }, demand) => isOutbound !== true || directReachNeed(demand) === null,
+    describe: ({ isOutbound }, demand) => {
+      if (isOutbound !== true) return 'the node accepts connections from other nodes';
+      const need = directReachNeed(demand);
+      return need === null
+        ? 'the node is outbound-only, which is enough for the task'
+        : `the node is outbound-only, and ${need} needs direct connections between nodes`;
+    },
+  },
+  {
     name: 'role',
     isPermanent: true,
     passes: ({ policy }, { role }) => roleRefusal(policy, role) === null,
@@ -310,7 +322,18 @@ export const rules: readonly Rule[] = [
   },
 ];
 
+/** The feature of a task that does not work on an outbound-only node, or null. */
+function directReachNeed({ features }: Demand): string | null {
+  const usesMemory = features.includes('memory_inputs') || features.includes('memory_outputs');
+  return usesMemory ? 'remote memory' : null;
+}
+
 /** The rules that can be evaluated for a node that has not registered yet. */
 export const unregisteredNodeRules = rules.filter(
-  ({ name }) => name === 'node' || name === 'trust' || name === 'policy' || name === 'online',
+  ({ name }) =>
+    name === 'node' ||
+    name === 'trust' ||
+    name === 'reach' ||
+    name === 'policy' ||
+    name === 'online',
 );

@@ -180,7 +180,7 @@ export function unreachableMs(
 ): number {
   const latestMs = absenceMs(node, record, timing);
   if (node.session !== null) return Math.min(latestMs, gossipSuspicionMs(node));
-  const isExpected = node.hasRegistered || node.gossip === 'alive';
+  const isExpected = node.hasRegistered || node.isOutbound || node.gossip === 'alive';
   return isExpected ? latestMs : Math.min(latestMs, node.lastContactMs + timing.firstContactMs);
 }
 

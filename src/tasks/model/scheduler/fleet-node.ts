@@ -19,6 +19,7 @@ import {
 import { NodeObservations } from '../../../cluster/nodes/model/observations.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import type { MicrovmMode } from '../../../drivers/microvm/model/microvm.ts';
+import type { OutboundCause } from '../../../lib/reach.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { taskLimits } from '../../limits.ts';
 import { addResources, noResources, subtractResources } from '../placement/candidate.ts';
@@ -43,6 +44,8 @@ export interface NodeStatus {
   /** Whether the node accepts no new tasks. Running tasks continue. */
   readonly draining: boolean;
   readonly isUntrusted: boolean;
+  /** Whether the node accepts no connections from other machines. */
+  readonly isOutbound: boolean;
   /**
    * What the node's owner currently lends to the cluster, or null if the node has not reported
    * that.
@@ -136,6 +139,7 @@ export interface Member {
   readonly name: string;
   readonly draining: boolean;
   readonly isUntrusted?: boolean;
+  readonly outbound?: OutboundCause | undefined;
   /** If absent, the node is a worker. */
   readonly roles?: readonly string[];
   readonly labels?: Readonly<Record<string, string>>;
@@ -174,6 +178,11 @@ export class FleetNode implements RankedNode, LivenessFacts {
   #isOnline = false;
   draining: boolean;
   isUntrusted: boolean;
+  isOutbound: boolean;
+  /** When the control link first carried a message although gossip reported a failure, or null. */
+  #gossipContradictedMs: number | null = null;
+  /** True if gossip cannot reach this node, which is known to work. */
+  #isGossipBlind = false;
   /**
    * When the lease expires that the node held at the moment it was marked as untrusted. Later
    * heartbeats do not extend this time.
@@ -300,6 +309,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.leaseMs = timing.leaseMs;
     this.silentMs = timing.silentMs;
     this.leaseUntilMs = nowMs + timing.reconnectMs;
+    this.isOutbound = member.outbound !== undefined;
     this.isUntrusted = member.isUntrusted ?? false;
     this.trustedLeaseUntilMs = this.leaseUntilMs;
   }
@@ -351,6 +361,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.draining = member.draining;
     if (!this.isUntrusted) this.trustedLeaseUntilMs = this.leaseUntilMs;
     this.isUntrusted = member.isUntrusted ?? false;
+    this.isOutbound = member.outbound !== undefined;
+    if (this.isOutbound) this.gossip = 'unknown';
     if (this.removed) {
       this.publishedState = 'joining';
       // The node is rejoining after its removal, so its old gossip state no longer applies.
@@ -465,6 +477,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   disconnect(nowMs: number): void {
     this.session = null;
     this.online = false;
+    this.#gossipContradictedMs = null;
     this.disconnectedMs = nowMs;
     this.wasActiveAtClose = nowMs - this.lastContactMs <= this.silentMs;
     this.lostOnLink.clear();
@@ -485,6 +498,11 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.lastContactMs = nowMs;
     this.lastContactWallMs = wallMs;
     this.leaseUntilMs = nowMs + this.leaseMs;
+    if (this.gossip !== 'failed' && this.gossip !== 'unsure') return;
+    this.#gossipContradictedMs ??= nowMs;
+    if (nowMs - this.#gossipContradictedMs <= this.silentMs) return;
+    this.#isGossipBlind = true;
+    this.gossip = 'unknown';
   }
 
   /**
@@ -508,9 +526,16 @@ export class FleetNode implements RankedNode, LivenessFacts {
 
   /**
    * Stores the node's state according to gossip. Gossip forgets a node a day after it has left, and
-   * then reports `unknown`. In that case the state stays `left`.
+   * then reports `unknown`. In that case the state stays `left`. An outbound-only node is judged by its
+   * control link alone. So is a node whose link has outlasted a failure report, until gossip recovers.
    */
   setGossipVerdict(verdict: GossipVerdict): void {
+    const isFailure = verdict === 'failed' || verdict === 'unsure';
+    if (this.isOutbound || (isFailure && this.#isGossipBlind)) return;
+    if (!isFailure) {
+      this.#isGossipBlind = false;
+      this.#gossipContradictedMs = null;
+    }
     if (this.gossip !== 'left' || verdict !== 'unknown') this.gossip = verdict;
   }
 
