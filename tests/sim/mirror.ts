@@ -34,6 +34,9 @@ export interface NodeObservation {
   gossip: GossipVerdict;
   /** Time at which gossip changed to the current verdict. */
   gossipMs: number;
+  /** Contacts on the current link during a failure report. The fourth overrules that report. */
+  contradictions: number;
+  isOverruled: boolean;
   /**
    * Whether gossip and link silence together marked the node dead at any time since the last drain.
    */
@@ -86,6 +89,8 @@ export class Mirror {
       wasLeaseExpired: false,
       gossip: 'unknown',
       gossipMs: nowMs,
+      contradictions: 0,
+      isOverruled: false,
       wasDead: false,
       overdueMs: Number.NEGATIVE_INFINITY,
       disconnectedMs: 0,
@@ -120,6 +125,8 @@ export class Mirror {
   }
 
   #seen(sight: NodeObservation, nowMs: number): void {
+    if (isFailure(sight.gossip) && ++sight.contradictions >= 4)
+      Object.assign(sight, { gossip: 'unknown', isOverruled: true });
     Object.assign(sight, { lastSeenMs: nowMs, wasSeen: true });
     if (sight.id === this.#ownNodeId) return;
     if (nowMs - this.#contactMs > 2.4 * this.#timing.heartbeatMs) this.#recoveredMs = nowMs;
@@ -135,8 +142,7 @@ export class Mirror {
       if (gossip !== 'failed') return Number.POSITIVE_INFINITY;
       return Math.max(gossipMs, lastSeenMs + this.#timing.silentMs);
     }
-    const isFailed = gossip === 'failed' || gossip === 'unsure';
-    return isFailed && !stopping ? gossipMs : Number.POSITIVE_INFINITY;
+    return isFailure(gossip) && !stopping ? gossipMs : Number.POSITIVE_INFINITY;
   }
 
   after(nowMs: number, input: DispatcherInput): void {
@@ -161,6 +167,8 @@ export class Mirror {
     if (input.type === 'gossip') {
       for (const [nodeId, sight] of this.observations) {
         const verdict = input.verdicts.get(nodeId) ?? 'unknown';
+        if (!isFailure(verdict)) Object.assign(sight, { contradictions: 0, isOverruled: false });
+        if (sight.isOverruled) continue;
         const gossip = sight.gossip === 'left' && verdict === 'unknown' ? 'left' : verdict;
         if (gossip !== sight.gossip) Object.assign(sight, { gossip, gossipMs: nowMs });
       }
@@ -181,7 +189,7 @@ export class Mirror {
     }
     if (input.type === 'disconnect' && input.session === sight.session) {
       const wasActiveAtClose = nowMs - sight.lastSeenMs <= this.#timing.silentMs;
-      Object.assign(sight, { session: null, closedMs: nowMs, wasActiveAtClose });
+      Object.assign(sight, { session: null, closedMs: nowMs, wasActiveAtClose, contradictions: 0 });
     }
     if (input.type === 'register' && !sight.removed) {
       Object.assign(sight, { session: input.session, stopping: false, wasActiveAtClose: false });
@@ -228,4 +236,8 @@ export class Mirror {
       sight.wasNetworkTrusted = false;
     }
   }
+}
+
+function isFailure(verdict: GossipVerdict): boolean {
+  return verdict === 'failed' || verdict === 'unsure';
 }

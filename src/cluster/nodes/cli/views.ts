@@ -39,7 +39,7 @@ function stateText(node: NodeView): string {
     node.draining && 'draining',
     isNotLending(node) && 'not lending',
   ];
-  return [node.state, ...notes].filter((note) => note !== false).join(', ');
+  return [node.state, ...notes].filter(Boolean).join(', ');
 }
 
 /** Whether the node is online but not lending. The lending state of an offline node is stale. */

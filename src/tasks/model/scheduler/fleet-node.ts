@@ -115,6 +115,9 @@ const flapWindowMs = 3_600_000;
 /** Limits how often the wait for a node to become stable doubles. */
 const stableDoublingsMax = 6;
 
+/** Gossip normally corrects a false failure report within fewer heartbeats than this. */
+const contactsToOverruleGossip = 4;
+
 /** An attempt that was marked lost while its node's link was open. */
 interface LostAttempt {
   readonly attempt: number;
@@ -179,8 +182,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
   draining: boolean;
   isUntrusted: boolean;
   isOutbound: boolean;
-  /** When the control link first carried a message although gossip reported a failure, or null. */
-  #gossipContradictedMs: number | null = null;
+  /** Heartbeats and registrations on the current link since gossip reported a failure. */
+  #contactsDespiteGossip = 0;
   /** True if gossip cannot reach this node, which is known to work. */
   #isGossipBlind = false;
   /**
@@ -477,7 +480,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   disconnect(nowMs: number): void {
     this.session = null;
     this.online = false;
-    this.#gossipContradictedMs = null;
+    this.#contactsDespiteGossip = 0;
     this.disconnectedMs = nowMs;
     this.wasActiveAtClose = nowMs - this.lastContactMs <= this.silentMs;
     this.lostOnLink.clear();
@@ -499,8 +502,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.lastContactWallMs = wallMs;
     this.leaseUntilMs = nowMs + this.leaseMs;
     if (this.gossip !== 'failed' && this.gossip !== 'unsure') return;
-    this.#gossipContradictedMs ??= nowMs;
-    if (nowMs - this.#gossipContradictedMs <= this.silentMs) return;
+    if (++this.#contactsDespiteGossip < contactsToOverruleGossip) return;
     this.#isGossipBlind = true;
     this.gossip = 'unknown';
   }
@@ -534,7 +536,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     if (this.isOutbound || (isFailure && this.#isGossipBlind)) return;
     if (!isFailure) {
       this.#isGossipBlind = false;
-      this.#gossipContradictedMs = null;
+      this.#contactsDespiteGossip = 0;
     }
     if (this.gossip !== 'left' || verdict !== 'unknown') this.gossip = verdict;
   }
