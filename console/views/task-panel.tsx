@@ -217,6 +217,8 @@ function TaskDetails({ task }: { readonly task: TaskView }) {
           ],
           ['Trace', task.trace_id ? <code>{task.trace_id}</code> : '–'],
           ['Priority', task.priority],
+          ['Synced files', syncText(task)],
+          ['Setup', task.spec?.setup ? <code>{escapeInvisible(task.spec.setup)}</code> : '–'],
           ['Submitted', new Date(task.created_at).toLocaleString()],
           ['Isolation', task.isolation_level === null ? '–' : `level ${task.isolation_level}`],
           ['Output', `stdout ${size(task.stdout_bytes)}, stderr ${size(task.stderr_bytes)}`],
@@ -245,6 +247,13 @@ function TaskDetails({ task }: { readonly task: TaskView }) {
       <pre>{escapeInvisible(JSON.stringify(task.spec ?? {}, null, 2))}</pre>
     </>
   );
+}
+
+function syncText({ spec }: TaskView): string {
+  if (spec?.sync === undefined) return '–';
+  const { archives, files } = spec.sync;
+  const total = size(archives.reduce((sum, archive) => sum + archive.size_bytes, 0));
+  return files === undefined ? total : `${files.toLocaleString()} (${total})`;
 }
 
 /** Formats the measured resource usage. Not every node can measure every value. */

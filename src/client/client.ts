@@ -99,5 +99,6 @@ export type {
   SubmitOptions,
 } from './muster-client.ts';
 export type { BatchOperation } from './remote-memory.ts';
+export { type SyncOptions, type SyncResult, syncDirectory } from './sync/sync-directory.ts';
 export { TableMirror } from './table-mirror.ts';
 export type { ListPage } from './transport.ts';

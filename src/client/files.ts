@@ -59,13 +59,38 @@ async function hashFile(file: FileHandle): Promise<{ sha256: string; size_bytes:
  * Uploads a file unless the cluster already has it. Rejects with CONFLICT if it changed after
  * hashing.
  */
-export function uploadFile(
+export async function uploadFile(
   client: MusterClient,
   local: string | Buffer,
   file: FileRef,
   onBytes: OnBytes = () => {},
 ): Promise<void> {
-  return retryTransfer((count) => uploadOnce(client, local, file, count), onBytes);
+  const openFile = async () => {
+    const opened = await open(local).catch((error: unknown) => {
+      throw fileError(error, local);
+    });
+    return opened.createReadStream({ highWaterMark: 256 << 10 });
+  };
+  await uploadBlob(client, { name: local, open: openFile }, file, onBytes);
+}
+
+/** Content that can be read several times. */
+interface BlobSource {
+  /** For error messages. */
+  readonly name: string | Buffer;
+  open(): Promise<Readable>;
+}
+
+type BlobRef = Pick<FileRef, 'sha256' | 'size_bytes'>;
+
+/** Like `uploadFile`, for any content. Resolves with false if the cluster already had it. */
+export function uploadBlob(
+  client: MusterClient,
+  source: BlobSource,
+  blob: BlobRef,
+  onBytes: OnBytes,
+): Promise<boolean> {
+  return retryTransfer((count) => uploadOnce(client, source, blob, count), onBytes);
 }
 
 /** Restarts a transfer that a failover has interrupted. `onBytes` counts each byte once. */
@@ -94,24 +119,28 @@ function repeatable<Result>(
 
 async function uploadOnce(
   client: MusterClient,
-  local: string | Buffer,
-  file: FileRef,
+  source: BlobSource,
+  file: BlobRef,
   onBytes: OnBytes,
-): Promise<void> {
+): Promise<boolean> {
   if (await client.hasBlob(file.sha256)) {
     onBytes(file.size_bytes);
-    return;
+    return false;
   }
   // Repeat only the upload. A repeated `hasBlob` would use up each request that the limit allows.
-  await client.withinRateLimit(repeatable((count) => putFile(client, local, file, count), onBytes));
+  await client.withinRateLimit(
+    repeatable((count) => putFile(client, source, file, count), onBytes),
+  );
+  return true;
 }
 
 async function putFile(
   client: MusterClient,
-  local: string | Buffer,
-  file: FileRef,
+  content: BlobSource,
+  file: BlobRef,
   onBytes: OnBytes,
 ): Promise<void> {
+  const local = content.name;
   let sent = 0;
   const counted = new Transform({
     transform(chunk: Buffer, _, done) {
@@ -123,11 +152,10 @@ async function putFile(
     },
     flush: (done) => done(sent < file.size_bytes ? changed(local) : null),
   });
-  const opened = await open(local).catch((error: unknown) => {
-    throw fileError(error, local);
-  });
-  const source = opened.createReadStream({ highWaterMark: 256 << 10 });
-  source.on('error', (error) => counted.destroy(fileError(error, local)));
+  const source = await content.open();
+  source.on('error', (error) =>
+    counted.destroy(error instanceof MusterError ? error : fileError(error, local)),
+  );
   try {
     await client.putBlob(file.sha256, file.size_bytes, source.pipe(counted));
   } catch (error) {

@@ -23,6 +23,7 @@ import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
+import { FileEnvironments } from '../tasks/files/environment-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
 import type { Host } from './host.ts';
 
@@ -46,6 +47,7 @@ export async function createWorkerDeps(
     gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),
     cache,
+    environments: new FileEnvironments(join(home, 'cache', 'environments'), clock),
     presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),
     lendingFile: new JsonLendingFile(home),
     approvedLendingRules: host.approvedLendingRules,

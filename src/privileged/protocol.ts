@@ -35,7 +35,12 @@ import type { ConfigSources } from '../platform/config/model/config.ts';
 import { secretFileSettings } from '../platform/config/secret-file.ts';
 import type { Assignment } from '../tasks/model/assignment.ts';
 import type { OutputTail, Usage } from '../tasks/model/outcome.ts';
-import type { ProducedFile, UnfinishedAttempt } from '../tasks/ports/attempt-directories.ts';
+import type {
+  Extracted,
+  PackedEnvironment,
+  ProducedFile,
+  UnfinishedAttempt,
+} from '../tasks/ports/attempt-directories.ts';
 
 const fields = <const Fields extends Record<string, TSchema>>(properties: Fields) =>
   Type.Object(properties, { additionalProperties: false });
@@ -231,6 +236,16 @@ export const privilegedOperations = {
   'files.placeInput': operationWithBody(
     fields({ directory, path: Text, mode: Type.Integer({ minimum: 0, maximum: 0o777 }) }),
   ).returns<void>(),
+  'files.extract': operationWithBody(
+    fields({
+      directory,
+      kind: Type.Enum(['sync', 'environment']),
+      entriesMax: Type.Integer({ minimum: 0 }),
+      setup: Type.Optional(Text),
+    }),
+  ).returns<Extracted>(),
+  'files.beginSetup': operation(fields({ directory })).returns<void>(),
+  'files.packSetup': operation(fields({ directory })).returns<PackedEnvironment>(),
   'files.collect': operation(fields({ directory, globs: Texts })).returns<
     readonly ProducedFile[]
   >(),

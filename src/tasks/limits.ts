@@ -74,6 +74,14 @@ export const taskLimits = {
   trackedUploadsMax: 100_000,
   /** Files that one task can name as inputs or collect as outputs. */
   filesPerTaskMax: 1000,
+  /** Archives in a task's `sync` field. For a large directory, the client makes each archive larger. */
+  syncArchivesMax: 256,
+  /**
+   * Files and directories that `--sync` sends, and that a setup command creates. With more, the task fails.
+   */
+  syncEntriesMax: 1_000_000,
+  /** Time after its last use at which a node deletes the environment that a setup command has built. */
+  environmentRetentionMs: 7 * 24 * 3_600_000,
   /**
    * Output files listed individually in a task's result. If there are more, they are sent as one
    * archive.

@@ -11,6 +11,7 @@ import { textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
+import { taskLimits } from './limits.ts';
 import type { CurrentLending } from './model/executor.ts';
 import { allowedLevels } from './model/isolation-settings.ts';
 import { RetainedFileSender } from './node/collect-outcome.ts';
@@ -38,12 +39,13 @@ export function tasksModule(
   adapters: NodeWorkerDeps,
   { link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
-  const { driver, gpus, directories, cache } = adapters;
+  const { driver, gpus, directories, cache, environments } = adapters;
   const retained = new RetainedFileSender({ directories, files: client, log });
   const worker = new Worker({
     driver,
     gpus,
     directories,
+    environments,
     replicaStore: adapters.replicaStore,
     onServingChanged,
     files: client,
@@ -79,6 +81,7 @@ export function tasksModule(
   function scheduleSweep(): void {
     cancelSweep = clock.after(cacheSweepMs, () => {
       void cache.sweep(clock.wallNow() - cacheMs, isNeeded).catch(() => {});
+      void environments.sweep(clock.wallNow() - taskLimits.environmentRetentionMs).catch(() => {});
       scheduleSweep();
     });
   }
@@ -91,6 +94,9 @@ export function tasksModule(
     try {
       if (await directories.reclaimSpace()) return;
       await cache.sweep(clock.wallNow() - lowDiskCacheMs, isNeeded);
+      // Environments go last, because they take the longest to replace.
+      if (await directories.reclaimSpace()) return;
+      await environments.sweep(clock.wallNow() - lowDiskCacheMs);
     } catch (error) {
       log.debug('disk cleanup failed', { problem: toMusterError(error).message });
     }
@@ -99,6 +105,7 @@ export function tasksModule(
   const module: NodeModule = {
     async start() {
       await cache.start();
+      await environments.start();
       await worker.start();
       applyLending();
       scheduleSweep();

@@ -14,6 +14,7 @@ import type { RegionFiles } from '../../src/memory/ports.ts';
 import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import { replicaFilesIn } from '../../src/services/replica-files.ts';
 import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
+import { FileEnvironments } from '../../src/tasks/files/environment-store.ts';
 import { defaultPolicy } from '../../src/tasks/model/placement/node-policy.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { Worker } from '../../src/tasks/node/worker.ts';
@@ -52,6 +53,7 @@ class Rig {
     this.worker = new Worker({
       driver,
       directories: new FileAttemptDirectories({ root, clock }),
+      environments: new FileEnvironments(`${root}/environments`, clock),
       replicaStore: replicaFilesIn(`${root}/replicas`, 'test'),
       onServingChanged: () => {},
       gpus: { access: () => ({ devices: [], env: {} }) },

@@ -229,6 +229,7 @@ export const stages = [
       'python3',
       'rsyslog',
       'rsyslog-gnutls',
+      'slirp4netns',
       'util-linux',
       'zsh',
     ],
@@ -238,7 +239,7 @@ export const stages = [
     about: 'comparisons with other programs, and recipes for real applications',
     tests: ['tests/peers'],
     startsMuster: true,
-    wants: ['docker-compose', 'jupyterlab', 'llama.cpp=*=cpu*'],
+    wants: ['bubblewrap', 'docker-compose', 'jupyterlab', 'llama.cpp=*=cpu*', 'python3-venv', 'uv'],
   },
   {
     name: 'large-peers',

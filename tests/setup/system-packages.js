@@ -61,9 +61,11 @@ export const systemPackages = /** @type {const} */ ({
   // See `pythonModules`.
   'python3-cloudpickle': 'cloudpickle',
   'python3-pandas': 'pandas',
+  'python3-venv': 'ensurepip',
   'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
   restic: 'restic',
+  rsync: 'rsync',
   rsyslog: 'rsyslogd',
   // See `hasRsyslogTls`.
   'rsyslog-gnutls': 'lmnsd_gtls.so',
@@ -72,6 +74,7 @@ export const systemPackages = /** @type {const} */ ({
   slirp4netns: 'slirp4netns',
   tini: 'tini-static',
   'util-linux': 'setpriv',
+  uv: 'uv',
   wrk: 'wrk',
   zsh: 'zsh',
 });
@@ -79,7 +82,7 @@ export const systemPackages = /** @type {const} */ ({
 /** @typedef {keyof typeof systemPackages} PackageName */
 
 /** The packages that contain no program. Their entry in `systemPackages` is a Python module. */
-const pythonModules = new Set(['python3-cloudpickle', 'python3-pandas']);
+const pythonModules = new Set(['python3-cloudpickle', 'python3-pandas', 'python3-venv']);
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
 const condaPackages = new Set([
@@ -91,6 +94,7 @@ const condaPackages = new Set([
   'jupyterlab',
   'llama.cpp=*=cpu*',
   'mlflow',
+  'uv',
 ]);
 export const condaPrefix = fileURLToPath(
   new URL('../../node_modules/.cache/conda', import.meta.url),

@@ -115,6 +115,7 @@ export const backEdges: readonly BackEdge[] = [
       'memory/ports.ts',
       'observability/alerts/ports.ts',
       'tasks/ports/attempt-directories.ts',
+      'tasks/ports/environments.ts',
       'tasks/ports/replica-store.ts',
     ],
   },

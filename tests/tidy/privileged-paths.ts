@@ -11,6 +11,8 @@ const confined = /\/confined\//;
 /** Files that may use paths, each with the reason. The rule reports entries that are not needed. */
 export const pathExemptions: Readonly<Record<string, string>> = {
   'src/tasks/files/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
+  'src/tasks/files/environment-store.ts':
+    'only the daemon writes to the store, and names are hashes',
   'src/drivers/process/host.ts': "creates the driver's own directory and checks its ancestors",
   'src/drivers/process/programs.ts': 'searches system directories for executables',
   'src/drivers/process/check-mounts.ts':

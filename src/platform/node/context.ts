@@ -49,6 +49,7 @@ import type {
   ControllerTarget,
   JoinClient,
 } from '../../tasks/ports/controller-client.ts';
+import type { Environments } from '../../tasks/ports/environments.ts';
 import type { ReplicaStore } from '../../tasks/ports/replica-store.ts';
 import type { Config } from '../config/model/config.ts';
 
@@ -105,6 +106,7 @@ export interface NodeWorkerDeps {
   readonly ownPorts: LocalPorts;
   /** Downloaded input files. */
   readonly cache: Blobs;
+  readonly environments: Environments;
   readonly terminals: Terminals;
   readonly presence: Presence;
   readonly lendingFile: LendingFile;

@@ -14,6 +14,7 @@ import { taskLimits } from '../../tasks/limits.ts';
 import type { Candidate } from '../../tasks/model/placement/candidate.ts';
 import { demandOf } from '../../tasks/model/placement/demand.ts';
 import { networkDemandOf } from '../../tasks/model/placement/node-policy.ts';
+import { hasSetupNetwork } from '../../tasks/model/setup.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../../tasks/model/spec.ts';
 import { blobsOf, hostMountsOf, mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { policyLimits } from '../limits.ts';
@@ -141,11 +142,12 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
   ),
   network: field(
     'bool',
-    'Whether the task can get outbound network access: by request, or implicitly through ports, links, a project or a build.',
+    'Whether the task can get outbound network access: by request, or implicitly through ports, links, a project, a build or a setup command.',
     (spec) => {
       const network = networkDemandOf(spec);
       const isOutbound = network?.isOutboundInSandbox || network?.isOutboundInContainer;
-      return isOutbound === true || spec.host_network === true || spec.build !== undefined;
+      const isForPreparation = spec.build !== undefined || hasSetupNetwork(spec);
+      return isOutbound === true || spec.host_network === true || isForPreparation;
     },
   ),
   host_network: field(

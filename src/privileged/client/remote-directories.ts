@@ -39,6 +39,10 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
     locate: (key) => connection.call('files.locate', { key: keyOf(key) }),
     placeInput: async (directory, path, body, mode) =>
       (await connection.channel()).call('files.placeInput', { directory, path, body, mode }),
+    extract: async (directory, body, options) =>
+      (await connection.channel()).call('files.extract', { directory, body, ...options }),
+    beginSetup: (directory) => connection.call('files.beginSetup', { directory }),
+    packSetup: (directory) => connection.call('files.packSetup', { directory }),
     collect: (directory, globs) => connection.call('files.collect', { directory, globs }),
     pack: (directory, files) => connection.call('files.pack', { directory, files }),
     missing: (directory, globs, paths) =>

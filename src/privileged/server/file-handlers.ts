@@ -43,6 +43,10 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     'files.locate': ({ key }) => directories.locate(key),
     'files.placeInput': ({ directory, path, body, mode }) =>
       directories.placeInput(checked(directory), path, body, mode),
+    'files.extract': ({ directory, body, ...options }) =>
+      directories.extract(checked(directory), body, options),
+    'files.beginSetup': ({ directory }) => directories.beginSetup(checked(directory)),
+    'files.packSetup': ({ directory }) => directories.packSetup(checked(directory)),
     'files.collect': ({ directory, globs }) => directories.collect(checked(directory), globs),
     'files.pack': ({ directory, files }) => directories.pack(checked(directory), files),
     'files.missing': ({ directory, globs, paths }) =>

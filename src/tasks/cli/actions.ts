@@ -170,7 +170,8 @@ export async function plan(
     { ...options, ...(file && { image: file.name }) },
     { env, inputs, stdin: options.stdin === true },
   );
-  const found = await cli.request('POST /tasks/plan', spec);
+  const sync = options.sync && { archives: [{ sha256: '0'.repeat(64), size_bytes: 0 }] };
+  const found = await cli.request('POST /tasks/plan', { ...spec, ...(sync && { sync }) });
   if (cli.quiet) return cli.out.write(found.node === null ? '' : `${found.node}\n`);
   const where = found.node === null ? 'would be queued' : `would run on ${found.node}`;
   await showVerdicts(cli, found, `${where}: ${found.summary}`);

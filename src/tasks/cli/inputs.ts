@@ -139,7 +139,7 @@ function addFile(localPath: string | Buffer, path: string, { files }: Found): vo
 function tooMany(what: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', `--input: too many ${what}`, {
     details: `the limit per task is ${taskLimits.filesPerTaskMax}`,
-    suggestion: 'archive the files with tar cf in.tar DIRECTORY, then use --input in.tar',
+    suggestion: 'use --sync, which sends the current directory and has a much higher limit',
   });
 }
 

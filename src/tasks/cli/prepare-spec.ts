@@ -3,6 +3,7 @@ import { existsSync, statSync } from 'node:fs';
 import { posix } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { readFileArgument } from '../../cli/prompt.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { collectInputs, splitInput, uploadInputs } from './inputs.ts';
 import { printStatus } from './notices.ts';
@@ -22,10 +23,16 @@ export async function prepareSpec(
   options: RunOptions,
   stdin: boolean,
 ): Promise<TaskSpec> {
+  if (options.input?.some((flag) => /^\.\/*$/.test(flag))) {
+    throw new MusterError('INVALID_ARGUMENT', '--input does not send the current directory', {
+      suggestion: 'use --sync, which makes it the task’s working directory and honours .gitignore',
+    });
+  }
   const env = await readEnvironment(cli, options);
   const skipped: string[] = [];
   const image = imageFile(options.image);
-  const mayUploadProgram = options.image === undefined && cli.remoteCaller === null;
+  const mayUploadProgram =
+    options.image === undefined && !options.sync && cli.remoteCaller === null;
   const program = mayUploadProgram ? localProgram(command, options) : undefined;
   if (program !== undefined) printStatus(cli, `muster: uploading ${program}`);
   const implicitInputs = [program && `${program}:${program}`, image?.input].filter(
@@ -35,9 +42,13 @@ export async function prepareSpec(
   const inputs = await collectInputs(cli, input, (path) => skipped.push(path));
   if (skipped.length > 0)
     await cli.note(`muster: skipped entries that are not regular files: ${skipped.join(', ')}`);
+  const sync = options.sync && (await (await import('./sync.ts')).syncCurrentDirectory(cli));
   await uploadInputs(cli, await cli.client(), inputs);
   const deps = { env, stdin, inputs: inputs.map(({ file }) => file) };
-  const spec = taskSpec(command, { ...options, ...(image && { image: image.name }) }, deps);
+  const spec = {
+    ...taskSpec(command, { ...options, ...(image && { image: image.name }) }, deps),
+    ...(sync && { sync }),
+  };
   if (options.at === undefined) return spec;
   const { startTime } = await import('../schedules/cli.ts');
   return { ...spec, start_at: startTime(options.at, options.zone) };

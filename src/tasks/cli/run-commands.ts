@@ -22,6 +22,8 @@ export function define(program: MusterCommand, run: Run): void {
       'on a specific node, with resource limits',
     ],
     ['muster run --gpu-memory 8g -- python3 infer.py', 'reserve 8 GiB on a shared GPU'],
+    ['muster run --sync -- python3 train.py', 'run in a copy of the current directory'],
+    ["muster run --sync --setup 'uv sync' -- uv run train.py", 'with a cached environment'],
     ['muster run --input data.csv -- wc -l data.csv', 'upload a file'],
     ["muster run --output 'out/*' -- ./render.sh", 'download result files'],
     ['muster run --env A=1 --env HOME -- env', 'set or pass on environment variables'],
@@ -268,6 +270,11 @@ export function defineInputs(command: MusterCommand): void {
     )
     .repeated('--cache <name>', 'keep ~/.cache/NAME for your later tasks, e.g. pip')
     .option('--workdir <path>', 'directory to start in (default: the task’s work directory)')
+    .option('--sync', 'send the current directory, honouring .gitignore and .musterignore')
+    .option(
+      '--setup <command>',
+      'shell command that builds an environment; cached per node and lock file',
+    )
     .repeated(
       '--input <local[:path]>',
       'upload a file or directory; mem:HANDLE:PATH reads a remote memory region',
@@ -293,6 +300,7 @@ export function defineResources(command: MusterCommand): void {
     .number('--pids <n>', 'maximum number of processes and threads', { min: 1, max: 4_194_304 })
     .choice('--isolation <level>', 'isolation level', isolation.enum)
     .option('--network', 'allow outbound network access')
+    .option('--no-network', 'no outbound network access, not even for --setup')
     .option('--host-network', "use the node's network, including its loopback (operators)")
     .repeated(
       '-p, --port <port>',

@@ -97,11 +97,14 @@ export async function run(
   const hint = end.exit_code === 127 ? shellHint(command) : undefined;
   if (hint) await cli.note(hint);
   // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.
-  else if (end.state === 'failed' && end.exit_code && cli.remoteCaller === null) {
+  else if (end.state === 'failed' && end.exit_code && cli.remoteCaller === null && !spec.sync) {
     // The outputs have just been downloaded, so they are local files too.
     const known = [...(spec.inputs ?? []), ...end.outputs].map(({ path }) => path);
     const [file] = forgottenFiles(command, known, isFile);
-    if (file) await cli.note(`muster: ${file} was not uploaded; add --input ${file}`);
+    if (file)
+      await cli.note(
+        `muster: ${file} was not uploaded; add --input ${file}, or --sync for the whole directory`,
+      );
   }
   return following.interrupted && !end.exit_code && !end.signal
     ? signalExitCode('SIGINT')

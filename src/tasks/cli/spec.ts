@@ -48,6 +48,8 @@ export interface RunOptions extends ContainerFlags {
   readonly workdir?: string;
   readonly notify?: NonNullable<TaskSpec['notify']>;
   readonly link?: readonly string[];
+  readonly sync?: boolean;
+  readonly setup?: string;
   readonly input?: readonly string[];
   readonly output?: readonly string[];
   readonly outputDir?: string;
@@ -257,6 +259,7 @@ export function taskSpec(
     mounts: options.mount?.map(parseMount),
     caches: options.cache && [...options.cache],
     workdir: options.workdir,
+    setup: options.setup,
     notify: options.notify && [...options.notify],
     ports: options.port && portsOf(options.port),
     links: options.link && linksOf(options.link),

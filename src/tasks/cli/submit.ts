@@ -220,7 +220,7 @@ function flagsOf(): ReadonlyMap<string, Command['options'][number]> {
   const command = new MusterCommand();
   for (const define of [definePlacementFlags, defineResources, defineInputs, defineOutcome])
     define(command);
-  const commandLineOnly = ['detach', 'output-dir', 'idempotency-key', 'at'];
+  const commandLineOnly = ['detach', 'output-dir', 'idempotency-key', 'at', 'no-network'];
   const all = command.options.map(
     (option) => [(option.long ?? '').replace('--', ''), option] as const,
   );

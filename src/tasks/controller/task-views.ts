@@ -88,12 +88,13 @@ export function withoutSecrets(task: TaskView): TaskView {
 type SpecView = NonNullable<TaskView['spec']>;
 
 export function specWithoutSecrets(spec: SpecView): SpecView {
-  const { env, inputs, files, volumes } = spec;
+  const { env, inputs, sync, files, volumes } = spec;
   const names = Object.keys(env ?? {});
   return {
     ...spec,
     ...(env && { env: Object.fromEntries(names.map((name) => [name, redacted])) }),
     ...(inputs && { inputs: inputs.map(withoutHash) }),
+    ...(sync && { sync: { ...sync, archives: sync.archives.map(withoutHash) } }),
     ...(files && { files: files.map(withoutHash) }),
     ...(Array.isArray(volumes) && {
       volumes: volumes.map((mount: VolumeMount) => ({

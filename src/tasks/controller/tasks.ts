@@ -161,7 +161,7 @@ export class TaskOperations {
     const tasks = await (key === undefined
       ? this.#deps.queue.submit(owner, specs, { request: caller.request })
       : this.#once.submit(owner, key, specs, { since, request: caller.request }));
-    const files = specs.flatMap(({ inputs = [] }) => inputs.map(({ sha256 }) => sha256));
+    const files = specs.flatMap((spec) => blobsOf(spec).map(({ sha256 }) => sha256));
     this.#deps.uploads.submitted(actor, new Set(files));
     const guarded = tasks.filter(
       ({ spec, state }) => (spec.secrets ?? spec.links ?? spec.volumes) && !isTerminal(state),

@@ -91,7 +91,7 @@ test('the next daemon finds attempts that were not retired', async () => {
   await first.retire({ taskId: 'b', attempt: 3 }, keepsOutput);
   const found = await (await started()).unfinished();
   const pauses = { totalMs: 0, ranMs: null };
-  assert.deepEqual(found, [{ assignment: assignment('a'), directory, pauses }]);
+  assert.deepEqual(found, [{ assignment: assignment('a'), directory, pauses, isInSetup: false }]);
 });
 
 test('progress is the last complete line of the progress file, and hostile content is harmless', async () => {

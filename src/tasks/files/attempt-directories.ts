@@ -27,10 +27,13 @@ import type { OutputTail } from '../model/outcome.ts';
 import { progressFile } from '../model/spec.ts';
 import type {
   AttemptDirectories,
+  Extracted,
+  ExtractOptions,
   FailedStart,
   FileStream,
   LogRange,
   LogStream,
+  PackedEnvironment,
   Pauses,
   ProducedFile,
   RetainedFiles,
@@ -49,6 +52,9 @@ const trashMs = 1000;
 
 /** The archive that `pack` writes next to `work/`. */
 const archiveName = 'outputs.tar';
+/** The paths that `work/` had before the setup command. The file exists only until the directory is reset. */
+const baselineName = 'before-setup';
+const baselineBytesMax = 256 << 20;
 const imageIdName = 'image-id';
 const imageIdBytesMax = 1024;
 /** Limit on the JSON files in an attempt's directory. */
@@ -190,6 +196,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   /** Returns the directory of an ended attempt to its state before the launch, apart from the logs. */
   async #reset(directory: string): Promise<void> {
     using attempt = this.#open(directory);
+    this.#endProcesses(directory);
     await attempt.chmod('', 0o700);
     for (const name of await attempt.list())
       if (!isLogFile(name)) await this.#discard(join(directory, name));
@@ -201,9 +208,11 @@ export class FileAttemptDirectories implements AttemptDirectories {
     for (const name of await root.list('active')) {
       const directory = join(this.#root, 'active', name);
       const assignment = await readAssignment(root, `active/${name}`);
-      if (assignment)
-        found.push({ assignment, directory, pauses: await readPauses(root, `active/${name}`) });
-      else await this.#retireDamaged(name);
+      if (assignment) {
+        const pauses = await readPauses(root, `active/${name}`);
+        const isInSetup = root.stat(`active/${name}/${baselineName}`) !== undefined;
+        found.push({ assignment, directory, pauses, isInSetup });
+      } else await this.#retireDamaged(name);
     }
     return found;
   }
@@ -264,11 +273,61 @@ export class FileAttemptDirectories implements AttemptDirectories {
     content: Readable,
     mode: number,
   ): Promise<void> {
-    await this.#processes.inputs.place(this.#checked(directory), { path, mode, body: content });
+    const input = { path, mode, body: content };
+    await this.#processes.inputs.write(this.#checked(directory), 'place', input);
+  }
+
+  async extract(
+    directory: string,
+    archive: Readable,
+    { kind, ...options }: ExtractOptions,
+  ): Promise<Extracted> {
+    const times = kind === 'sync' && { modifiedAt: this.#syncTimeOf(directory) };
+    const input = { ...options, ...times, body: archive };
+    const output = await this.#processes.inputs.write(this.#checked(directory), 'extract', input);
+    return checkOutput(workOutputs.extracted, output);
+  }
+
+  /**
+   * The modification time of an attempt's synced files, in seconds since 1970. It precedes the launch, so
+   * it identifies the files that the task has not changed.
+   */
+  #syncTimeOf(directory: string): number {
+    using attempt = this.#open(directory);
+    return Math.floor((attempt.stat('assignment.json')?.mtimeMs ?? 0) / 1000);
+  }
+
+  async beginSetup(directory: string): Promise<void> {
+    using attempt = this.#open(directory);
+    await using baseline = await attempt.createFile(baselineName, 0o600);
+    const { body } = await this.#processes.inputs.open(directory, 'list', {});
+    await writeWithHoles(baseline, limited(body, baselineBytesMax));
+  }
+
+  async packSetup(directory: string): Promise<PackedEnvironment> {
+    using attempt = this.#open(directory);
+    await using baseline = await attempt.openFile(baselineName);
+    const input = { body: baseline.createReadStream({ autoClose: false }) };
+    const { body: source, ...output } = await this.#readersOf(directory).open(
+      directory,
+      'packSetup',
+      input,
+    );
+    const { sizeBytes, isEmpty, hasCopyOfCode } = checkOutput(workOutputs.environment, output);
+    const body = Readable.from(limited(source, sizeBytes), { objectMode: false });
+    body.once('close', () => source.destroy());
+    return { sizeBytes, isEmpty, hasCopyOfCode, body };
   }
 
   async collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]> {
-    const query = { aliases: this.#aliasesOf(directory), globs };
+    return await this.#collect(directory, { globs });
+  }
+
+  async #collect(
+    directory: string,
+    selection: { readonly globs: readonly string[]; readonly exceptModifiedAt?: number },
+  ): Promise<readonly ProducedFile[]> {
+    const query = { aliases: this.#aliasesOf(directory), ...selection };
     const found = await this.#readersOf(directory).query(directory, 'collect', query);
     return checkOutput(workOutputs.files, found).map((file) => ({
       ...file,
@@ -360,9 +419,13 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const directory = this.#endedDirectory(key);
     if (!this.#retainedWork.has(directory) || !this.#has(join(directory, 'work')))
       throw notRetained();
-    const found = await this.collect(directory, [isPattern ? path : exactPattern(path)]);
     using root = Directory.open(this.#root);
     const assignment = await readAssignment(root, this.#nameOf(directory));
+    const found = await this.#collect(directory, {
+      globs: [isPattern ? path : exactPattern(path)],
+      // A download of unchanged synced files would overwrite the user's later edits.
+      ...(isPattern && assignment?.spec.sync && { exceptModifiedAt: this.#syncTimeOf(directory) }),
+    });
     const inputPaths = new Set(assignment?.spec.inputs?.map((input) => input.path));
     const isSelected = (file: ProducedFile) =>
       file.path === path || (isPattern && !inputPaths.has(file.path));

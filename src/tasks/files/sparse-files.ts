@@ -32,7 +32,10 @@ export async function writeWithHoles(
  * Yields the ranges of a chunk that are not all-zero blocks. `at` is the chunk's offset in the
  * file.
  */
-function* dataRanges(chunk: Uint8Array, at: number): Iterable<readonly [from: number, to: number]> {
+export function* dataRanges(
+  chunk: Uint8Array,
+  at: number,
+): Iterable<readonly [from: number, to: number]> {
   let from = 0;
   for (let start = 0, end = 0; start < chunk.length; start = end) {
     end = Math.min(chunk.length, start + zeros.length - ((at + start) % zeros.length));

@@ -9,7 +9,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RpcChannel } from '../../lib/rpc/channel.ts';
-import type { InputOf } from '../../lib/rpc/operations.ts';
+import type { InputOf, WithBody } from '../../lib/rpc/operations.ts';
 import { startConfined } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { WorkProtocol } from './work-protocol.ts';
@@ -60,7 +60,12 @@ export class WorkProcesses {
     return await lease.waitFor(lease.channel.call(name, input));
   }
 
-  async place(directory: string, input: InputOf<WorkProtocol['place']>): Promise<void> {
+  /** Calls an operation that consumes a stream. The caller must validate the response. */
+  async write<Name extends 'place' | 'extract'>(
+    directory: string,
+    name: Name,
+    input: InputOf<WorkProtocol[Name]> & WithBody,
+  ): Promise<unknown> {
     // Ignore an `error` event while this call waits for a slot. Reading the body later reports the
     // error.
     input.body.on('error', () => {});
@@ -76,7 +81,7 @@ export class WorkProcesses {
       lease.startTimer();
     }
     const body = Readable.from(chunks(), { objectMode: false });
-    await lease.waitFor(lease.channel.call('place', { ...input, body }));
+    return await lease.waitFor(lease.channel.call(name, { ...input, body }));
   }
 
   /**
@@ -86,16 +91,27 @@ export class WorkProcesses {
   async *read(directory: string, input: InputOf<WorkProtocol['read']>): AsyncGenerator<Uint8Array> {
     using lease = await this.#acquire(directory);
     const { body } = await lease.waitFor(lease.channel.call('read', input));
-    const chunks: AsyncIterator<Uint8Array, undefined> = body[Symbol.asyncIterator]();
-    try {
-      for (;;) {
-        const { done, value } = await lease.waitFor(chunks.next());
-        if (done) return;
-        yield value;
-      }
-    } finally {
-      body.destroy();
-    }
+    yield* lease.chunksOf(body);
+  }
+
+  /** Calls an operation that responds with a stream. The caller must validate the other fields. */
+  async open<Name extends 'list' | 'packSetup'>(
+    directory: string,
+    name: Name,
+    input: InputOf<WorkProtocol[Name]>,
+  ): Promise<WithBody> {
+    using held = new DisposableStack();
+    const lease = held.use(await this.#acquire(directory));
+    const { body: source, ...fields }: WithBody = await lease.waitFor(
+      lease.channel.call(name, input),
+    );
+    const body = Readable.from(lease.chunksOf(source), { objectMode: false });
+    const moved = held.move();
+    body.once('close', () => {
+      source.destroy();
+      moved.dispose();
+    });
+    return { ...fields, body };
   }
 
   /** Kills the directory's process, if it has one. Calls in progress reject. */
@@ -201,6 +217,20 @@ class Lease implements Disposable {
       });
     } finally {
       this.stopTimer();
+    }
+  }
+
+  /** Reads a stream from the process, with a timeout for each chunk. */
+  async *chunksOf(body: Readable): AsyncGenerator<Uint8Array> {
+    const chunks: AsyncIterator<Uint8Array, undefined> = body[Symbol.asyncIterator]();
+    try {
+      for (;;) {
+        const { done, value } = await this.waitFor(chunks.next());
+        if (done) return;
+        yield value;
+      }
+    } finally {
+      body.destroy();
     }
   }
 

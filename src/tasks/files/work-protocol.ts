@@ -21,6 +21,15 @@ export const workOutputs = {
     }),
   ),
   texts: Texts,
+  extracted: Type.Object({
+    entries: Count,
+    dependencyDigest: Type.String({ pattern: '^[0-9a-f]{1,64}$' }),
+  }),
+  environment: Type.Object({
+    sizeBytes: Count,
+    isEmpty: Type.Boolean(),
+    hasCopyOfCode: Type.Boolean(),
+  }),
 };
 
 /**
@@ -31,8 +40,18 @@ const aliases = Texts;
 
 export const workProtocol = {
   place: operationWithBody(Type.Object({ path: Text, mode: Count })).returns<void>(),
-  /** Returns `workOutputs.files`. */
-  collect: operation(Type.Object({ aliases, globs: Texts })).returns<unknown>(),
+  /** Returns `workOutputs.extracted`. */
+  extract: operationWithBody(
+    Type.Object({ entriesMax: Count, ...optional({ setup: Text, modifiedAt: Count }) }),
+  ).returns<unknown>(),
+  /** Streams all paths, in the format that `packSetup` reads. */
+  list: operation(Type.Object({})).returns<WithBody>(),
+  /** Takes the earlier output of `list`, and returns `workOutputs.environment` with the archive. */
+  packSetup: operationWithBody(Type.Object({})).returns<WithBody>(),
+  /** Returns `workOutputs.files`, except those whose modification time is `exceptModifiedAt`. */
+  collect: operation(
+    Type.Object({ aliases, globs: Texts, ...optional({ exceptModifiedAt: Count }) }),
+  ).returns<unknown>(),
   /** Returns `workOutputs.texts`. */
   missing: operation(Type.Object({ aliases, globs: Texts, paths: Texts })).returns<unknown>(),
   /** Returns `workOutputs.texts`, with at most one explanation. */

@@ -372,7 +372,8 @@ function checkVolumes(spec: TaskSpec): Violation | undefined {
 function checkIsolation(spec: TaskSpec): Violation | undefined {
   const { isolation = 'sandbox' } = spec;
   if ((isolation !== 'none' && isolation !== 'limits') || !needsSandbox(spec)) return undefined;
-  return violation('isolation', `mounting files requires a sandbox, but isolation is ${isolation}`);
+  const feature = spec.setup === undefined ? 'mounting files' : 'a setup command';
+  return violation('isolation', `${feature} requires a sandbox, but isolation is ${isolation}`);
 }
 
 function checkFiles(spec: TaskSpec): Violation | undefined {

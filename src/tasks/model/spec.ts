@@ -379,6 +379,33 @@ export const TaskSpec = Type.Object(
             'the task is cancelled if one has a different outcome',
         },
       ),
+      sync: Type.Object(
+        {
+          archives: Type.Array(
+            Type.Object({ sha256: Sha256, size_bytes: FileRef.properties.size_bytes }, closed),
+            {
+              maxItems: taskLimits.syncArchivesMax,
+              description: 'uploaded, uncompressed tar archives',
+            },
+          ),
+          files: Type.Optional(
+            Type.Integer({
+              minimum: 0,
+              maximum: taskLimits.syncEntriesMax,
+              description: 'number of files in the archives, for display',
+            }),
+          ),
+        },
+        {
+          ...closed,
+          description:
+            'a directory tree to extract into the working directory; an input with the same path takes precedence',
+        },
+      ),
+      setup: text(
+        taskLimits.argumentBytesMax,
+        'shell command that builds an environment in the working directory, once per node, account and set of lock files; it has network access unless `network` is false',
+      ),
       inputs: Type.Array(FileRef, { maxItems: taskLimits.filesPerTaskMax }),
       outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {
         maxItems: taskLimits.filesPerTaskMax,

@@ -43,12 +43,15 @@ export function writtenVolumesOf(spec: StorageSpec): readonly string[] {
   return volumesOf(spec).flatMap(({ name, read_only: isReadOnly }) => (isReadOnly ? [] : name));
 }
 
-/** Every uploaded blob that the spec refers to: inputs, mounted files and the seeds of volumes. */
-export function blobsOf(spec: Pick<TaskSpec, 'inputs' | 'files' | 'volumes'>): readonly FileRef[] {
-  const { inputs = none, files = none, volumes } = spec;
-  if (files.length === 0 && volumes === undefined) return inputs;
+/** Every uploaded blob that the spec refers to: inputs, synced archives, mounted files and seeds. */
+export function blobsOf(
+  spec: Pick<TaskSpec, 'inputs' | 'sync' | 'files' | 'volumes'>,
+): readonly FileRef[] {
+  const { inputs = none, files = none, sync, volumes } = spec;
+  if (files.length === 0 && sync === undefined && volumes === undefined) return inputs;
   return [
     ...inputs,
+    ...(sync?.archives ?? none).map((blob, index) => ({ path: `sync archive ${index}`, ...blob })),
     ...files.map(({ target, ...blob }) => ({ path: target, ...blob })),
     ...volumesOf(spec).flatMap(({ seed = [] }) => seed),
   ];

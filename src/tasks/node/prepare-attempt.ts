@@ -15,8 +15,10 @@ import { traceHeaders } from '../../lib/request-context.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
+import { setupIdentities, setupSpecOf, setupVariables } from '../model/setup.ts';
 import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
 import { wantsReceipt } from '../receipts/model/statement.ts';
+import type { EnvironmentBuilder } from './environment-builder.ts';
 import { feedStdin } from './feed-stdin.ts';
 import { mountsOf, uploadsOf } from './launch-mounts.ts';
 import type { TransferTimer } from './transfer-timer.ts';
@@ -36,12 +38,20 @@ export interface Preparation {
   readonly stopping: AbortSignal;
   /** The remaining lease time, or Infinity if the attempt needs no lease. */
   leaseLeftMs(): number;
+  readonly builder: EnvironmentBuilder;
+  /** The network mode of the setup command. */
+  readonly setupNetwork: NetworkMode;
+  /** Calls `launch`, which starts the setup command. Rejects unless that command succeeds. */
+  superviseSetup(launch: () => Promise<void>): Promise<void>;
 }
 
-/** Fetches the inputs and starts the process. Rejects if the attempt is aborted or cannot start. */
-export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<Fetched> {
-  const { directories, files, driver, transferCap } = deps;
-  const { assignment, directory, abort, fetched, timer } = preparation;
+/** Archives that are downloaded while an earlier one is being extracted. */
+const prefetchedArchives = 3;
+
+/** Fills the working directory. An input that is the task's image is returned instead. */
+async function placeFiles(deps: WorkerDeps, preparation: Preparation) {
+  const { directories, files } = deps;
+  const { assignment, directory, abort, timer } = preparation;
   const { inputs = [], image: imageName } = assignment.spec;
   let archive: ImageSource['archive'];
   for (const input of [...inputs, ...uploadsOf(assignment)]) {
@@ -81,6 +91,47 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
       (await deps.regionFiles()).fetch(regionAccess, handle, where, place),
     );
   }
+  return { archive, dependencyDigest: await extractSynced(deps, preparation) };
+}
+
+/** Resolves with the digest of the synced files on which the setup command depends. */
+async function extractSynced(
+  { directories, files }: WorkerDeps,
+  { assignment, directory, abort, timer }: Preparation,
+): Promise<string> {
+  const { sync, setup } = assignment.spec;
+  const archives = sync?.archives ?? [];
+  const downloads: Promise<string>[] = [];
+  let entriesMax: number = taskLimits.syncEntriesMax;
+  let digest = 0n;
+  for (const [index, { sha256, size_bytes: sizeBytes }] of archives.entries()) {
+    for (const next of archives.slice(downloads.length, index + 1 + prefetchedArchives)) {
+      const download = files.fetchBlob(next.sha256, next.size_bytes);
+      // A failure is reported below, when the archive is needed.
+      download.catch(() => {});
+      downloads.push(download);
+    }
+    const extract = async () => {
+      await unlessAborted(abort, Promise.resolve(downloads[index]));
+      const content = await files.openBlob(sha256, sizeBytes);
+      const options = { kind: 'sync', entriesMax, ...(setup !== undefined && { setup }) } as const;
+      const extraction = directories.extract(directory, content, options);
+      return await unlessAborted(abort, extraction).finally(() => content.destroy());
+    };
+    const extracted = await timer.measure('inputs', extract, sizeBytes);
+    entriesMax = Math.max(0, entriesMax - extracted.entries);
+    digest ^= BigInt(`0x${extracted.dependencyDigest}`);
+  }
+  return digest.toString(16);
+}
+
+/** Fetches the inputs and starts the process. Rejects if the attempt is aborted or cannot start. */
+export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<Fetched> {
+  const { directories, files, driver, transferCap } = deps;
+  const { assignment, directory, abort, fetched, timer } = preparation;
+  const { spec } = assignment;
+  const { image: imageName } = spec;
+  const { archive, dependencyDigest } = await placeFiles(deps, preparation);
   const reportProgress = (message: string) => {
     const { taskId: task_id, attempt } = assignment;
     deps.send({ message_type: 'task_progress', data: { task_id, attempt, message } });
@@ -102,21 +153,40 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
   const pull = () => unlessAborted(abort, driver.pullImage(source, reportProgress));
   const image =
     imageName === undefined ? undefined : (fetched.image ?? (await timer.measure('image', pull)));
-  if (image !== undefined && wantsReceipt(assignment.spec))
-    await directories.saveImageId(directory, image);
   const secrets = fetched.secrets ?? (await secretsOf(deps, assignment));
-  throwIfAborted(abort);
-  const mounts = await mountsOf(deps, assignment, isolationLevel);
-  const launch = {
-    ...launchOf(deps, preparation, image),
-    ...(account !== '' && { account }),
-    ...(secrets && { secrets }),
-    ...mounts,
+  const launch = async (prepared: Preparation) => {
+    throwIfAborted(abort);
+    const mounts = await mountsOf(deps, assignment, isolationLevel);
+    const settings = {
+      ...launchOf(deps, prepared, image),
+      ...(account !== '' && { account }),
+      ...(secrets && { secrets }),
+      ...mounts,
+    };
+    await driver.launch(settings);
+    // If the attempt was stopped during the launch, signal it again: the first signal may have
+    // arrived before the process existed.
+    if (abort.aborted) await driver.signal(settings.key, 'SIGTERM');
   };
-  await driver.launch(launch);
-  // If the attempt was stopped during the launch, signal it again: the first signal may have
-  // arrived before the process existed.
-  if (abort.aborted) await driver.signal(launch.key, 'SIGTERM');
+  if (spec.setup !== undefined) {
+    const facts = { account, isolationLevel, imageId: image, dependencyDigest };
+    const setup = {
+      ...preparation,
+      assignment: { ...assignment, spec: setupSpecOf(spec) },
+      network: preparation.setupNetwork,
+    };
+    await preparation.builder.provide({
+      ...{ directory, abort, reportProgress },
+      identities: setupIdentities(spec, facts),
+      runSetup: () => preparation.superviseSetup(() => launch(setup)),
+      async resetDirectory() {
+        await directories.create(assignment);
+        await placeFiles(deps, preparation);
+      },
+    });
+  }
+  if (image !== undefined && wantsReceipt(spec)) await directories.saveImageId(directory, image);
+  await launch(preparation);
   if (assignment.spec.stdin === 'stream') startFeeding(deps, preparation);
   return { ...(image !== undefined && { image }), ...(secrets && { secrets }) };
 }
@@ -276,6 +346,9 @@ function launchOf(
   const { pids, output_bytes: outputBytes } = spec.limits ?? {};
   // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
+  // An image has its own working directory, which does not contain the synced files.
+  const startsInWork = image !== undefined && (spec.sync ?? spec.setup) !== undefined;
+  const workdir = spec.workdir ?? (startsInWork ? '.' : undefined);
   return {
     key: { taskId, attempt },
     directory,
@@ -300,6 +373,9 @@ function launchOf(
       PYTHONUNBUFFERED: '1',
       // Set explicitly, because an image may use a different home directory.
       ...(spec.caches && { XDG_CACHE_HOME: cacheDirectory }),
+      // A cache is a separate mount, so uv cannot create hard links to it.
+      ...(spec.caches?.includes('uv') && { UV_LINK_MODE: 'copy' }),
+      ...setupVariables(spec),
       ...cpuVariables(cpus),
       ...traceVariables(preparation.assignment),
       ...portNames,
@@ -315,7 +391,7 @@ function launchOf(
     devices: access.devices,
     ...(existingVolumes && { existingVolumes }),
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),
-    ...(spec.workdir !== undefined && { workdir: posix.resolve('/work', spec.workdir) }),
+    ...(workdir !== undefined && { workdir: posix.resolve('/work', workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),
     ...(isMicrovm && spec.ports && { listeners }),
     ...(spec.links && { links: spec.links }),

@@ -13,12 +13,14 @@ import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { Lending } from '../model/executor.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 import type { ControllerFiles } from '../ports/controller-client.ts';
+import type { Environments } from '../ports/environments.ts';
 import type { ReplicaStore } from '../ports/replica-store.ts';
 
 export interface WorkerDeps {
   readonly driver: WorkerDriver;
   readonly gpus: Pick<GpuProbe, 'access'>;
   readonly directories: AttemptDirectories;
+  readonly environments: Environments;
   readonly replicaStore: ReplicaStore;
   readonly ports: LocalPorts;
   readonly files: ControllerFiles;

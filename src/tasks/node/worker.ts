@@ -26,6 +26,7 @@ import { demandOf, levelsOf } from '../model/placement/demand.ts';
 import { chooseLevel, chooseNetwork, networkDemandOf } from '../model/placement/node-policy.ts';
 import { reportsReadiness } from '../model/port-spec.ts';
 import { taskTitle } from '../model/records.ts';
+import { setupSpecOf } from '../model/setup.ts';
 import { inputOfImage } from '../model/spec.ts';
 import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
 import type {
@@ -37,6 +38,7 @@ import type {
 import { wantsReceipt } from '../receipts/model/statement.ts';
 import { type EndedAttempt, withReceipt } from '../receipts/node.ts';
 import { collectOutcome } from './collect-outcome.ts';
+import { EnvironmentBuilder } from './environment-builder.ts';
 import { HealthWatch, ProgressWatch } from './health-checks.ts';
 import { prepareAttempt } from './prepare-attempt.ts';
 import { SavedReplicas } from './saved-replicas.ts';
@@ -66,9 +68,23 @@ interface ActiveAttempt {
   hasMissingOutputs: boolean;
   /** When the process started, on the monotonic clock. This may predate the current daemon. */
   startedMs: number;
+  /** Whether the executor knows of a process of the attempt, which may be its setup command. */
+  hasStarted: boolean;
   pauses: Pauses;
   /** Serialises pause and resume operations. */
   pausing: Promise<void>;
+  /** Receives the exit of the setup command. Null unless that command is the attempt's process. */
+  onSetupExit: ((exit: DriverExit) => void) | null;
+}
+
+/** Ends the preparation of an attempt whose setup command did not succeed. */
+class SetupFailure extends Error {
+  readonly exit: DriverExit;
+
+  constructor(exit: DriverExit) {
+    super('the setup command failed');
+    this.exit = exit;
+  }
 }
 
 /**
@@ -92,6 +108,7 @@ export class Worker {
   readonly #deps: WorkerDeps;
   readonly #activeAttempts = new Map<string, ActiveAttempt>();
   readonly #saved: SavedReplicas;
+  readonly #builder: EnvironmentBuilder;
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
   #cancelTimer: () => void = () => {};
@@ -103,6 +120,7 @@ export class Worker {
   constructor(deps: WorkerDeps) {
     this.#deps = deps;
     this.#saved = new SavedReplicas(deps.replicaStore, deps.log);
+    this.#builder = new EnvironmentBuilder(deps);
   }
 
   /** Probes the driver's capabilities and adopts the attempts of a previous daemon. */
@@ -279,6 +297,13 @@ export class Worker {
 
   lease(sentMs: number): void {
     this.#handle({ type: 'lease', sentMs });
+    // The executor renews only the leases of attempts that were reported as started.
+    for (const { assignment, onSetupExit } of this.#activeAttempts.values()) {
+      if (onSetupExit === null) continue;
+      const leftMs = this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0;
+      if (Number.isFinite(leftMs) && leftMs > 0)
+        void this.#deps.driver.renewLease(assignment, leftMs).catch(() => {});
+    }
   }
 
   message(message: LinkMessage): void {
@@ -370,8 +395,10 @@ export class Worker {
       isOutputComplete: false,
       hasMissingOutputs: false,
       startedMs: this.#deps.clock.now(),
+      hasStarted: false,
       pauses: { totalMs: 0, ranMs: null },
       pausing: Promise.resolve(),
+      onSetupExit: null,
     };
     this.#activeAttempts.set(assignment.taskId, activeAttempts);
     return activeAttempts;
@@ -414,6 +441,12 @@ export class Worker {
         abort: activeAttempts.abort.signal,
         stopping: this.#stopping.signal,
         leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
+        builder: this.#builder,
+        setupNetwork:
+          spec.setup === undefined
+            ? network
+            : this.#isolationOf({ ...assignment, spec: setupSpecOf(spec) }).network,
+        superviseSetup: (launch) => this.#superviseSetup(activeAttempts, launch),
       });
       if (!activeAttempts.isRestartable) return;
       const existingVolumes = mountedVolumesOf(spec);
@@ -424,8 +457,42 @@ export class Worker {
         restarts,
       });
     } catch (error) {
-      this.#launchFailed(assignment, toMusterError(error));
+      if (error instanceof SetupFailure) await this.#setupFailed(activeAttempts, error.exit);
+      else this.#launchFailed(assignment, toMusterError(error));
     }
+  }
+
+  async #superviseSetup(activeAttempts: ActiveAttempt, launch: () => Promise<void>): Promise<void> {
+    const { promise, resolve } = Promise.withResolvers<DriverExit>();
+    activeAttempts.onSetupExit = resolve;
+    try {
+      await launch();
+      const exit = await promise;
+      // A command that handles SIGTERM can exit with 0 although it has not finished.
+      const isComplete = !exit.interrupted && !activeAttempts.abort.signal.aborted;
+      if (exit.exitCode !== 0 || exit.reason !== undefined || !isComplete)
+        throw new SetupFailure(exit);
+    } finally {
+      activeAttempts.onSetupExit = null;
+    }
+  }
+
+  /** Reports the exit and the output of a setup command as the attempt's result. */
+  async #setupFailed(activeAttempts: ActiveAttempt, exit: DriverExit): Promise<void> {
+    const { assignment, directory } = activeAttempts;
+    if (directory === null || this.#isStopped) return;
+    this.#handle({ type: 'exited', ...assignment });
+    const cause =
+      exit.reason ?? (exit.signal ? `killed by ${exit.signal}` : `exit code ${exit.exitCode}`);
+    const collected = await collectOutcome(
+      this.#deps,
+      { ...assignment, spec: { command: ['sh'], network: true } },
+      directory,
+      { ...exit, reason: `the setup command failed: ${cause}` },
+      this.#stopping.signal,
+    );
+    activeAttempts.isOutputComplete = collected.isOutputComplete;
+    this.#ended(assignment, activeAttempts, collected.outcome, exit.interrupted);
   }
 
   /**
@@ -518,11 +585,21 @@ export class Worker {
     const activeAttempts = this.#find(key);
     if (!activeAttempts) return;
     const { taskId, attempt } = key;
-    activeAttempts.startedMs = this.#deps.clock.now() - ageMs;
+    const { spec } = activeAttempts.assignment;
+    const isSetup = activeAttempts.onSetupExit !== null;
+    // An attempt that is reported as started gets requests or a terminal, which are not for its setup.
+    if (isSetup && (spec.terminal || spec.lifetime === 'service')) return;
+    // The attempt may have been paused between its setup command and its own command.
+    const followsSetup = activeAttempts.hasStarted;
+    if (followsSetup && activeAttempts.pauses.ranMs !== null)
+      void this.#logErrors(key, this.#deps.driver.setPaused(key, true));
+    if (!followsSetup) activeAttempts.startedMs = this.#deps.clock.now() - ageMs;
+    activeAttempts.hasStarted = true;
     const { totalMs, ranMs } = activeAttempts.pauses;
     const runningForMs = ranMs ?? Math.max(0, ageMs - totalMs);
     const isPaused = ranMs !== null;
     this.#handle({ type: 'started', taskId, attempt, startedAtWallMs, runningForMs, isPaused });
+    if (isSetup) return;
     if (reportsReadiness(activeAttempts.assignment.spec))
       activeAttempts.health = this.#watchHealth(activeAttempts, ageMs);
     else if (activeAttempts.directory !== null)
@@ -569,7 +646,7 @@ export class Worker {
       .catch(report);
   }
 
-  async #adopt({ assignment, directory, pauses }: UnfinishedAttempt): Promise<void> {
+  async #adopt({ assignment, directory, pauses, isInSetup }: UnfinishedAttempt): Promise<void> {
     const activeAttempts = this.#track(assignment);
     activeAttempts.directory = directory;
     activeAttempts.pauses = pauses;
@@ -579,8 +656,18 @@ export class Worker {
     this.#handle({ type: 'adopted', assignment, ...(saved && { restarts: saved.restarts }) });
     let reason = 'the daemon stopped before the process was started';
     await this.#forwardOutput(activeAttempts, directory);
+    if (isInSetup) {
+      // The steps after a setup command cannot be resumed, so the attempt is replaced.
+      activeAttempts.isServing = false;
+      activeAttempts.onSetupExit = () =>
+        this.#launchFailed(
+          assignment,
+          new MusterError('UNAVAILABLE', 'the daemon restarted during the setup command'),
+        );
+    }
     try {
-      if ((await this.#deps.driver.adopt(assignment, directory)) === 'running') return;
+      if ((await this.#deps.driver.adopt(assignment, directory)) === 'running')
+        return isInSetup ? await this.#deps.driver.signal(assignment, 'SIGKILL') : undefined;
     } catch (error) {
       reason = `the attempt could not be adopted after a daemon restart: ${toMusterError(error).message}`;
     }
@@ -608,6 +695,7 @@ export class Worker {
 
   async #exited(key: AttemptKey, exit: DriverExit): Promise<void> {
     const activeAttempts = this.#find(key);
+    if (activeAttempts?.onSetupExit) return activeAttempts.onSetupExit(exit);
     activeAttempts?.health?.stop();
     activeAttempts?.progress?.stop();
     if (!activeAttempts || activeAttempts.directory === null || this.#isStopped) return;

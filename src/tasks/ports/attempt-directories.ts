@@ -30,6 +30,30 @@ export interface UnfinishedAttempt {
   readonly assignment: Assignment;
   readonly directory: string;
   readonly pauses: Pauses;
+  /** Whether its process, if it has one, is the setup command. */
+  readonly isInSetup: boolean;
+}
+
+export interface ExtractOptions {
+  /** The files of an `environment` keep their modification times. All synced files get the same one. */
+  readonly kind: 'sync' | 'environment';
+  /** The extraction fails if the archive has more files and directories. */
+  readonly entriesMax: number;
+  /** The task's setup command, which selects the files for `Extracted.dependencyDigest`. */
+  readonly setup?: string;
+}
+
+export interface Extracted {
+  readonly entries: number;
+  /** The XOR of the hashes of the files on which the setup command depends, in hex. */
+  readonly dependencyDigest: string;
+}
+
+/** An archive of the files that a setup command has added. */
+export interface PackedEnvironment extends FileStream {
+  readonly isEmpty: boolean;
+  /** Whether it has a non-editable install of the task's own code, which any edit makes stale. */
+  readonly hasCopyOfCode: boolean;
 }
 
 /** The parts of a finished attempt to retain. */
@@ -115,6 +139,15 @@ export interface AttemptDirectories {
   /** Writes a new file at `path` in `work/`. Rejects paths that escape the directory. */
   placeInput(directory: string, path: string, content: Readable, mode: number): Promise<void>;
   /**
+   * Extracts a tar archive into `work/`, and skips entries whose path is taken. Call this after
+   * `placeInput`, which may follow the archive's symbolic links.
+   */
+  extract(directory: string, archive: Readable, options: ExtractOptions): Promise<Extracted>;
+  /** Records the paths in `work/`, and that the next launch is the setup command. `create` undoes this. */
+  beginSetup(directory: string): Promise<void>;
+  /** Archives what was added to `work/` since `beginSetup`. */
+  packSetup(directory: string): Promise<PackedEnvironment>;
+  /**
    * The regular files under `work/` that match the globs, following symlinks that stay inside it.
    * Rejects with PAYLOAD_TOO_LARGE if there are more than `taskLimits.outputFilesMax`.
    */
@@ -142,8 +175,8 @@ export interface AttemptDirectories {
    */
   retire(key: AttemptKey, keep: RetainedParts): Promise<void>;
   /**
-   * Like `collect`, for a finished attempt whose working directory is retained. Input files match
-   * only by their exact path. Rejects with NOT_FOUND.
+   * Like `collect`, for a finished attempt whose working directory is retained. Inputs and unchanged
+   * synced files match only by their exact path. Rejects with NOT_FOUND.
    * @param isPattern Whether `path` is a glob.
    */
   retainedFiles(key: AttemptKey, path: string, isPattern: boolean): Promise<RetainedFiles>;

@@ -89,6 +89,8 @@ async function forKubernetes(
     const { omitted } = podSettingsOf(spec?.container);
     if (spec?.isolation === 'microvm')
       await cli.note(`${name}: to keep it in a microVM, add a runtimeClassName such as kata`);
+    if ((spec?.sync ?? spec?.setup) !== undefined)
+      await cli.note(`${name}: --sync and --setup are not exported; build them into the image`);
     if (omitted.length > 0)
       await cli.note(`${name}: Kubernetes has no equivalent of: ${omitted.join(', ')}`);
     if ((spec?.restart ?? 'always') !== 'always')

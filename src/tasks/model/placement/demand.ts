@@ -7,6 +7,7 @@ import type { MountRequest } from '../../../cluster/lending/model/shares.ts';
 import { driverLimits } from '../../../drivers/limits.ts';
 import { withMicrovmOverhead } from '../../../drivers/microvm/model/microvm.ts';
 import { taskLimits } from '../../limits.ts';
+import { hasSetupNetwork } from '../setup.ts';
 import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
 import {
   hostMountsOf,
@@ -91,6 +92,8 @@ export const features = [
   'files',
   'workdir',
   'caches',
+  'sync',
+  'setup',
   'memory_inputs',
   'memory_outputs',
   'host_network',
@@ -176,7 +179,7 @@ export function demandOf(
     tags: spec.requirements?.tags ?? none,
     role: placementRole(spec, role),
     isolationLevels: levelsOf(spec),
-    network: networkDemandOf(spec),
+    network: networkDemandOf(hasSetupNetwork(spec) ? { ...spec, network: true } : spec),
     hasSystemPort: spec.ports !== undefined && hasSystemPort(spec.ports),
     container: containerDemandOf(spec),
     trustNeed: trustNeedOf(spec),
@@ -194,8 +197,9 @@ function hasSystemPort(ports: NonNullable<TaskSpec['ports']>): boolean {
  * Whether the spec uses a feature that mounts files at given paths, which only a sandbox can do.
  */
 export function needsSandbox(spec: TaskSpec): boolean {
-  const { secrets, volumes, mounts, files, workdir, caches } = spec;
-  if ((volumes ?? mounts ?? files ?? workdir ?? caches) !== undefined) return true;
+  const { secrets, volumes, mounts, files, workdir, caches, setup } = spec;
+  // An environment contains absolute paths, so the working directory must always be /work.
+  if ((volumes ?? mounts ?? files ?? workdir ?? caches ?? setup) !== undefined) return true;
   return secrets !== undefined && Object.values(secrets).some((target) => target.startsWith('/'));
 }
 

@@ -14,6 +14,7 @@ const unrepeatable = {
   volumes: 'volumes',
   secrets: 'secrets',
   caches: 'caches',
+  setup: 'a setup command',
   memory_inputs: 'remote memory',
   memory_outputs: 'remote memory',
   terminal: 'a terminal',

@@ -57,6 +57,7 @@ export function statementText(
         internalParameters: { isolation_level },
         resolvedDependencies: [
           ...(spec.inputs ?? []).map(fileDescriptor),
+          ...(spec.sync?.archives ?? []).map(({ sha256 }, at) => descriptor(`sync:${at}`, sha256)),
           ...(spec.files ?? []).map(({ target, sha256 }) => descriptor(target, sha256)),
           ...imageDescriptors(spec, outcome, facts),
         ],
@@ -77,10 +78,19 @@ export function statementText(
 /** The fields that a receipt shows. A list of allowed fields keeps a future field with a secret out. */
 function publicFields(spec: TaskSpec) {
   const { command, entrypoint, image, workdir, outputs, resources, stdin, caches } = spec;
-  const { network, host_network, mounts, links, env = {}, secrets = {}, volumes = [] } = spec;
+  const {
+    network,
+    host_network,
+    mounts,
+    links,
+    env = {},
+    secrets = {},
+    volumes = [],
+    setup,
+  } = spec;
   return {
     ...{ command, entrypoint, image, workdir, outputs, resources, stdin, caches },
-    ...{ network, host_network, mounts, links },
+    ...{ network, host_network, mounts, links, setup },
     env_names: Object.keys(env).toSorted(),
     secret_names: Object.keys(secrets).toSorted(),
     volume_names: Array.isArray(volumes)

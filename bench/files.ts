@@ -1,0 +1,112 @@
+/** Benchmark of task inputs, outputs and `--sync`. */
+import { spawnSync } from 'node:child_process';
+import { randomBytes } from 'node:crypto';
+import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { subprocessArguments } from '../src/lib/subprocess.ts';
+import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
+import { median, spread } from './support/median.ts';
+import { cpuMilliseconds, startNode } from './support/node.ts';
+import { record } from './support/results.ts';
+
+const largeMebibytes = 1024;
+const smallFiles = 5000;
+const smallFileBytes = 2048;
+const rounds = 3;
+
+/** One round of a measurement. */
+interface Times {
+  readonly ms: number;
+  readonly rsyncMs: number;
+}
+
+/**
+ * Times whole `muster run` commands on one node, in turns with a local `rsync --fsync` of the same files.
+ * The content is new in every round, so that no cache has it.
+ */
+export async function run(): Promise<void> {
+  const missing = missingPackages(['rsync']);
+  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
+  if (installError !== undefined) throw new Error(installError);
+  const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
+  const muster = join(directory, 'muster');
+  const source = join(directory, 'source');
+  const copy = join(directory, 'copy');
+  const entry = import.meta.resolve('../src/main.ts');
+  spawnSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
+  const node = await startNode('127.0.0.76');
+  const env = { PATH: '/usr/bin:/bin', HOME: directory, MUSTER_HOME: node.home };
+
+  const timed = (program: string, ...args: readonly string[]) => {
+    const startMs = performance.now();
+    const { status, stderr } = spawnSync(program, args, {
+      env,
+      cwd: source,
+      stdio: ['ignore', 'ignore', 'pipe'],
+    });
+    if (status !== 0) throw new Error(`${program} exited with status ${status}: ${String(stderr)}`);
+    return performance.now() - startMs;
+  };
+  const results = new Map<string, Times[]>();
+  /** @param args Flags and command for `muster run`. */
+  const compare = async (name: string, args: readonly string[]) => {
+    const rsyncMs = timed('rsync', '--archive', '--fsync', './', copy);
+    const cpuBeforeMs = cpuMilliseconds(node.process.pid ?? 0);
+    const totalMs = timed(muster, 'run', ...args);
+    const cpuMs = cpuMilliseconds(node.process.pid ?? 0) - cpuBeforeMs;
+    const { items } = await node.client.request('GET /tasks');
+    // The time in which the task writes its output is not a part of the transfer.
+    const ms = totalMs - (args.includes('--output') ? (items[0]?.execution_ms ?? 0) : 0);
+    console.log(
+      `${name}: ${ms.toFixed(0)} ms, daemon CPU ${cpuMs} ms; rsync: ${rsyncMs.toFixed(0)} ms`,
+    );
+    results.set(name, [...(results.get(name) ?? []), { ms, rsyncMs }]);
+  };
+  const empty = (...paths: readonly string[]) => {
+    for (const path of paths) {
+      rmSync(path, { recursive: true, force: true });
+      mkdirSync(path);
+    }
+  };
+
+  const afterChange = '`--sync` of 5,000 small files after one change';
+  const goals = {
+    'A new 1 GiB input': 0.7,
+    'A 1 GiB output': 0.7,
+    '`--sync` of 5,000 new small files': 0.5,
+  };
+  try {
+    for (let round = 0; round < rounds; round++) {
+      empty(source, copy);
+      const block = randomBytes(1 << 20);
+      for (let at = 0; at < largeMebibytes; at++) appendFileSync(join(source, 'large'), block);
+      timed('sync', 'large');
+      await compare('A new 1 GiB input', ['--input', 'large', 'true']);
+      empty(copy);
+      const write = `yes ${randomBytes(32).toString('hex')} | head -c ${largeMebibytes}M >out`;
+      await compare('A 1 GiB output', ['--output', 'out', 'sh', '-c', write]);
+
+      empty(source, copy);
+      for (let at = 0; at < smallFiles; at++) {
+        mkdirSync(join(source, `d${at % 100}`), { recursive: true });
+        writeFileSync(join(source, `d${at % 100}`, `f${at}`), randomBytes(smallFileBytes));
+      }
+      await compare('`--sync` of 5,000 new small files', ['--sync', 'true']);
+      appendFileSync(join(source, 'd7', 'f7'), 'changed');
+      await compare(afterChange, ['--sync', 'true']);
+    }
+    for (const [name, min] of Object.entries(goals)) {
+      const ratios = (results.get(name) ?? []).map(({ ms, rsyncMs }) => rsyncMs / ms);
+      console.log(`${name}: ${spread(ratios)} × as fast as rsync`);
+      record(`${name}: throughput relative to \`rsync --fsync\``, median(ratios), '×', { min });
+    }
+    const times = (results.get(afterChange) ?? []).map(({ ms }) => ms);
+    record(afterChange, median(times), 'ms', { max: 1000 });
+  } finally {
+    await node.stop();
+    rmSync(directory, { recursive: true });
+  }
+}
+
+if (import.meta.main) await run();

@@ -1,0 +1,132 @@
+/** Lists the entries of a local directory that `--sync` sends. */
+import {
+  lstatSync,
+  readdirSync,
+  readFileSync,
+  readlinkSync,
+  realpathSync,
+  type Stats,
+} from 'node:fs';
+import { posix } from 'node:path';
+import { MusterError } from '../../lib/errors.ts';
+import type { ArchiveEntry } from '../../lib/tar-writer.ts';
+import { taskLimits } from '../../tasks/limits.ts';
+import { fileError } from '../errors.ts';
+import { IgnoreRules } from './ignore-rules.ts';
+
+export interface ScannedEntry extends ArchiveEntry {
+  /** Changes whenever the content of a file may have changed. */
+  readonly version: string;
+  /** The time of the last change to a file, in wall-clock ms. */
+  readonly changedAtMs: number;
+}
+
+export interface ScannedDirectory {
+  /** The real path with a final slash, encoded like `ArchiveEntry.path`. */
+  readonly root: string;
+  /** In a stable order, with parents first. */
+  readonly entries: readonly ScannedEntry[];
+  /** The files among `entries` that probably hold credentials, unless `.musterignore` includes them. */
+  readonly likelySecrets: readonly string[];
+  /** The entries that cannot be sent: links that leave the directory, sockets, pipes and devices. */
+  readonly skipped: readonly string[];
+}
+
+const secretFile =
+  /(^|\/)(\.env(\.(?!(.*\.)?(example|sample|template|dist|defaults)$)[^/]+)?|id_(rsa|dsa|ecdsa|ed25519)(_sk)?|\.(netrc|pypirc|pgpass|git-credentials)|\.aws\/credentials|\.kube\/config|\.docker\/config\.json|huggingface\/token|(credentials|kaggle|client_secret[^/]*)\.json|[^/]+\.(p12|pfx|kdbx|tfstate))$/;
+/** Files that are secret only if their content matches `secretContent`. */
+const possibleSecretFile = /(\.(pem|key|npmrc|envrc)|(service[-_]?account|[-_]key)[^/]*\.json)$/;
+const secretContent = /PRIVATE KEY-----|(_auth|token|secret|password|api_?key)\w*=[^\s$]/i;
+const secretBytesMax = 64 << 10;
+
+const bytesOf = (path: string) => Buffer.from(path, 'latin1');
+const textOf = (path: string) => (/[\x80-\xff]/.test(path) ? bytesOf(path).toString() : path);
+
+/**
+ * Applies `.gitignore` and `.musterignore` files, and never includes `.git`. The calls are synchronous, which
+ * is several times faster for small files.
+ * @throws NOT_FOUND, PERMISSION_DENIED or PAYLOAD_TOO_LARGE.
+ */
+export function scanDirectory(directory: string): ScannedDirectory {
+  const entries: ScannedEntry[] = [];
+  const likelySecrets: string[] = [];
+  const skipped: string[] = [];
+  const real = reading(directory, () => realpathSync(directory, 'latin1'));
+  const root = real.endsWith('/') ? real : `${real}/`;
+
+  function visit(prefix: string, outer: IgnoreRules): void {
+    const parent = bytesOf(root + prefix);
+    const names = reading(parent, () => readdirSync(parent, 'latin1')).toSorted();
+    const rules = outer.inside(textOf(prefix), (name) =>
+      names.includes(name) ? bytesOf(root + prefix + name) : undefined,
+    );
+    for (const name of names) {
+      if (name === '.git') continue;
+      const path = prefix + name;
+      const local = bytesOf(root + path);
+      const stats = reading(local, () => lstatSync(local, { throwIfNoEntry: false }));
+      if (stats === undefined) continue;
+      const text = textOf(path);
+      const verdict = rules.verdict(stats.isDirectory() ? `${text}/` : text);
+      if (verdict === 'ignored') continue;
+      const entry = entryOf(root, path, stats);
+      if (entry === undefined) skipped.push(text);
+      else if (entries.push(entry) > taskLimits.syncEntriesMax) throw tooManyFiles();
+      if (stats.isDirectory()) visit(`${path}/`, rules);
+      else if (stats.isFile() && verdict !== 'included' && isLikelySecret(text, local, stats.size))
+        likelySecrets.push(text);
+    }
+  }
+
+  visit('', IgnoreRules.above(textOf(real)));
+  return { root, entries, likelySecrets, skipped };
+}
+
+/** Keeps only the executable bit of the mode, as Git does. Undefined if the entry cannot be sent. */
+function entryOf(root: string, path: string, stats: Stats): ScannedEntry | undefined {
+  if (stats.isFile()) {
+    const { size: sizeBytes, ino, mtimeMs, ctimeMs: changedAtMs } = stats;
+    if (sizeBytes > taskLimits.blobBytesMax - (1 << 20)) throw tooLarge(textOf(path));
+    const mode = stats.mode & 0o100 ? 0o755 : 0o644;
+    const version = `${ino} ${mtimeMs} ${changedAtMs}`;
+    return { path, type: 'file', sizeBytes, mode, version, changedAtMs };
+  }
+  const empty = { path, sizeBytes: 0, mode: 0o755, version: '', changedAtMs: 0 };
+  if (stats.isDirectory()) return { ...empty, type: 'directory' };
+  if (!stats.isSymbolicLink()) return undefined;
+  const parent = posix.dirname(root + path);
+  const target = posix.resolve(parent, readlinkSync(bytesOf(root + path), 'latin1'));
+  if (!`${target}/`.startsWith(root)) return undefined;
+  return { ...empty, type: 'link', link: posix.relative(parent, target) || '.' };
+}
+
+function isLikelySecret(path: string, local: Buffer, sizeBytes: number): boolean {
+  if (sizeBytes === 0) return false;
+  if (secretFile.test(path)) return true;
+  if (sizeBytes > secretBytesMax || !possibleSecretFile.test(path)) return false;
+  return secretContent.test(reading(local, () => readFileSync(local, 'latin1')));
+}
+
+function reading<Result>(path: string | Buffer, read: () => Result): Result {
+  try {
+    return read();
+  } catch (error) {
+    throw fileError(error, path);
+  }
+}
+
+const suggestion = 'list data in .musterignore, and provide it with --mount or --volume';
+
+function tooManyFiles(): MusterError {
+  return new MusterError('PAYLOAD_TOO_LARGE', 'the directory has too many files to sync', {
+    details: `the limit is ${taskLimits.syncEntriesMax} files and directories`,
+    suggestion,
+  });
+}
+
+function tooLarge(path: string): MusterError {
+  return new MusterError('PAYLOAD_TOO_LARGE', 'a file is too large to sync', {
+    details: `${path}; the limit is ${taskLimits.blobBytesMax} bytes`,
+    suggestion,
+  });
+}

@@ -1,0 +1,103 @@
+/**
+ * Gives an attempt the environment of its setup command, and builds it first if the node does not have it.
+ *
+ * The setup command runs as a separate launch of the attempt. The files that it adds to the working directory
+ * are archived, and every attempt, including the one that built them, starts from a copy of that archive.
+ * A task's command therefore cannot change what later tasks get.
+ */
+import type { Readable } from 'node:stream';
+import { MusterError } from '../../lib/errors.ts';
+import { formatSize } from '../../lib/size.ts';
+import { Slots } from '../../lib/slots.ts';
+import { taskLimits } from '../limits.ts';
+import type { WorkerDeps } from './worker-deps.ts';
+
+export interface EnvironmentRequest {
+  readonly directory: string;
+  readonly identities: { readonly byLockFiles: string; readonly byAllFiles: string };
+  readonly abort: AbortSignal;
+  reportProgress(message: string): void;
+  /** Runs the setup command. Rejects unless it succeeds. */
+  runSetup(): Promise<void>;
+  /** Returns the working directory to its state before the setup command. */
+  resetDirectory(): Promise<void>;
+}
+
+type Deps = Pick<WorkerDeps, 'directories' | 'environments'>;
+
+export class EnvironmentBuilder {
+  readonly #deps: Deps;
+  /** One lock per environment that is being built, with the number of attempts that hold or await it. */
+  readonly #locks = new Map<string, { readonly slots: Slots; users: number }>();
+
+  constructor(deps: Deps) {
+    this.#deps = deps;
+  }
+
+  /** Extracts the environment into the attempt's working directory. */
+  async provide(request: EnvironmentRequest): Promise<void> {
+    const archive = (await this.#open(request)) ?? (await this.#buildOnce(request));
+    try {
+      const options = { kind: 'environment', entriesMax: taskLimits.syncEntriesMax } as const;
+      await this.#deps.directories.extract(request.directory, archive, options);
+    } finally {
+      archive.destroy();
+    }
+  }
+
+  async #open({ identities }: EnvironmentRequest): Promise<Readable | undefined> {
+    const { environments } = this.#deps;
+    const { byLockFiles, byAllFiles } = identities;
+    return (await environments.open(byLockFiles)) ?? (await environments.open(byAllFiles));
+  }
+
+  async #buildOnce(request: EnvironmentRequest): Promise<Readable> {
+    const name = request.identities.byLockFiles;
+    const lock = this.#locks.get(name) ?? { slots: new Slots(1), users: 0 };
+    this.#locks.set(name, lock);
+    if (++lock.users > 1) request.reportProgress('waiting for the setup command of another task');
+    try {
+      using _ = await lock.slots.take(request.abort);
+      return (await this.#open(request)) ?? (await this.#build(request));
+    } finally {
+      if (--lock.users === 0) this.#locks.delete(name);
+    }
+  }
+
+  async #build(request: EnvironmentRequest): Promise<Readable> {
+    const { directories, environments } = this.#deps;
+    const { directory, identities } = request;
+    await directories.beginSetup(directory);
+    await request.runSetup();
+    const { body, sizeBytes, isEmpty, hasCopyOfCode } = await directories.packSetup(directory);
+    try {
+      if (isEmpty) throw nothingBuilt();
+      if (sizeBytes > (await directories.headroomBytes())) throw noSpace(sizeBytes);
+      await environments.save(hasCopyOfCode ? identities.byAllFiles : identities.byLockFiles, body);
+    } finally {
+      body.destroy();
+    }
+    // Open the archive first, so that a sweep during the reset cannot delete it.
+    const archive = await this.#open(request);
+    if (archive === undefined) throw noSpace(sizeBytes);
+    await request.resetDirectory().catch((error: unknown) => {
+      archive.destroy();
+      throw error;
+    });
+    return archive;
+  }
+}
+
+function nothingBuilt(): MusterError {
+  // The task's status shows the details but not a suggestion.
+  return new MusterError('INVALID_ARGUMENT', 'the setup command created no files in /work', {
+    details:
+      'only new files in that directory are kept; install into a directory such as /work/.venv',
+  });
+}
+
+function noSpace(sizeBytes: number): MusterError {
+  return new MusterError('STORAGE_FULL', 'the node has too little disk space for the environment', {
+    details: `the setup command created ${formatSize(sizeBytes)}`,
+  });
+}
