@@ -42,6 +42,10 @@ export interface TaskForm extends ContainerForm {
   readonly results: string;
   /** Number of tasks. Each gets a different `MUSTER_INDEX`. */
   readonly times: string;
+  /** Number of nodes of a multi-node job; empty for an ordinary task. */
+  readonly nodes: string;
+  readonly processesPerNode: string;
+  readonly usesMpi: boolean;
   /** Spec fields that the form does not expose, preserved when a task is edited and rerun. */
   readonly extraSpec: Partial<TaskSpec>;
 }
@@ -74,6 +78,9 @@ export const emptyForm: TaskForm = {
   variables: '',
   results: '',
   times: '',
+  nodes: '',
+  processesPerNode: '',
+  usesMpi: false,
   extraSpec: {},
 };
 
@@ -130,6 +137,9 @@ export function specOf(form: TaskForm): SpecResult {
   }
   const { cpus, memory, gpus, gpuMemory, timeout, grace, retries, verify } = amounts;
   if (!(taskCountOf(form) >= 1)) return invalid('array', 'must be a whole number of at least 1');
+  const { nodes, processesPerNode } = amounts;
+  if (nodes !== undefined && taskCountOf(form) > 1)
+    return invalid('array', 'a multi-node job runs one task on each node; leave this field empty');
   const lines = form.variables.split('\n').filter((line) => line.trim() !== '');
   const invalidLine = lines.find((line) => !variableLine.test(line));
   if (invalidLine !== undefined)
@@ -174,6 +184,9 @@ export function specOf(form: TaskForm): SpecResult {
       ...(grace !== undefined && { grace_ms: grace }),
       ...(retries !== undefined && { max_retries: retries }),
       ...(verify !== undefined && { verify }),
+      ...(nodes !== undefined && { nodes }),
+      ...(processesPerNode !== undefined && { processes_per_node: processesPerNode }),
+      ...(form.usesMpi && { mpi: true }),
       ...(form.shouldReuse && { reuse: true }),
       ...(form.wantsReceipt && { receipt: true }),
       ...(priority !== undefined && priority !== 'normal' && { priority }),
@@ -206,6 +219,9 @@ export function formOf(spec: TaskSpec): TaskForm {
     grace_ms: grace,
     max_retries: retries,
     verify,
+    nodes,
+    processes_per_node: processesPerNode,
+    mpi: usesMpi = false,
     reuse: shouldReuse = false,
     receipt: wantsReceipt = false,
     priority = 'normal',
@@ -266,6 +282,9 @@ export function formOf(spec: TaskSpec): TaskForm {
       .join('\n'),
     results: shellWords(outputs),
     times: '',
+    nodes: nodes?.toString() ?? '',
+    processesPerNode: processesPerNode?.toString() ?? '',
+    usesMpi,
     extraSpec: {
       ...rest,
       ...(Object.keys(otherSettings).length > 0 && { container: otherSettings }),
@@ -289,4 +308,6 @@ const amountFields = [
   ['grace', 'grace_ms', durationOf],
   ['retries', 'max_retries', numberOf],
   ['verify', 'verify', numberOf],
+  ['nodes', 'nodes', numberOf],
+  ['processesPerNode', 'processes_per_node', numberOf],
 ] as const;

@@ -51,8 +51,13 @@ export function Groups({
       </ul>
       {only === undefined
         ? null
-        : groups.map(({ id, done, failed, cancelled }) => (
-            <GroupResults key={id} id={id} ended={done + failed + cancelled} />
+        : groups.map(({ id, done, failed, cancelled, is_multi_node: isMultiNode }) => (
+            <GroupResults
+              key={id}
+              id={id}
+              ended={done + failed + cancelled}
+              prefix={isMultiNode ? 'Rank ' : '#'}
+            />
           ))}
       {hidden === 0 ? null : (
         <button
@@ -80,14 +85,18 @@ function GroupLine({
   const [endpoint, label] =
     group.ended_at === null
       ? (['cancel', 'Cancel'] as const)
-      : (['retry', 'Retry unfinished'] as const);
+      : (['retry', group.is_multi_node ? 'Retry' : 'Retry unfinished'] as const);
   return (
     <li>
       <a href={groupHref(id)} title={commandText(command)}>
         {sanitise(name ?? commandText(command))} <span class="muted">{id}</span>
       </a>
       <span>
-        <GroupProgress group={group} />
+        {group.is_multi_node ? (
+          `multi-node job, ${plural(group.count, 'rank')}`
+        ) : (
+          <GroupProgress group={group} />
+        )}
         {failed === 0 ? null : <span class="danger"> ✗ {count(failed)} failed</span>}
       </span>
       <span>
@@ -121,7 +130,15 @@ export function GroupProgress({ group: { done, count: all } }: { readonly group:
 }
 
 /** The output and files of a job array's tasks, in completion order. */
-function GroupResults({ id, ended }: { readonly id: string; readonly ended: number }) {
+function GroupResults({
+  id,
+  ended,
+  prefix,
+}: {
+  readonly id: string;
+  readonly ended: number;
+  readonly prefix: string;
+}) {
   const isOpen = useSignal(false);
   const results = useSignal<readonly GroupResultView[]>([]);
   const { error, isBusy, run } = useAction();
@@ -153,7 +170,11 @@ function GroupResults({ id, ended }: { readonly id: string; readonly ended: numb
       <ol class="plain">
         {results.value.map(({ rank, task, stdout, stderr }) => (
           <li key={rank}>
-            <a href={`/tasks/${task.id}`}>#{task.index}</a> <State state={task.state} />
+            <a href={`/tasks/${task.id}`}>
+              {prefix}
+              {task.index}
+            </a>{' '}
+            <State state={task.state} />
             <Output text={decodeBase64(stdout.tail_base64)} />
             {task.state === 'completed' ? null : <Output text={decodeBase64(stderr.tail_base64)} />}
             <FileList base={`/api/v1/tasks/${task.id}/outputs/`} files={task.outputs} />

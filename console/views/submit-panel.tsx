@@ -42,6 +42,11 @@ const advancedFields = [
   ['retries', 'max_retries', 'Retries', '0'],
   ['verify', 'verify', 'Nodes that must agree', 'no verification'],
 ] as const;
+/** The fields under "Multi-node job". */
+const multiNodeFields = [
+  ['nodes', 'nodes', 'Number of nodes', '2'],
+  ['processesPerNode', 'processes_per_node', 'Processes per node', 'one per GPU'],
+] as const;
 /** The fields under "Container settings". */
 const containerFields = [
   ['user', 'user', 'User', '1000:1000'],
@@ -100,12 +105,12 @@ async function submit(): Promise<void> {
   const fullSpec = { ...spec, ...(inputs.length > 0 && { inputs }) };
   const times = taskCountOf(form);
   let href: string;
-  if (times === 1) {
+  if (times === 1 && spec.nodes === undefined) {
     const task = await call<TaskView>('POST', '/tasks', { body: fullSpec, idempotencyKey });
     href = `/tasks/${task.id}`;
   } else {
-    const array = { first: 1, last: times };
-    const group = { spec: fullSpec, array, idempotency_key: idempotencyKey };
+    const array = times > 1 && { array: { first: 1, last: times } };
+    const group = { spec: fullSpec, ...array, idempotency_key: idempotencyKey };
     href = groupHref((await request('POST /groups', group)).id);
   }
   draft.value = draftOf(emptyForm);
@@ -208,6 +213,18 @@ export function SubmitPanel() {
             onChange={(wantsReceipt) => set({ wantsReceipt })}
           />
         </details>
+        <details
+          class="more"
+          open={form.usesMpi || multiNodeFields.some(([key]) => form[key] !== '')}
+        >
+          <summary>Multi-node job</summary>
+          <Fields fields={multiNodeFields} />
+          <Checkbox
+            label="Start the command with MPICH"
+            isOn={form.usesMpi}
+            onChange={(usesMpi) => set({ usesMpi })}
+          />
+        </details>
         <ContainerSettings form={form} />
         <CopiedSettings form={form} />
       </Form>
@@ -249,7 +266,11 @@ function Fields({
   fields: shown,
   children,
 }: {
-  readonly fields: typeof fields | typeof advancedFields | typeof containerFields;
+  readonly fields:
+    | typeof fields
+    | typeof advancedFields
+    | typeof multiNodeFields
+    | typeof containerFields;
   readonly children?: ComponentChildren;
 }) {
   return (

@@ -138,6 +138,8 @@ export const taskLimits = {
   retriesMax: 100,
   /** Nodes that must agree on the result of a task with `--verify`. */
   verifyNodesMax: 5,
+  /** Nodes of one multi-node job (`--nodes`). */
+  jobNodesMax: 64,
   /** Days of usage history. The oldest day is deleted first. */
   usageDaysMax: 400,
   /** Lost or rejected attempts per task. At the limit, the task fails with that reason. */

@@ -167,7 +167,9 @@ export const stages = [
       'g++',
       'golang-go',
       'grpcurl',
+      'libmpich-dev',
       'linux-image-amd64',
+      'mpich',
       'nginx',
       'openssl',
       'pebble',
@@ -251,6 +253,12 @@ export const stages = [
     wants: [
       // For mlflow.test.ts.
       'mlflow',
+      // For torchrun.test.ts.
+      'bubblewrap',
+      'iproute2',
+      'nftables',
+      'pytorch-cpu',
+      'util-linux',
     ],
   },
   {

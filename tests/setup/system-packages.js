@@ -42,11 +42,13 @@ export const systemPackages = /** @type {const} */ ({
   haproxy: 'haproxy',
   iproute2: 'ip',
   jupyterlab: 'jupyter-lab',
+  'libmpich-dev': 'mpicc.mpich',
   'libnss3-tools': 'certutil',
   // See `testKernel`.
   'linux-image-amd64': 'vmlinuz',
   'llama.cpp=*=cpu*': 'llama-server',
   mlflow: 'mlflow',
+  mpich: 'hydra_pmi_proxy',
   nftables: 'nft',
   'nghttp2-client': 'h2load',
   nginx: 'nginx',
@@ -62,6 +64,7 @@ export const systemPackages = /** @type {const} */ ({
   'python3-cloudpickle': 'cloudpickle',
   'python3-pandas': 'pandas',
   'python3-venv': 'ensurepip',
+  'pytorch-cpu': 'torchrun',
   'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
   restic: 'restic',
@@ -94,6 +97,7 @@ const condaPackages = new Set([
   'jupyterlab',
   'llama.cpp=*=cpu*',
   'mlflow',
+  'pytorch-cpu',
   'uv',
 ]);
 export const condaPrefix = fileURLToPath(

@@ -319,7 +319,7 @@ export class Daemon {
         },
         capabilities: [...tags],
         drivers: ['exec'],
-        features: ['volumes', 'preemptible'],
+        features: ['volumes', 'preemptible', 'nodes'],
         isolation_levels: [0, 2],
         attempts: this.executor.attempts(),
         heartbeat_ms: environment.timing.heartbeatMs,

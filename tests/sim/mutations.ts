@@ -321,7 +321,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'a cancelled task is placed',
     file: 'src/tasks/model/scheduler/active-task.ts',
-    from: "return this.record.state === 'queued' && !this.awaitsLookup;",
+    from: "return this.record.state === 'queued' && !this.awaitsLookup && !this.isFollower;",
     to: 'return true;',
   },
   {

@@ -13,6 +13,7 @@ import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { isTerminal } from '../../src/tasks/model/states.ts';
 import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
 import type { Daemon } from './daemon.ts';
+import { checkGangs } from './gangs.ts';
 import type { Machine } from './machine.ts';
 import { detectionMsMax, killMsMax, type Process, watchdogMs } from './process.ts';
 import { type AttemptKey, keyOf, type SimStore } from './store.ts';
@@ -65,6 +66,8 @@ export class Oracle {
 
   cancelRequested(id: string): void {
     this.#cancelRequested.add(id);
+    const { spec, group } = this.#store.tasks.get(id) ?? {};
+    if (spec?.nodes !== undefined && group) this.#cancelRequested.add(group.id);
   }
 
   cancelAcknowledged(id: string): void {
@@ -79,7 +82,10 @@ export class Oracle {
       if (this.#rejected.has(task.id)) this.#world.fail(`${task.id} was rejected but is inserted`);
     }
     for (const task of [...batch.inserts, ...batch.updates]) this.#checkTransition(task);
-    for (const attempt of endedAttempts(batch)) this.#checkAttemptEnd(attempt);
+    // A rank's attempt is stored when it ends, which can be earlier than the end of its task.
+    const updates = batch.updates.filter(({ spec }) => spec.nodes === undefined);
+    for (const attempt of endedAttempts({ ...batch, updates })) this.#checkAttemptEnd(attempt);
+    checkGangs(this.#world, this.#store, batch, (id) => this.#cancelRequested.has(id));
   }
 
   #checkTransition(task: TaskRecord): void {
@@ -104,7 +110,9 @@ export class Oracle {
       this.#world.fail(`${task.id} is ${task.state}, but ${detail}`);
     if (task.endedAt === null) mismatch('it has no end time');
     if (task.state === 'cancelled') {
-      if (!this.#cancelRequested.has(task.id)) mismatch('no client cancelled it');
+      // `checkGangs` checks the cancellation of a rank.
+      if (task.spec.nodes === undefined && !this.#cancelRequested.has(task.id))
+        mismatch('no client cancelled it');
       return;
     }
     if (task.losses > taskLimits.lostAttemptsMax || task.reason?.startsWith('not retried')) {
@@ -292,7 +300,9 @@ export class Oracle {
     }
     const completed = new Set<string>();
     for (const { taskId, attempt, state } of this.#store.attempts.values()) {
-      if (state !== 'completed') continue;
+      // A rank that has completed runs again if its job is retried.
+      if (state !== 'completed' || this.#store.tasks.get(taskId)?.spec.nodes !== undefined)
+        continue;
       if (completed.has(taskId)) this.#world.fail(`${taskId} completed more than once`);
       if (this.#store.tasks.get(taskId)?.attempt !== attempt) {
         this.#world.fail(

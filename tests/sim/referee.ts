@@ -81,6 +81,8 @@ export class Referee {
   /** Checks that preemption neither ends a task nor delays it with a backoff. */
   #checkRequeued({ state, attempt }: AttemptRecord, task: TaskRecord | undefined): void {
     if (state !== 'preempted' || task?.attempt !== attempt) return;
+    // A preempted rank waits for the other ranks of its job to end.
+    if (task.spec.nodes !== undefined) return;
     if (task.state !== 'queued' && task.state !== 'cancelled')
       this.#world.fail(`${task.id} is ${task.state} after its preemption`);
   }
@@ -91,6 +93,7 @@ export class Referee {
     const { task_id: taskId, attempt } = draft.data;
     const task = this.#dispatcher.task(taskId);
     if (task?.attempt !== attempt || task.nodeId !== nodeId) return;
+    if (task.spec.nodes !== undefined) return;
     if (task.spec.on_disconnect === 'exclusive' || !task.reason?.endsWith('stopped responding'))
       return;
     this.#world.fail(`${keyOf({ taskId, attempt })} is stopped although it has no successor`);

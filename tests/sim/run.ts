@@ -1,5 +1,6 @@
 /**
- * Runs simulations: `node tools/launch/run.js tests/sim/run.ts [--seed N] [--count N] [--seconds N]`.
+ * Runs simulations:
+ * `node tools/launch/run.js tests/sim/run.ts [--seed N] [--count N] [--seconds N] [--gangs]`.
  * Seeds count up from `--seed`, which defaults to a value derived from the current time.
  */
 import { parseArgs } from 'node:util';
@@ -7,7 +8,7 @@ import { SeedFailure, type Summary, simulate } from './simulate.ts';
 
 function simulateOrExit(seed: number): Summary {
   try {
-    return simulate(seed);
+    return simulate(seed, values.gangs);
   } catch (error) {
     console.error(error instanceof SeedFailure ? error.message : error);
     process.exit(1);
@@ -19,6 +20,7 @@ const { values } = parseArgs({
     seed: { type: 'string' },
     count: { type: 'string' },
     seconds: { type: 'string' },
+    gangs: { type: 'boolean' },
     verbose: { type: 'boolean' },
   },
 });

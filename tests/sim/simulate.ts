@@ -47,13 +47,18 @@ export interface Summary {
 
 /** A failed run. The message has the seed, the faults, the trace and the replay command. */
 export class SeedFailure extends Error {
-  constructor(seed: number, faults: Faults, cause: Error & { trace?: readonly string[] }) {
+  constructor(
+    seed: number,
+    faults: Faults,
+    cause: Error & { trace?: readonly string[] },
+    hasGangs = false,
+  ) {
     const active = Object.entries(faults).filter(([, value]) => Number.isFinite(value));
     const text = [
       `seed ${seed}: ${cause.message}`,
       `faults: ${active.map(([name, value]) => `${name} ${Math.round(value * 1e4) / 1e4}`).join(', ')}`,
       ...(cause.trace ?? []),
-      `replay: node tools/launch/run.js tests/sim/run.ts --seed ${seed}`,
+      `replay: node tools/launch/run.js tests/sim/run.ts --seed ${seed}${hasGangs ? ' --gangs' : ''}`,
     ];
     super(text.join('\n'));
     if (cause.name !== 'SimFailure') this.cause = cause;
@@ -61,18 +66,26 @@ export class SeedFailure extends Error {
   }
 }
 
-/** Runs the simulation for one seed. Throws SeedFailure if an invariant is violated. */
-export function simulate(seed: number): Summary {
+/**
+ * Runs the simulation for one seed. Throws SeedFailure if an invariant is violated.
+ * @param hasGangs Whether the workload includes multi-node jobs.
+ */
+export function simulate(seed: number, hasGangs = false): Summary {
   const world = new World(seed);
   const faults = randomFaults(world.random);
   try {
-    return runScenario(world, seed, faults);
+    return runScenario(world, seed, faults, hasGangs);
   } catch (error) {
-    throw new SeedFailure(seed, faults, error instanceof Error ? error : new Error(String(error)));
+    throw new SeedFailure(
+      seed,
+      faults,
+      error instanceof Error ? error : new Error(String(error)),
+      hasGangs,
+    );
   }
 }
 
-function runScenario(world: World, seed: number, faults: Faults): Summary {
+function runScenario(world: World, seed: number, faults: Faults, hasGangs: boolean): Summary {
   const { random } = world;
   const store = new SimStore(world);
   const oracle = new Oracle(world, store);
@@ -85,7 +98,7 @@ function runScenario(world: World, seed: number, faults: Faults): Summary {
     return new Machine(environment, `n${index}`, { capacity, tags: [] });
   };
   const chaos = new Chaos({ environment, store, newMachine });
-  const workload = new Workload(world, controller, store);
+  const workload = new Workload(world, controller, store, hasGangs);
   // Even seeds treat the first machine as the controller's own, whose contact proves nothing.
   if (seed % 2 === 0) controller.ownNodeId = 'n0';
   controller.start();

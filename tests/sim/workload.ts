@@ -20,10 +20,12 @@ export class Workload {
   readonly #gapMs: number;
   /** Probability of cancelling a task on each submission. */
   #cancelProbability: number;
+  readonly #hasGangs: boolean;
   #hasEnded = false;
   #sequence = 0;
 
-  constructor(world: World, controller: Controller, store: SimStore) {
+  constructor(world: World, controller: Controller, store: SimStore, hasGangs: boolean) {
+    this.#hasGangs = hasGangs;
     this.#world = world;
     this.#controller = controller;
     this.#store = store;
@@ -53,9 +55,13 @@ export class Workload {
    * lost node.
    */
   cancelStuckTasks(goneNodeId: string | null): void {
+    const nodes = (spec: TaskSpec) =>
+      this.#controller.dispatcher?.nodesFor(spec, 'local').filter(({ id }) => id !== goneNodeId);
     for (const { id, spec, nodeId } of this.#store.activeTasks()) {
       const isWaiting = mustWait(spec) && nodeId === goneNodeId;
-      if (isWaiting || spec.requirements?.tags?.includes(noTag)) this.#controller.cancel(id);
+      const lacksNodes = spec.nodes !== undefined && (nodes(spec)?.length ?? 0) < spec.nodes;
+      if (isWaiting || lacksNodes || spec.requirements?.tags?.includes(noTag))
+        this.#controller.cancel(id);
     }
   }
 
@@ -67,9 +73,21 @@ export class Workload {
       this.#controller.cancel(random.pick(active).id);
     }
     if (active.length > 100) return;
+    if (this.#hasGangs && random.chance(0.4)) return this.#controller.submit(this.#gang());
     const count = random.chance(0.7) ? 1 : random.integer(2, 10);
     const spec = this.#spec();
     this.#controller.submit(Array.from({ length: count }, () => this.#record(spec)));
+  }
+
+  /** Each rank gets a different command, so that the ranks end at different times and in different ways. */
+  #gang(): TaskRecord[] {
+    const nodes = this.#world.random.integer(1, 3);
+    const spec = { ...this.#spec(), nodes };
+    const id = `g${this.#sequence + 1}`;
+    return Array.from({ length: nodes }, (_, index) => ({
+      ...this.#record({ ...spec, command: this.#spec().command }),
+      group: { id, generation: 0, index },
+    }));
   }
 
   #record(spec: TaskSpec): TaskRecord {

@@ -62,6 +62,10 @@ export class LoopbackPorts implements LocalPorts {
     return chosen;
   }
 
+  async isFree(port: number): Promise<boolean> {
+    return !(await isPortTaken('0.0.0.0', port)) && !(await isPortTaken('::', port));
+  }
+
   async #findFree(others?: ReadonlySet<number>): Promise<number> {
     for (let tries = 0; tries < triesMax; tries++) {
       const port = firstPort + (this.#random.uint32() % portCount);

@@ -157,6 +157,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
       groupDirectory: group?.exposedDirectory,
       env,
       network: launch.network !== 'none' || launch.joinedNetwork !== undefined,
+      isHostNetwork: launch.network === 'host',
       resolverFile: launch.joinedNetwork
         ? sandbox.projectResolverFile
         : settings.network === 'online'

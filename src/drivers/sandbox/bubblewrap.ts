@@ -30,6 +30,8 @@ export interface SandboxSettings {
   readonly env: Readonly<Record<string, string>>;
   /** Whether the attempt has network access. If so, the network configuration files are mounted. */
   readonly network: boolean;
+  /** Whether the attempt runs in the host's network namespace. */
+  readonly isHostNetwork: boolean;
   /** The resolv.conf for an attempt with its own network. Undefined: use the host's. */
   readonly resolverFile: string | undefined;
   /** A custom /etc/hosts. Undefined: use the default. */
@@ -116,6 +118,11 @@ function systemMounts(settings: SandboxSettings): string[] {
   return [
     ...system.directories.flatMap((path) => ['--ro-bind', path, path]),
     ...system.links.flatMap(({ path, target }) => ['--symlink', target, path]),
+    ...(settings.isHostNetwork ? system.forHostNetwork : []).flatMap((path) => [
+      '--ro-bind-try',
+      path,
+      path,
+    ]),
     ...['--ro-bind', system.etcDirectory, '/etc'],
     ...etc.flatMap((path) => ['--ro-bind-try', sourceOf(path, settings), path]),
     ...['--dir', '/run', '--dir', '/var', '--symlink', '../tmp', '/var/tmp'],

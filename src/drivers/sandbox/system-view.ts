@@ -8,6 +8,7 @@ import {
   readdir,
   readFile,
   readlink,
+  realpath,
   rm,
   stat,
   symlink,
@@ -37,6 +38,8 @@ export interface SystemView {
    * Directories in /sys that are mounted, if they exist, for attempts that are assigned devices.
    */
   readonly forDevices: readonly string[];
+  /** The directories in /sys that describe the network interfaces, for attempts on the host network. */
+  readonly forHostNetwork: readonly string[];
 }
 
 /**
@@ -136,7 +139,21 @@ export async function prepareSystemView(etcDirectory: string): Promise<SystemVie
   }
   const etc = await withMountPoints(livePaths, etcDirectory);
   const etcForNetwork = await withMountPoints(networkPaths, etcDirectory);
-  return { directories, links, etcDirectory, etc, etcForNetwork, forDevices: deviceDirectories };
+  const sys = { forDevices: deviceDirectories, forHostNetwork: await interfaceDirectories() };
+  return { directories, links, etcDirectory, etc, etcForNetwork, ...sys };
+}
+
+/** UCX, which MPI libraries use, finds the interfaces only through the symbolic links in /sys/class/net. */
+async function interfaceDirectories(): Promise<string[]> {
+  const [links, virtual] = ['/sys/class/net', '/sys/devices/virtual/net'];
+  const names = await readdir(links).catch(() => []);
+  const targets = await Promise.all(
+    names.map((name) => realpath(join(links, name)).catch(() => '')),
+  );
+  const physical = targets.filter(
+    (it) => it.startsWith('/sys/devices/') && !it.startsWith(virtual),
+  );
+  return [links, virtual, ...physical];
 }
 
 /** Returns the paths that exist, and creates a mount point for each in `etcDirectory`. */

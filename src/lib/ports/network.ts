@@ -106,6 +106,8 @@ export interface LocalPorts {
     requested: Readonly<Record<string, { readonly number?: number }>>,
     others?: ReadonlySet<number>,
   ): Promise<Readonly<Record<string, number>>>;
+  /** Whether a program could listen on this TCP port on all addresses of the machine. */
+  isFree(port: number): Promise<boolean>;
   /**
    * Returns an error message if a process that does not belong to the attempt in `directory` holds
    * one of the ports. Otherwise returns null.

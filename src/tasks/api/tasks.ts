@@ -164,6 +164,11 @@ export const Plan = namedObject('Plan', {
   node: nullable(
     Type.String({ description: 'node that would run the task now; null if the task would wait' }),
   ),
+  ranks: Type.Optional(
+    Type.Array(Type.String(), {
+      description: 'multi-node jobs only: the node of each rank; empty if the job would wait',
+    }),
+  ),
   summary: Explanation.properties.summary,
   nodes: Explanation.properties.nodes,
   estimate: Type.Optional(Estimate),

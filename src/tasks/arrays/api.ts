@@ -24,6 +24,9 @@ export const Group = namedObject('Group', {
   owner: Type.String(),
   command: Texts,
   count: Type.Integer({ minimum: 1, description: 'number of elements' }),
+  is_multi_node: Type.Boolean({
+    description: 'whether the elements are the ranks of a multi-node job, with indexes from 0',
+  }),
   done: Type.Integer({ minimum: 0, description: 'number of completed elements' }),
   failed: Count,
   cancelled: Count,
@@ -32,7 +35,7 @@ export const Group = namedObject('Group', {
   remaining_ms: nullable(
     Type.Integer({ description: 'estimated time to completion at the current rate' }),
   ),
-  outputs_keyed_by: Type.Enum(['name', 'index', 'node'], {
+  outputs_keyed_by: Type.Enum(['name', 'index', 'node', 'rank'], {
     description: 'how the output files of different elements are distinguished',
   }),
   created_at: Time,
@@ -100,7 +103,8 @@ export const groups = defineEndpoints('tasks', {
       'Creates one task per index (`array`, exposed as `MUSTER_INDEX`), per matching node (`each_node`) or per item ' +
       '(`items`). An item replaces `{}`, `{.}`, `{/}`, `{//}`, `{/.}` and `{#}` in the command and outputs. ' +
       'An item has either one `text` or a list of `values`, which `{1}`, `{2.}` and `{-1}` select from. ' +
-      'Each task gets the job array id in `MUSTER_GROUP` and its own id in `MUSTER_TASK`.',
+      'Each task gets the job array id in `MUSTER_GROUP` and its own id in `MUSTER_TASK`. ' +
+      'With `spec.nodes` instead, it creates a multi-node job, whose tasks start, fail and are retried together.',
     role: 'submitter',
     input: {
       spec: refTo(Spec),

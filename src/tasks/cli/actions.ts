@@ -143,7 +143,10 @@ export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   const group = await resolveArrayId(client, id);
   const waitingInGroup = { group: group ?? 'none', state: waiting.join(',') };
   const [next] = group === null ? [] : (await client.first('GET /tasks', waitingInGroup, 1)).items;
-  if (group !== null && next === undefined) return await showGroup(cli, [group]);
+  // A rank of a running multi-node job is `pending` if it has ended before the others.
+  const job = group === null ? null : await client.request('GET /groups/:id', { id: group });
+  const isRunning = job?.is_multi_node === true && job.state === 'running';
+  if (group !== null && (next === undefined || isRunning)) return await showGroup(cli, [group]);
   const explanation = await client.request('GET /tasks/:id/why', { id: next?.id ?? id });
   // Per-node verdicts are relevant only while the task is waiting.
   const isWaiting = waiting.some((state) => state === explanation.state);
@@ -172,8 +175,9 @@ export async function plan(
   );
   const sync = options.sync && { archives: [{ sha256: '0'.repeat(64), size_bytes: 0 }] };
   const found = await cli.request('POST /tasks/plan', { ...spec, ...(sync && { sync }) });
-  if (cli.quiet) return cli.out.write(found.node === null ? '' : `${found.node}\n`);
-  const where = found.node === null ? 'would be queued' : `would run on ${found.node}`;
+  const chosen = found.ranks ?? (found.node === null ? [] : [found.node]);
+  if (cli.quiet) return cli.out.write(chosen.map((name) => `${name}\n`).join(''));
+  const where = chosen.length === 0 ? 'would be queued' : `would run on ${chosen.join(', ')}`;
   await showVerdicts(cli, found, `${where}: ${found.summary}`);
   await showPolicyVerdicts(cli, found.nodes);
   if (found.estimate && cli.format === 'table')

@@ -47,7 +47,7 @@ function singleTaskError(id: string): MusterError {
     '--lines, --attempt, --stdout and --stderr require a single task',
     {
       details: `${id} is a job array`,
-      suggestion: `for the last lines: ${all} | tail; for stdout only: ${all} 2>/dev/null`,
+      suggestion: `name one task as ${id}.INDEX; for the last lines: ${all} | tail; for stdout only: ${all} 2>/dev/null`,
     },
   );
 }

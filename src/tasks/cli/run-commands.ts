@@ -33,6 +33,7 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster run -it --image python:3 -- python3', 'interactive terminal'],
     ['muster run --array 1-1000 -- ./sweep.sh', 'job array; each task gets $MUSTER_INDEX'],
     ['muster run --each --tag gpu -- nvidia-smi -L', 'once on every matching node'],
+    ['muster run --nodes 2 --gpus 1 -- torchrun train.py', 'one job on two nodes at once'],
     ['muster run --after train:ok -- ./evaluate', 'after another task succeeds'],
     [
       'muster run --detach --notify all -- ./train.sh',
@@ -84,7 +85,7 @@ export function define(program: MusterCommand, run: Run): void {
 }
 
 /** Flag groups that affect placement. The help of `plan` shows only these. */
-const placementFlagGroups = new Set(['Placement:', 'Resources and isolation:']);
+const placementFlagGroups = new Set(['Placement:', 'Resources and isolation:', 'Multi-node jobs:']);
 
 function defineRun(command: MusterCommand): void {
   definePlacementFlags(command);
@@ -102,6 +103,18 @@ function defineRun(command: MusterCommand): void {
     .addOption(arrayOption())
     .option('--each', 'run one task on every matching online node');
   defineArrayFlags(command);
+  command
+    .optionsGroup('Multi-node jobs:')
+    .number('--nodes <n>', 'run on this many nodes at once; implies --host-network', {
+      min: 1,
+      max: taskLimits.jobNodesMax,
+    })
+    .number(
+      '--processes-per-node <n>',
+      'processes that torchrun or --mpi starts on each node (default: one per GPU, or 1)',
+      { min: 1, max: 4096 },
+    )
+    .option('--mpi', 'start the command with MPICH’s mpiexec, without SSH');
   defineOutcome(command);
   defineTimes(command);
 }

@@ -35,6 +35,8 @@ export async function run(
   options: RunOptions,
 ): Promise<number> {
   requireCommand(command, options);
+  if (options.nodes !== undefined)
+    return await (await import('../arrays/cli/actions.ts')).runMultiNode(cli, command, options);
   if (options.tty) requireTerminal(options);
   if (options.array || options.each) {
     return await (await import('../arrays/cli/actions.ts')).runJobArray(cli, command, options);

@@ -77,6 +77,9 @@ export interface RunOptions extends ContainerFlags {
   readonly missed?: ScheduleView['missed'];
   readonly array?: ArraySelection;
   readonly each?: boolean;
+  readonly nodes?: number;
+  readonly processesPerNode?: number;
+  readonly mpi?: boolean;
   readonly maxRunning?: number;
   readonly keepOrder?: boolean;
   readonly failFast?: boolean;
@@ -294,6 +297,9 @@ export function taskSpec(
     isolation: options.isolation,
     network: options.network,
     host_network: options.hostNetwork,
+    nodes: options.nodes,
+    processes_per_node: options.processesPerNode,
+    mpi: options.mpi,
     placement: options.placement,
     priority: options.priority,
     preemptible: options.preemptible,

@@ -31,7 +31,8 @@ import { CommitLoop, type Turn } from '../../platform/store/controller/commit-lo
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
 import { originOf } from '../model/origin.ts';
 import { priorityOf } from '../model/placement/demand.ts';
-import { type Explanation, impossibleTask } from '../model/placement/explanation.ts';
+import { type Explanation, impossibleTask, tooFewNodes } from '../model/placement/explanation.ts';
+import { explainExcluded } from '../model/placement/place.ts';
 import { type ClusterPolicy, PolicyRejection } from '../model/placement/task-policy.ts';
 import { trustNeedOf } from '../model/placement/trust.ts';
 import {
@@ -659,6 +660,7 @@ export class Queue {
         suggestion: 'request less, or ask an admin to run: muster users limit',
       });
     }
+    if (spec.nodes !== undefined) return this.#checkNodeCount(spec, owner, spec.nodes);
     const refusal = this.#dispatcher.explainUnsatisfiable(spec, owner);
     if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
     if (spec.verify === undefined) return;
@@ -671,9 +673,17 @@ export class Queue {
     });
   }
 
-  /** Throws RESOURCE_EXHAUSTED if the queue has no capacity for this task. */
-  checkCapacity(owner: string, spec: TaskSpec): void {
-    checkQueueCapacity(this.#dispatcher, this.#capacity, owner, [spec]);
+  #checkNodeCount(spec: TaskSpec, owner: string, needed: number): void {
+    const workers = [...this.#dispatcher.nodes()].filter((it) => it.expectsLink && !it.removed);
+    const excluded = explainExcluded(workers, this.#dispatcher.demandFor(spec, owner));
+    const available = workers.length - excluded.length;
+    if (available < needed) throw tooFewNodes(needed, available, excluded);
+  }
+
+  /** Throws RESOURCE_EXHAUSTED if the queue has no capacity for `count` tasks with this spec. */
+  checkCapacity(owner: string, spec: TaskSpec, count = 1): void {
+    const specs = Array.from({ length: count }, () => spec);
+    checkQueueCapacity(this.#dispatcher, this.#capacity, owner, specs);
   }
 
   #newId(wallMs: number): string {

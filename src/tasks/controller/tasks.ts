@@ -34,7 +34,9 @@ import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.
 import type { Groups } from '../arrays/controller/arrays.ts';
 import { taskLimits } from '../limits.ts';
 import { checkSpec } from '../model/check-spec.ts';
+import { withImpliedNetwork } from '../model/multi-node.ts';
 import { placementRole } from '../model/placement/demand.ts';
+import { hostNetworkSuggestion } from '../model/placement/explanation.ts';
 import { roleRefusal } from '../model/placement/node-policy.ts';
 import type { TaskRecord } from '../model/records.ts';
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
@@ -236,7 +238,7 @@ export class TaskOperations {
     show: async ({ id }, { caller }) => await this.#detail(caller, await this.find(id, caller)),
     plan: (request, { caller }) => {
       // The request type is a read-only TaskSpec, and planning does not modify it.
-      const spec = this.restricted(caller, request as TaskSpec);
+      const spec = this.restricted(caller, withImpliedNetwork(request as TaskSpec));
       const specError = checkSpec(spec);
       if (specError !== undefined) throw specError;
       this.#deps.queue.checkSatisfiable(spec, caller.principal.actor);
@@ -336,6 +338,11 @@ export class TaskOperations {
   ): Promise<TaskView> {
     const task = await this.findAuthorised(caller, id);
     const spec = specOf(task);
+    if (spec.nodes !== undefined) {
+      throw new MusterError('CONFLICT', 'one rank of a multi-node job cannot be retried alone', {
+        suggestion: `retry the job: muster tasks retry ${task.group?.id}`,
+      });
+    }
     if (spec.stdin === 'stream') {
       throw new MusterError('CONFLICT', 'a task with streamed stdin cannot be retried', {
         details: `the stdin of ${task.id} was deleted when the task ended`,
@@ -375,11 +382,21 @@ export class TaskOperations {
     return task;
   }
 
+  /** Like `checkElement`, for a spec that is not part of a job array. */
+  async check(spec: TaskSpec, where = '', sizes: FileSizes = new Map()): Promise<void> {
+    await this.checkElement(spec, where, sizes);
+    if (spec.nodes === undefined) return;
+    throw new MusterError('INVALID_ARGUMENT', `the field ${where}nodes is not valid`, {
+      details: 'a multi-node job cannot be a single task, part of a batch, or on a schedule',
+      suggestion: 'submit it with muster run --nodes, or to POST /api/v1/groups',
+    });
+  }
+
   /**
    * Rejects if the spec is invalid or refers to an input file that has not been uploaded.
    * @param sizes A cache of uploaded file sizes, shared by the tasks of one batch.
    */
-  async check(spec: TaskSpec, where = '', sizes: FileSizes = new Map()): Promise<void> {
+  async checkElement(spec: TaskSpec, where: string, sizes: FileSizes): Promise<void> {
     const specError = checkSpec(spec, where);
     if (specError !== undefined) throw specError;
     this.#deps.notifications.checkChannels(spec);
@@ -548,10 +565,12 @@ export class TaskOperations {
     );
     const holderRole = identities.roleOfOwner(holder?.owner ?? actor) ?? 'submitter';
     if (isAllowedSomewhere && !hasRole(placementRole(spec, holderRole), 'operator')) return;
+    const isJob = spec.nodes !== undefined;
     throw new MusterError('PERMISSION_DENIED', 'the host network requires the operator role', {
-      details: `${actor} has the role ${role}`,
-      suggestion:
-        'use --network for outbound access, or ask the owner of a node to set worker.host_network = "everyone"',
+      details: `${isJob ? '--nodes implies --host-network, and ' : ''}${actor} has the role ${role}`,
+      suggestion: isJob
+        ? hostNetworkSuggestion('each node', true)
+        : 'use --network for outbound access, or ask the owner of a node to set worker.host_network = "everyone"',
     });
   }
 

@@ -2,6 +2,7 @@
 
 import type { ApiRole } from '../../accounts/model/roles.ts';
 import type { TraceContext } from '../../lib/request-context.ts';
+import type { Rendezvous } from './multi-node.ts';
 import type { TaskSpec } from './spec.ts';
 
 /** The worker's record of one assigned attempt. */
@@ -20,6 +21,8 @@ export interface Assignment {
   readonly role?: ApiRole;
   /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
   readonly existingVolumes?: readonly string[];
+  /** Present for a rank of a multi-node job. */
+  readonly rendezvous?: Rendezvous;
   /** The API request that created the task. */
   readonly requestId?: string;
   /** The parent of the spans that the attempt's process creates. */

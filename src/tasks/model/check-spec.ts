@@ -12,6 +12,7 @@ import { taskLimits } from '../limits.ts';
 import { reuseObstacle } from '../receipts/model/reuse.ts';
 import { checkPortOptions, checkProjectNetwork } from './check-network.ts';
 import { checkMountPoints, syntaxProblem } from './mount-points.ts';
+import { checkMultiNode } from './multi-node.ts';
 import { needsSandbox } from './placement/demand.ts';
 import { parseNodeSelector } from './placement/selector.ts';
 import { inputOfImage, type TaskSpec } from './spec.ts';
@@ -41,6 +42,7 @@ interface Violation {
 
 const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkCommand,
+  checkMultiNode,
   checkNodeSelector,
   checkImage,
   checkMicrovm,

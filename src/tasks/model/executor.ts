@@ -321,6 +321,9 @@ export class Executor {
       ...(task.role === undefined ? {} : { role: task.role }),
       ...(task.existing_volumes && { existingVolumes: task.existing_volumes }),
       ...(task.request_id !== undefined && { requestId: task.request_id }),
+      ...(task.rendezvous && {
+        rendezvous: { ...task.rendezvous, addresses: [...task.rendezvous.addresses] },
+      }),
       ...(trace && { trace }),
     };
     const rejected = this.#rejected.get(assignment.taskId);

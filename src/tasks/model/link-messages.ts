@@ -12,6 +12,7 @@ import {
   text,
 } from '../../platform/link/model/define-messages.ts';
 import { taskLimits } from '../limits.ts';
+import { Rendezvous } from './multi-node.ts';
 import { AttemptOutcome, Readiness, RetainedFileList } from './outcome.ts';
 import { VolumeName } from './spec.ts';
 
@@ -62,6 +63,8 @@ export const taskMessages = defineMessages({
         account: Type.Optional(text(512)),
         /** The volumes that an earlier attempt has used. The node must not create them again. */
         existing_volumes: Type.Optional(Type.Array(VolumeName)),
+        /** Present for a rank of a multi-node job. */
+        rendezvous: Type.Optional(Rendezvous),
         /** The role of the task's owner. Absent means submitter. */
         role: Type.Optional(Type.Enum([...apiRoles])),
         /** The API request that created the task. */

@@ -5,6 +5,7 @@
 import { type Static, Type } from '../../lib/schema.ts';
 import { taskLimits } from '../limits.ts';
 import { OutputFile, Sha256 } from './spec.ts';
+import type { AttemptState } from './states.ts';
 
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 
@@ -85,6 +86,11 @@ export type AttemptOutcome = Static<typeof AttemptOutcome> & {
     /** The digest in that attempt's receipt. */
     readonly stdout_sha256?: string;
   };
+  /**
+   * Set by the controller while a rank of a multi-node job waits for the other ranks to end. `order` is the
+   * number of ranks that ended earlier.
+   */
+  held?: { readonly state: Exclude<AttemptState, 'assigned' | 'running'>; readonly order: number };
 };
 
 /** The files that a node retains from an ended attempt. The response to `retained_list_request`. */

@@ -173,8 +173,15 @@ export function causeOf({ state, reason, outcome }: TaskRecord): string | null {
 
 /**
  * Whether the task waits for a new attempt, and the last one ended without a result. If that
- * attempt's node turns out to have it still, the controller adopts it again.
+ * attempt's node turns out to have it still, the controller adopts it again. That does not apply to a rank
+ * of a multi-node job, whose peers have been stopped.
  */
-export function isAdoptable({ state, attempt, outcome }: Readonly<TaskRecord>): boolean {
+export function isAdoptable({ state, attempt, outcome, spec }: Readonly<TaskRecord>): boolean {
+  if (spec.nodes !== undefined) return false;
   return (state === 'queued' || state === 'pending') && attempt > 0 && outcome === null;
+}
+
+/** Returns the task's rank in its multi-node job. This is unrelated to the field `TaskRecord.rank`. */
+export function rankOf({ group }: Readonly<TaskRecord>): number {
+  return group?.index ?? 0;
 }

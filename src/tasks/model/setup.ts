@@ -35,7 +35,7 @@ export function hasSetupNetwork({ setup, network }: TaskSpec): boolean {
 
 /** Returns the spec of the setup command. It writes to stderr, to keep the task's stdout clean. */
 export function setupSpecOf(spec: TaskSpec): TaskSpec {
-  const { stdin: _, terminal: __, setup, ...common } = spec;
+  const { stdin: _, terminal: __, mpi: _mpi, setup, ...common } = spec;
   return {
     ...common,
     command: ['/bin/sh', '-c', `exec >&2; ${setup}`],

@@ -518,6 +518,21 @@ export const TaskSpec = Type.Object(
         description:
           'run in the node’s network namespace, with access to its loopback addresses; requires the operator role unless the node allows it for everyone',
       }),
+      nodes: Type.Integer({
+        minimum: 1,
+        maximum: taskLimits.jobNodesMax,
+        description:
+          'run as a multi-node job on this many nodes at once; implies `host_network`, and `resources` apply to each node; submit it to POST /api/v1/groups',
+      }),
+      processes_per_node: Type.Integer({
+        minimum: 1,
+        maximum: 4096,
+        description:
+          'multi-node jobs only: processes that torchrun or MPI starts on each node; default: one per GPU, or 1',
+      }),
+      mpi: Type.Boolean({
+        description: 'multi-node jobs only: start the command with MPICH’s mpiexec on all nodes',
+      }),
       placement: Type.Enum([...placements], {
         description:
           'pack: the fullest node that fits; spread: the emptiest node, away from other tasks of the same group. ' +

@@ -38,6 +38,9 @@ export const taskTransitions: Readonly<
     queued: 'the start time or retry backoff has passed, or the dependencies are satisfied',
     assigned: 'the node of a lost attempt returned, and is still preparing it',
     running: 'the node of a lost attempt returned, and is still running it',
+    completed: 'the last rank of a multi-node job has ended, and this rank had succeeded',
+    failed: 'the last rank of a multi-node job has ended, and this rank had failed first',
+    timeout: 'the last rank of a multi-node job has ended, and this rank had timed out first',
     cancelled: 'the task was cancelled',
   },
   queued: {
@@ -62,7 +65,8 @@ export const taskTransitions: Readonly<
     cancelled: 'the task was cancelled',
     queued:
       'the node was lost or stopped lending, the task was preempted, or another node must verify the result',
-    pending: 'the attempt failed, and a retry is scheduled',
+    pending:
+      'the attempt failed and a retry is scheduled, or a rank of a multi-node job waits for the others to end',
   },
   completed: {},
   failed: {},

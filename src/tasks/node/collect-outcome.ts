@@ -56,8 +56,9 @@ export async function collectOutcome(
     ? undefined
     : ((await diagnoseFailure(deps, assignment, directory, exit, stderr)) ?? exit.reason);
   const isDone = exit.exitCode === 0 && ownReason === undefined && !exit.isUnfinished;
-  // Missing outputs are an error only if the command succeeded.
-  const missing = isDone ? stored.missing : undefined;
+  // Missing outputs are an error only if the command succeeded. In a multi-node job, usually only rank 0
+  // writes them.
+  const missing = isDone && !assignment.rendezvous?.rank ? stored.missing : undefined;
   const memoryError = isDone
     ? await storeInMemory(deps, assignment, directory, stopping)
     : undefined;

@@ -15,6 +15,7 @@ import { traceHeaders } from '../../lib/request-context.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
+import { rankCommand, rankVariables } from '../model/multi-node.ts';
 import { setupIdentities, setupSpecOf, setupVariables } from '../model/setup.ts';
 import { inputOfImage, isolationLevels, progressFile } from '../model/spec.ts';
 import { wantsReceipt } from '../receipts/model/statement.ts';
@@ -322,6 +323,7 @@ function launchOf(
   const { directory, isolationLevel, network } = preparation;
   const hasOwnNetwork = network !== 'host';
   const { taskId, attempt, spec, existingVolumes, gpus: reserved = [] } = preparation.assignment;
+  const { rendezvous } = preparation.assignment;
   const access = gpus.access(reserved, isolationLevel >= isolationLevels.sandbox);
   const isContainer = isolationLevel === isolationLevels.container;
   const isMicrovm = isolationLevel === isolationLevels.microvm;
@@ -352,7 +354,10 @@ function launchOf(
   return {
     key: { taskId, attempt },
     directory,
-    command: spec.command.map((argument) => withPorts(argument, portNames)),
+    command: rankCommand(
+      spec,
+      spec.command.map((argument) => withPorts(argument, portNames)),
+    ),
     ...(image === undefined ? {} : { image }),
     ...(spec.entrypoint && { entrypoint: spec.entrypoint }),
     ...(spec.container && { container: spec.container }),
@@ -379,6 +384,7 @@ function launchOf(
       ...cpuVariables(cpus),
       ...traceVariables(preparation.assignment),
       ...portNames,
+      ...(rendezvous && rankVariables(spec, rendezvous)),
       ...spec.env,
       // The GPU variables come last, so that a task cannot override its GPU reservation. A
       // container does not need them, because it sees only its own GPUs.

@@ -423,6 +423,8 @@ export class Worker {
     try {
       const { isolationLevel, network } = this.#isolationOf(assignment);
       const fetched = reusableValues(saved, isolationLevel);
+      if (assignment.rendezvous?.rank === 0)
+        await this.#checkMasterPort(taskId, assignment.rendezvous.port);
       if (spec.ports)
         assignment = {
           ...assignment,
@@ -493,6 +495,17 @@ export class Worker {
     );
     activeAttempts.isOutputComplete = collected.isOutputComplete;
     this.#ended(assignment, activeAttempts, collected.outcome, exit.interrupted);
+  }
+
+  /** Rejects with UNAVAILABLE if the port is taken. The job then starts again with another port. */
+  async #checkMasterPort(taskId: string, port: number): Promise<void> {
+    // Rank 0 of another job may not be listening yet.
+    const isPromised = [...this.#activeAttempts.values()].some(
+      ({ assignment: { taskId: other, rendezvous } }) =>
+        other !== taskId && rendezvous?.rank === 0 && rendezvous.port === port,
+    );
+    if (!isPromised && (await this.#deps.ports.isFree(port))) return;
+    throw new MusterError('UNAVAILABLE', `MASTER_PORT ${port} is already in use on this node`);
   }
 
   /**

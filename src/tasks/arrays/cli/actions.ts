@@ -3,7 +3,7 @@
 import type { InputOf } from '../../../api.ts';
 import { type Cli, commandName, listing, showing } from '../../../cli/cli.ts';
 import type { Tone } from '../../../cli/output.ts';
-import { columnsOf, type Fields, timeAndAge, viewOf } from '../../../cli/render/column.ts';
+import { columnsOf, type Fields, timeAndAge, viewOf, yesNo } from '../../../cli/render/column.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { retryWhileUnavailable } from '../../../client/reconnecting.ts';
 import { commandText, shellWords } from '../../../lib/command-text.ts';
@@ -16,6 +16,7 @@ import type { RunOptions } from '../../cli/spec.ts';
 import type { TaskEnd } from '../../cli/views.ts';
 import type { GroupView } from '../api.ts';
 import { followGroup, readGroup } from './follow-array.ts';
+import { decisiveRank, followRanks, printRanks, ranksOf } from './follow-ranks.ts';
 
 type Arguments = readonly string[];
 type ArrayRequest = InputOf<'POST /groups'>;
@@ -59,6 +60,23 @@ export async function runJobArray(
   );
 }
 
+/** Handles `muster run --nodes`. */
+export async function runMultiNode(
+  cli: Cli,
+  command: Arguments,
+  options: RunOptions,
+): Promise<number> {
+  const { array, each, every, maxRunning, keepOrder, failFast, stdin, tty } = options;
+  const flags = {
+    ...{ '--array': array, '--each': each, '--every': every, '--max-running': maxRunning },
+    ...{ '--keep-order': keepOrder, '--fail-fast': failFast, '--stdin': stdin, '--tty': tty },
+  };
+  const [flag] = Object.entries(flags).find(([, value]) => (value ?? false) !== false) ?? [];
+  if (flag !== undefined)
+    throw invalid(`${flag} cannot be used with --nodes`, 'see docs/guides/multi-node.md');
+  return await submit(cli, { spec: await prepareSpec(cli, command, options, false) }, options);
+}
+
 /**
  * Submits a job array and, unless `--detach` is set, follows it. Resolves with the exit code.
  * @param tagOf Returns the prefix for the output lines of the task with an index.
@@ -92,7 +110,10 @@ export async function submit(
   const files = hasFiles ? { files: { patterns: [], directory } } : {};
   const followed = followGroup(cli, client, group, { keepOrder, tagOf, ...files });
   // Print this only after `followGroup` has installed its Ctrl-C handler.
-  printStatus(cli, `muster: ${group.id} has ${group.count} tasks`);
+  printStatus(
+    cli,
+    `muster: ${group.id} has ${group.count} ${group.is_multi_node ? 'ranks' : 'tasks'}`,
+  );
   return await followed;
 }
 
@@ -121,8 +142,11 @@ export async function showNewestGroups(
  */
 export async function groupLogs(cli: Cli, id: string, follow = false): Promise<void> {
   const client = await cli.client();
-  const { ended_at: endedAt } = await client.request('GET /groups/:id', { id });
-  await readGroup(cli, client, id, { keepOrder: endedAt !== null, isOnce: !follow });
+  const group = await client.request('GET /groups/:id', { id });
+  if (!group.is_multi_node)
+    await readGroup(cli, client, id, { keepOrder: group.ended_at !== null, isOnce: !follow });
+  else if (follow) await followRanks(cli, client, group);
+  else await printRanks(cli, client, group.id);
 }
 
 export async function fetchGroup(
@@ -165,7 +189,12 @@ export async function waitForGroup(
     const query = { id, timeout_ms: Math.min(20_000, Math.ceil(leftMs)) };
     const wait = () => client.request('GET /groups/:id/wait', query);
     const group = await retryWhileUnavailable(wait, id, leftMs);
-    if (group.ended_at !== null) return endOfGroup(group);
+    if (group.ended_at !== null) {
+      const culprit = group.is_multi_node ? decisiveRank(await ranksOf(client, id)) : undefined;
+      if (culprit === undefined) return endOfGroup(group);
+      const { state, exit_code, signal } = culprit;
+      return { ...endOfGroup(group), state, exit_code, signal };
+    }
     if (performance.now() < deadline) continue;
     throw new MusterError('TIMEOUT', 'timed out waiting for the job array', {
       details: `${group.done} of ${group.count} tasks of ${group.id} have completed`,
@@ -236,6 +265,7 @@ const groupView = viewOf<GroupView>('id', {
   command,
   ...counts,
   cancelled: {},
+  is_multi_node: { title: 'multi-node', as: yesNo },
   max_running: {},
   remaining_ms: left,
   owner: {},

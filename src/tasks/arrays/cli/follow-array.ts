@@ -13,10 +13,17 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { OutputStreamName } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
-import { disconnectReporter, endNotice, printStatus, signalExitCode } from '../../cli/notices.ts';
+import {
+  disconnectReporter,
+  endNotice,
+  printStatus,
+  signalExitCode,
+  taskExitCode,
+} from '../../cli/notices.ts';
 import { fetchOutputs, normalizeGlob, prepareDirectory, selectOutputs } from '../../cli/outputs.ts';
 import { notStarted } from '../../model/states.ts';
 import type { GroupResultView, GroupView } from '../api.ts';
+import { decisiveRank, followRanks } from './follow-ranks.ts';
 
 /** Long-poll timeout for the next result. */
 const waitMs = 20_000;
@@ -91,7 +98,8 @@ export async function readGroup(
         if (files) await fetchFilesOf(cli, client, result.task, group.outputs_keyed_by, files);
         options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
-        const notice = result.task.state === 'failed' ? endNotice(result.task) : undefined;
+        const isReported = result.task.state === 'failed' && !group.is_multi_node;
+        const notice = isReported ? endNotice(result.task) : undefined;
         if (notice !== undefined && noticesLeft-- > 0) await cli.note(notice);
       }
       const ended = group.done + group.failed + group.cancelled;
@@ -107,12 +115,12 @@ export async function readGroup(
 /**
  * Follows a job array until it ends. At a terminal, Ctrl-C prompts whether to cancel or detach;
  * otherwise it cancels, and a second Ctrl-C exits without waiting. Resolves with the exit code,
- * which is 1 unless all tasks completed.
+ * which is 1 unless all tasks completed. A multi-node job has that of the rank that failed first.
  */
 export async function followGroup(
   cli: Cli,
   client: MusterClient,
-  { id }: Pick<GroupView, 'id'>,
+  { id, is_multi_node: isMultiNode }: Pick<GroupView, 'id' | 'is_multi_node'>,
   options: Omit<FollowArrayOptions, 'onResult'>,
 ): Promise<number> {
   const detached = new AbortController();
@@ -132,7 +140,13 @@ export async function followGroup(
     if (task.reused_from !== undefined) reusedCount += 1;
   };
   try {
-    const reading = readGroup(cli, client, id, { ...options, onResult }, detached.signal);
+    let ranks: readonly TaskView[] = [];
+    const read = async () => {
+      if (isMultiNode) ranks = await followRanks(cli, client, { id }, detached.signal);
+      const isSilent = isMultiNode || options.isSilent === true;
+      return await readGroup(cli, client, id, { ...options, isSilent, onResult }, detached.signal);
+    };
+    const reading = read();
     const group = await Promise.race([reading, detaching.promise]);
     if (group === 'left') {
       reading.catch(() => {});
@@ -141,8 +155,11 @@ export async function followGroup(
       return signalExitCode('SIGINT');
     }
     if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${group.count} results`);
-    await printSummary(cli, group);
+    const culprit = decisiveRank(ranks);
+    if (culprit) await cli.note(rankNotice(id, culprit));
+    else await printSummary(cli, group);
     if (interrupted !== undefined) return signalExitCode(interrupted);
+    if (culprit) return taskExitCode(culprit);
     return group.state === 'completed' ? 0 : 1;
   } catch (error) {
     if (!(error instanceof OutputClosed)) throw error;
@@ -187,6 +204,16 @@ function watchInterrupts(
     finished.abort();
     release();
   };
+}
+
+function rankNotice(
+  id: string,
+  { index, node, state, reason, signal, exit_code }: TaskView,
+): string {
+  if (state === 'cancelled') return `muster: job ${id}: ${printable(reason ?? state)}`;
+  const cause = reason ?? (signal ? `killed by ${signal}` : `exit code ${exit_code}`);
+  const retry = `retry the job with: ${commandName()} tasks retry ${id}`;
+  return printable(`muster: rank ${index} failed on ${node} (${cause}); ${retry}`);
 }
 
 async function printSummary(
@@ -289,7 +316,12 @@ async function fetchFilesOf(
     normalizeGlob,
   );
   const { files } = selectOutputs(task.outputs, globs);
-  const subdirectories = { name: '', node: task.node ?? '', index: String(task.index ?? '') };
+  const subdirectories = {
+    name: '',
+    node: task.node ?? '',
+    index: String(task.index ?? ''),
+    rank: task.index ? `rank-${task.index}` : '',
+  };
   const into = join(directory, subdirectories[filesBy]);
   await prepareDirectory(into);
   await fetchOutputs(cli, client, task.id, { files, directory: into, globs });

@@ -203,7 +203,8 @@ export class Groups implements Reconciler {
     if (isEnding(group, turn.progress)) {
       const { blockedBecause } = turn.progress;
       const reason = group.cancelReason ?? blockedBecause ?? 'another task in the job array failed';
-      for (const { record } of members) {
+      // Cancelling one rank cancels a whole multi-node job.
+      for (const { record } of group.spec.nodes === undefined ? members : members.slice(0, 1)) {
         if (record.cancelReason === null) out.stop.push({ taskId: record.id, reason });
       }
     }

@@ -17,6 +17,7 @@ import type { Queue } from '../../controller/queue.ts';
 import type { DispatcherView } from '../../controller/reconciler.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
 import { taskLimits } from '../../limits.ts';
+import { withImpliedNetwork } from '../../model/multi-node.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import type { Blobs } from '../../ports/blobs.ts';
@@ -49,7 +50,7 @@ export interface GroupOperationsDeps {
   readonly store: Store;
   readonly clock: Clock;
   readonly blobs: Pick<Blobs, 'get'>;
-  readonly queue: Pick<Queue, 'checkPolicies' | 'checkSatisfiable' | 'watch'> & {
+  readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'checkSatisfiable' | 'watch'> & {
     readonly dispatcher: DispatcherView;
   };
 }
@@ -104,7 +105,10 @@ export class GroupOperations {
     results: async ({ id, order = 'ended', after, timeout_ms: timeoutMs = 0 }, { abortSignal }) => {
       const group = this.#find(id);
       const by = order === 'ended' ? 'rank' : 'index';
-      const last = after ?? (by === 'rank' ? 0 : -1);
+      // A retry of a multi-node job replaces all earlier results.
+      const { since } = this.#deps.groups.progressOf(group);
+      const replaced = group.spec.nodes === undefined ? 0 : since.ended;
+      const last = after ?? (by === 'rank' ? replaced : -1);
       let results: readonly GroupResultView[] = [];
       // Read the array's state before its results, so that a client that sees an ended array has
       // not missed any result.
@@ -166,7 +170,8 @@ export class GroupOperations {
   ): Promise<Omit<GroupRecord, 'id'>> {
     const { tasks, queue, clock } = this.#deps;
     // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
-    const own = tasks.restricted(caller, structuredClone(submission.spec as TaskSpec));
+    const requested = structuredClone(submission.spec as TaskSpec);
+    const own = tasks.restricted(caller, withImpliedNetwork(requested));
     const [spec = own] = await tasks.resolveDependencies(caller, [own]);
     rejectUnsupportedSpec(spec);
     checkItems(submission);
@@ -187,17 +192,27 @@ export class GroupOperations {
     tasks.checkSpecAccess(caller, spec);
     if (submission.each_node) queue.checkPolicies(spec, group.owner);
     else queue.checkSatisfiable(spec, group.owner);
+    if (spec.nodes !== undefined) queue.checkCapacity(group.owner, spec, spec.nodes);
     return group;
   }
 
   #elementsOf(
-    { array, items, each_node: isEach }: Submission,
+    { array, items, each_node: isEach, max_running: maxRunning, fail_fast: failFast }: Submission,
     spec: TaskSpec,
     owner: string,
   ): Pick<GroupRecord, 'count' | 'first' | 'step' | 'indexes' | 'items' | 'listBytes'> {
+    if (spec.nodes !== undefined) {
+      if (array ?? items ?? (isEach || maxRunning || failFast)) {
+        throw invalid(
+          'a multi-node job cannot have the options of a job array',
+          'remove array, items, each_node, max_running and fail_fast, or remove nodes',
+        );
+      }
+      return { count: spec.nodes, first: 0, step: 1, items: null, listBytes: 0 };
+    }
     if ([array, items, isEach || undefined].filter((one) => one !== undefined).length !== 1) {
       throw invalid(
-        'specify exactly one of array, items and each_node',
+        'specify exactly one of array, items, each_node and spec.nodes',
         'each of these fields defines the elements of the job array',
       );
     }
@@ -272,7 +287,7 @@ export class GroupOperations {
         `${where}${JSON.stringify(escapingPath.slice(0, 80))} is outside the working directory`,
       );
     }
-    await this.#deps.tasks.check(own, where, sizes);
+    await this.#deps.tasks.checkElement(own, where, sizes);
   }
 
   async #results(
@@ -355,6 +370,7 @@ export class GroupOperations {
       owner: group.owner,
       command: group.spec.command,
       count: group.count,
+      is_multi_node: group.spec.nodes !== undefined,
       done,
       failed,
       cancelled,
@@ -381,10 +397,13 @@ export class GroupOperations {
     if (endedAt === null) {
       if (running > 0) return { state: 'running', reason: why };
       const { queue, clock } = this.#deps;
+      const [rank] = group.spec.nodes === undefined ? [] : queue.dispatcher.membersOf(group.id);
+      if (rank?.record.state === 'pending')
+        return { state: 'queued', reason: why ?? rank.record.reason ?? 'waiting to retry' };
       const { summary } = queue.dispatcher.explain(
         clock.wallNow(),
         elementSpec(group, Math.min(next, group.count - 1)),
-        { owner: group.owner },
+        rank?.record ?? { owner: group.owner },
       );
       return { state: 'queued', reason: why ?? summary };
     }
@@ -403,7 +422,9 @@ export class GroupOperations {
   }
 }
 
-function filesBy({ items, spec: { outputs = [] } }: GroupRecord): GroupView['outputs_keyed_by'] {
+function filesBy({ items, spec }: GroupRecord): GroupView['outputs_keyed_by'] {
+  const { outputs = [], nodes } = spec;
+  if (nodes !== undefined) return 'rank';
   if (items?.[0]?.node !== undefined) return 'node';
   return outputs.length > 0 && outputs.every(hasPlaceholder) ? 'name' : 'index';
 }

@@ -168,6 +168,11 @@ export class GroupTurn {
     const { repeats, count } = this.#group;
     const { ended, failed, cancelled, again } = this.progress;
     if (repeats === this.progress.repeats) return;
+    if (this.#group.spec.nodes !== undefined) {
+      // A multi-node job also needs the ranks that have completed.
+      this.progress = { ...newProgress(at), repeats, ended, since: { at, ended } };
+      return;
+    }
     for (let block = 0; block * elementsPerBlock < count; block++) {
       const { unfinished, again: earlier } = this.#marks(block);
       if (!/[1-9a-f]/.test(unfinished)) continue;
@@ -196,6 +201,7 @@ export class GroupTurn {
     grant = (requested: number) => requested,
   ): readonly number[] {
     if (isEnding(this.#group, this.progress)) return [];
+    if (this.#group.spec.nodes !== undefined) return this.#startRanks(grant);
     const share = Math.floor(waitingMax / Math.max(1, groupsCount));
     const capacity = Math.max(arrayWaitingMin, Math.min(arrayWaitingMax, share)) - waiting;
     const { count } = this.#group;
@@ -207,6 +213,15 @@ export class GroupTurn {
     const fresh = requested - repeated.length;
     this.progress = { ...this.progress, again: again - repeated.length, next: next + fresh };
     return [...repeated, ...Array.from({ length: fresh }, (_, index) => next + index)];
+  }
+
+  /** Creates all ranks of a multi-node job at once, even if the queue has become full. */
+  #startRanks(grant: (requested: number) => number): readonly number[] {
+    const { count } = this.#group;
+    if (this.progress.next > 0) return [];
+    grant(count);
+    this.progress = { ...this.progress, next: count };
+    return Array.from({ length: count }, (_, rank) => rank);
   }
 
   /** Records that the array's dependencies are satisfied. */

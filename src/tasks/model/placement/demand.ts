@@ -35,6 +35,8 @@ const defaultServiceCpus = 0;
 /** A task's resource request and placement constraints. */
 export interface Demand extends PolicyDemand {
   readonly resources: Resources;
+  /** Number of nodes that must each provide the resources at once. Above 1 only for a multi-node job. */
+  readonly nodeCount: number;
   /** Null if the task needs no GPU. */
   readonly gpus: GpuDemand | null;
   /** Required free disk space. Never less than `taskLimits.diskFreeBytesMin`. */
@@ -102,6 +104,7 @@ export const features = [
   'reuse',
   'verify',
   'preemptible',
+  'nodes',
   // Not a field: the `protocol` and `publish_address` of a port.
   'port_options',
   // Not a field: `health.from_image`.
@@ -162,6 +165,7 @@ export function demandOf(
       milliCpus: Math.ceil(cpusOf(spec) * 1000),
       memoryBytes: memoryBytesOf(spec),
     },
+    nodeCount: spec.nodes ?? 1,
     gpus: gpuDemandOf(spec.resources ?? {}, where),
     diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
     driver: spec.driver ?? 'exec',
@@ -251,6 +255,7 @@ export function demandKey(demand: Demand, priority: number): string {
     priority,
     resources.milliCpus,
     resources.memoryBytes,
+    demand.nodeCount,
     gpus?.count,
     gpus?.memoryBytes,
     gpus?.computeCapability,

@@ -73,7 +73,58 @@ function noMatchingNode({ nodes }: Explanation, selector: string): MusterError |
 export function impossibleTask(explanation: Explanation, selector?: string): MusterError {
   const missing = selector === undefined ? undefined : noMatchingNode(explanation, selector);
   if (missing !== undefined) return missing;
-  const { nodes, summary } = explanation;
+  return new MusterError('UNSATISFIABLE', 'no node of this cluster could ever run this task', {
+    details: reasonsText(explanation.nodes) || explanation.summary,
+    suggestion:
+      'change the task’s requirements, add a suitable node, or queue the task anyway with --queue-if-unsatisfiable (queue_if_unsatisfiable in the spec)',
+  });
+}
+
+/**
+ * Returns the UNSATISFIABLE error for a multi-node job that needs more nodes than could ever run it.
+ * @param excluded The verdicts of the other nodes, with only the permanent rules.
+ */
+export function tooFewNodes(
+  needed: number,
+  available: number,
+  excluded: readonly NodeVerdict[],
+): MusterError {
+  const closed = excluded.flatMap(({ node, rules }) => {
+    const failed = rules.filter(({ pass }) => !pass);
+    return failed.length === 1 && failed[0]?.rule === 'network' ? { node, ...failed[0] } : [];
+  });
+  const details = [
+    `--nodes ${needed} needs ${needed === 1 ? '1 node' : `${needed} nodes`}, and ${available} of the cluster’s ${available + excluded.length} could run the job`,
+    ...(excluded.length > 0 ? [reasonsText(excluded)] : []),
+  ].join('; ');
+  if (available + closed.length < needed) {
+    return new MusterError('UNSATISFIABLE', 'the cluster has too few nodes for this job', {
+      details,
+      suggestion:
+        'lower --nodes or the requirements, add a node with muster nodes invite, or wait for one with --queue-if-unsatisfiable',
+    });
+  }
+  const needRole = closed.filter(({ detail }) => detail.includes('operator role'));
+  const names = shortList(closed.map(({ node }) => node));
+  return new MusterError('UNSATISFIABLE', 'a multi-node job needs the host network', {
+    details,
+    suggestion: hostNetworkSuggestion(names, available + needRole.length >= needed),
+  });
+}
+
+/**
+ * Returns the commands that permit the host network for a multi-node job.
+ * @param isRoleEnough Whether the operator role would permit it on enough nodes.
+ */
+export function hostNetworkSuggestion(nodes: string, isRoleEnough: boolean): string {
+  const byOwner = `on ${nodes}, set worker.host_network = "everyone" in muster.toml and run: muster restart`;
+  const byAdmin =
+    'an admin can run: muster users role USER operator (for the local users of a node: muster nodes local-role NODE operator)';
+  return isRoleEnough ? `${byAdmin}; or ${byOwner}` : byOwner;
+}
+
+/** Lists each distinct reason why the nodes cannot run a task, with the nodes that it applies to. */
+function reasonsText(nodes: readonly NodeVerdict[]): string {
   const reasons = new Map<string, string[]>();
   // The error shows only the first few reasons. Put the nodes that match the task's selector first,
   // so that their reasons are the ones shown.
@@ -84,15 +135,10 @@ export function impossibleTask(explanation: Explanation, selector?: string): Mus
     const reason = `${blocker?.rule} – ${blocker?.detail}`;
     reasons.set(reason, [...(reasons.get(reason) ?? []), node]);
   }
-  const details = [...reasons]
+  return [...reasons]
     .slice(0, reasonsShownMax)
     .map(([reason, names]) => `${shortList(names)}: ${reason}`)
     .join('; ');
-  return new MusterError('UNSATISFIABLE', 'no node of this cluster could ever run this task', {
-    details: details || summary,
-    suggestion:
-      'change the task’s requirements, add a suitable node, or queue the task anyway with --queue-if-unsatisfiable (queue_if_unsatisfiable in the spec)',
-  });
 }
 
 function shortList(names: readonly string[]): string {

@@ -119,6 +119,13 @@ function couldFit(node: Candidate, demand: Demand): boolean {
   return rules.every((rule) => !rule.isPermanent || rule.passes(node, demand));
 }
 
+/** Returns the results of the permanent rules for the nodes that could never run the task. */
+export function explainExcluded(nodes: readonly Candidate[], demand: Demand): NodeVerdict[] {
+  return explain(nodes, demand)
+    .nodes.map((one) => ({ ...one, rules: one.rules.filter(({ rule }) => lasting.has(rule)) }))
+    .filter((one) => blockerOf(one) !== undefined);
+}
+
 /** Evaluates every rule on every node. These are the same rules that `place` applies. */
 export function explain(nodes: Iterable<Candidate>, demand: Demand): Explanation {
   const verdicts: NodeVerdict[] = [];

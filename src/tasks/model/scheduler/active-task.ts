@@ -1,6 +1,7 @@
 /** The scheduler's in-memory state for one unfinished task. */
 
 import type { Vote } from '../../receipts/model/result.ts';
+import type { Rendezvous } from '../multi-node.ts';
 import type { Readiness } from '../outcome.ts';
 import {
   type Demand,
@@ -12,7 +13,7 @@ import {
 import type { RunHistory } from '../placement/run-history.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { reportsReadiness } from '../port-spec.ts';
-import type { TaskRecord } from '../records.ts';
+import { rankOf, type TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import type { SuspectedCrash } from './fleet-node.ts';
 import type { ReadyTask } from './ready-queue.ts';
@@ -78,6 +79,8 @@ export class ActiveTask implements ReadyTask {
    * attempts.
    */
   suspectedCrashes: readonly SuspectedCrash[] = [];
+  /** For a rank of a multi-node job, the peers of the attempt that this controller has assigned. */
+  rendezvous?: Rendezvous | undefined;
   /** The results that a task with `verify` has collected so far. */
   votes: readonly Vote[] = noVotes;
   /** Whether the task waits for the lookup of an earlier result instead of for a node. */
@@ -147,7 +150,12 @@ export class ActiveTask implements ReadyTask {
   }
 
   get isReady(): boolean {
-    return this.record.state === 'queued' && !this.awaitsLookup;
+    return this.record.state === 'queued' && !this.awaitsLookup && !this.isFollower;
+  }
+
+  /** Whether the task is a rank of a multi-node job that is placed together with rank 0. */
+  get isFollower(): boolean {
+    return this.record.spec.nodes !== undefined && rankOf(this.record) > 0;
   }
 
   /** Whether the task is running and ready. See `reportsReadiness`. */

@@ -15,7 +15,7 @@ import type { Vote } from '../../receipts/model/result.ts';
 import { type AttemptOutcome, describeExit, type Readiness, withoutTails } from '../outcome.ts';
 import { RunHistory } from '../placement/run-history.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
-import type { TaskRecord } from '../records.ts';
+import { rankOf, type TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import { canTransition, isTerminal, type TaskState } from '../states.ts';
 import type { Moment, Timing } from '../timing.ts';
@@ -23,6 +23,7 @@ import { ActiveTask, type OwnerOf, slotLength, slotsOf } from './active-task.ts'
 import { type AttemptEnd, afterAttempt, backOffMsMax } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
 import type { FleetNode, SuspectedCrash } from './fleet-node.ts';
+import { afterGangAttempt, isHeld } from './gang.ts';
 import type { Batch, Outbox } from './outbox.ts';
 import { type Decisions, ReadyQueue } from './ready-queue.ts';
 import type { Verdict } from './verification.ts';
@@ -107,6 +108,13 @@ export class ActiveTasks {
     return this.#groups.get(groupId) ?? [];
   }
 
+  /** Returns all ranks of the task's multi-node job in order, or only the task if it is not a rank. */
+  gangOf(task: ActiveTask): readonly ActiveTask[] {
+    const { spec, group } = task.record;
+    if (spec.nodes === undefined || group === null) return [task];
+    return [...this.membersOf(group.id)].sort((a, b) => rankOf(a.record) - rankOf(b.record));
+  }
+
   /** Returns the ids of the groups whose tasks have changed since the last call. */
   takeChangedGroups(): ReadonlySet<string> {
     const changed = this.#changedGroups;
@@ -147,7 +155,7 @@ export class ActiveTasks {
       const latest = at.wallMs + backOffMsMax(record, this.#timing);
       task.record.notBefore = Math.min(record.notBefore, latest);
     }
-    if (!task.isPlaced) this.#wait(at, task);
+    if (!task.isPlaced && !isHeld(record)) this.#wait(at, task);
     return task;
   }
 
@@ -171,8 +179,8 @@ export class ActiveTasks {
 
   /** Makes a task wait for a node, for its dependencies, or for its start time or backoff. */
   #wait(at: Moment, task: ActiveTask): void {
-    const { attempt, spec } = task.record;
-    if (task.isReady) this.#enqueue(task);
+    const { attempt, spec, state } = task.record;
+    if (state === 'queued') this.#enqueue(task);
     else if (attempt === 0 && spec.after !== undefined) this.#dependents.add(task);
     else this.#delay(at, task);
   }
@@ -181,7 +189,7 @@ export class ActiveTasks {
     const { spec, attempt } = task.record;
     task.awaitsLookup = spec.reuse === true && attempt === 0;
     if (task.awaitsLookup) this.#lookups.push(task.record);
-    else this.#ready.push(task);
+    else if (task.isReady) this.#ready.push(task);
   }
 
   /** Returns the tasks that have started to wait for `finishLookup` since the last call. */
@@ -402,6 +410,20 @@ export class ActiveTasks {
       record.losses = 0;
       if (record.spec.lifetime === 'service') record.retries = 0;
     }
+    if (record.spec.nodes !== undefined) {
+      const { id: taskId, attempt, nodeId, startedAt } = record;
+      const times = { assignedAt, startedAt, endedAt };
+      this.#outbox.ended({
+        taskId,
+        attempt,
+        nodeId: nodeId ?? '',
+        state,
+        reason,
+        ...times,
+        outcome,
+      });
+      return this.#holdRank(at, task, state, reason);
+    }
     const crashedNodes = crashedNodeNames(task.suspectedCrashes, at);
     const next = verdict?.state
       ? {
@@ -445,6 +467,36 @@ export class ActiveTasks {
     }
     if (record.outcome && record.spec.verify !== undefined && !verdict?.isVerified)
       record.outcome = withoutResult(record.outcome, verdict);
+  }
+
+  /** Holds a rank whose attempt has ended. If it was the last, retries or ends the job. See gang.ts. */
+  #holdRank(at: Moment, ended: ActiveTask, state: AttemptEnd, reason: string | null): void {
+    const ranks = this.gangOf(ended);
+    const order = ranks.filter(({ record }) => isHeld(record)).length;
+    const { outcome } = ended.record;
+    ended.record.outcome = outcome && { ...outcome, held: { state, order } };
+    const status = outcome ? `attempt ended as ${state}; waiting for the other ranks` : reason;
+    this.#transition(at.wallMs, ended, 'pending', status);
+    if (order + 1 < ranks.length) return;
+    const crashedNodesOf = (task: ActiveTask) => crashedNodeNames(task.suspectedCrashes, at);
+    for (const [task, next] of afterGangAttempt(ranks, this.#timing, crashedNodesOf)) {
+      const { record } = task;
+      record.retries = next.retries;
+      record.losses = next.losses;
+      if (record.outcome) {
+        const { held: _held, ...whole } = record.outcome;
+        // The history has the output of an attempt that is retried.
+        const { outputs: _outputs, receipt: _receipt, ...summary } = withoutTails(whole);
+        record.outcome = isTerminal(next.state) ? whole : summary;
+      }
+      if (next.state === 'pending') {
+        record.reason = next.reason;
+        record.notBefore = at.wallMs + next.delayMs;
+        this.#outbox.changed(task);
+        this.#delay(at, task);
+      } else this.#transition(at.wallMs, task, next.state, next.reason);
+      if (task.isReady) this.#ready.push(task);
+    }
   }
 
   /** Queues the delayed tasks that are due. Returns true if there were any. */

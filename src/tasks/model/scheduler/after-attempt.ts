@@ -16,7 +16,7 @@ import type { FleetNode } from './fleet-node.ts';
 export type AttemptEnd = Exclude<AttemptState, 'assigned' | 'running'>;
 
 /** A task's next state after an attempt has ended. */
-interface AfterAttempt extends Pick<TaskRecord, 'state' | 'reason' | 'retries' | 'losses'> {
+export interface AfterAttempt extends Pick<TaskRecord, 'state' | 'reason' | 'retries' | 'losses'> {
   /** How long to wait before the next attempt. Used only if the state is `pending`. */
   readonly delayMs: number;
 }

@@ -8,6 +8,7 @@
  * from the assignment until the attempt ends. If a node stops responding, an attempt with
  * `on_disconnect: exclusive` is replaced only after the node's lease has expired.
  * A lost attempt is adopted again if its node returns with it before a successor is assigned.
+ * The ranks of a multi-node job are placed, retried and ended together (see gang.ts).
  * If a task requires a trusted node, reports about it from an untrusted node are ignored.
  */
 
@@ -46,6 +47,7 @@ import { type AttemptEnd, lossMs, mayRunElsewhere, unreachableMs } from './after
 import { type AccountLimits, Shares } from './fair-share.ts';
 import { Fleet } from './fleet.ts';
 import type { FleetNode, Member } from './fleet-node.ts';
+import { isHeld, rendezvousOf, stopsJob } from './gang.ts';
 import { Metering } from './metering.ts';
 import type { ReportedAttempt } from './orphans.ts';
 import {
@@ -369,7 +371,8 @@ export class Dispatcher {
     };
     // An unfinished task is placed with the role that its owner had when it was created.
     const { policy, voters } = active?.demand ?? demand;
-    const found = whyWaiting(context, { ...demand, policy, voters }, task.id);
+    const [leader = task] = active ? this.#tasks.gangOf(active) : [];
+    const found = whyWaiting(context, { ...demand, policy, voters }, leader.id);
     const { reason = null } = active?.record ?? {};
     if (reason?.startsWith(preemptedBy))
       return { ...found, summary: `${reason}; ${found.summary}` };
@@ -378,24 +381,28 @@ export class Dispatcher {
       !mayPreempt(this.#reservation.taskFor(node) ?? { priority: 0 });
     const plan = isWaiting && mayPreempt({ priority }) && this.#preemption.plan(claimant, mayUse);
     if (!plan) return found;
+    if (spec.nodes !== undefined)
+      return { ...found, summary: `${found.summary}; a multi-node job does not preempt tasks` };
     return { ...found, summary: explainPreemption(plan, this.#preemption.stoppingOn(plan.node)) };
   }
 
   /**
    * Dry run: returns the node that the spec would get now (null if it would wait), with an
-   * explanation.
+   * explanation. For a multi-node job, `ranks` has the node of each rank.
    */
   plan(
     wallMs: number,
     spec: TaskSpec,
     owner: string,
-  ): Explanation & { readonly node: string | null } {
+  ): Explanation & { readonly node: string | null; readonly ranks?: readonly string[] } {
     const found = this.explain(wallMs, spec, { owner });
     const open = [...this.#fleet.values()].filter((_, index) => found.nodes[index]?.fits);
-    return {
-      ...found,
-      node: place(open, this.demandFor(spec, owner))?.name ?? null,
-    };
+    const demand = this.demandFor(spec, owner);
+    const names = chooseDistinct(demand.nodeCount, (isUnused) =>
+      place(open.filter(isUnused), demand),
+    )?.map(({ name }) => name);
+    const ranks = spec.nodes === undefined ? {} : { ranks: names ?? [] };
+    return { ...found, node: names?.[0] ?? null, ...ranks };
   }
 
   handle(at: Moment, input: DispatcherInput): void {
@@ -520,15 +527,15 @@ export class Dispatcher {
 
   #placeAll(at: Moment): void {
     const { openings } = this.#fleet;
-    const freed = this.#reservation.releaseIfObsolete();
-    if (freed) openings.add(freed);
+    for (const freed of this.#reservation.releaseIfObsolete()) openings.add(freed);
     for (const node of this.#unclaimed) openings.add(node);
     this.#unclaimed.clear();
     openings.measure();
-    this.#tasks.assignAll({
+    this.#tasks.assignAll<FleetNode | FleetNode[]>({
       choose: (task, demand) => this.#place(at, task, demand),
-      assign: (task, node) => {
-        this.#assign(at, task, node);
+      assign: (task, found) => {
+        if (Array.isArray(found)) this.#assignGang(at, task, found);
+        else this.#assign(at, task, found);
         openings.recordAttempt();
       },
       shareOf: (account) => this.#shares.of(account),
@@ -541,9 +548,10 @@ export class Dispatcher {
   }
 
   /**
-   * Returns the node for a task, or else the time at which to retry even if no resources are freed.
+   * Returns the node for a task or the nodes for a multi-node job, or else the time at which to retry even
+   * if no resources are freed.
    */
-  #place(at: Moment, task: ActiveTask, demand: Demand): FleetNode | number {
+  #place(at: Moment, task: ActiveTask, demand: Demand): FleetNode | FleetNode[] | number {
     if (this.#shares.reachedLimitOf(task.account, demand) !== null) {
       this.#preemption.release(task);
       return 0;
@@ -552,10 +560,18 @@ export class Dispatcher {
     const isOpen = (node: FleetNode) =>
       node === claimed || !this.#reservation.isBlocked(at, task, node);
     const mayUse = (node: FleetNode) => isOpen(node) && !this.#preemption.blockerOf(task, node);
-    const node = this.#fleet.bestFor(task.demandKey, demand, mayUse);
-    if (node !== null) return node;
+    const isGang = task.record.spec.nodes !== undefined;
+    // The start times of the ranks can pass in different ticks.
+    if (isGang && this.#tasks.gangOf(task).some(({ record }) => record.state !== 'queued'))
+      return 0;
+    const found = isGang
+      ? chooseDistinct(demand.nodeCount, (isUnused) =>
+          this.#fleet.bestFor(task.demandKey, demand, (node) => isUnused(node) && mayUse(node)),
+        )
+      : this.#fleet.bestFor(task.demandKey, demand, mayUse);
+    if (found !== null) return found;
     this.#fleet.openings.recordAttempt();
-    if (mayPreempt(task) && this.#preemptFor(task, isOpen)) return 0;
+    if (!isGang && mayPreempt(task) && this.#preemptFor(task, isOpen)) return 0;
     const retryAtMs = this.#reservation.recordUnplaced(at, task, this.#fleet.values());
     // A task with volumes can become placeable when a volume is released or moved, even if no node
     // changes. Return 0, so that the task is tried in every placement pass.
@@ -570,10 +586,13 @@ export class Dispatcher {
       return false;
     }
     this.#preemption.claim(task, plan.node);
-    for (const victim of plan.victims) {
+    // All ranks of a multi-node job get SIGTERM together, so that they can save a checkpoint together.
+    for (const victim of plan.victims.flatMap((one) => this.#tasks.gangOf(one))) {
+      const node = this.#fleet.get(victim.record.nodeId ?? '');
+      if (!node || !victim.isPlaced || victim.preemptionReason !== null) continue;
       const reason = `${preemptedBy} ${task.id} (${taskTitle(task.record.spec)})`;
       this.#tasks.preempting(victim, reason);
-      this.#send(plan.node, preemptDraft(victim.ref, reason));
+      this.#send(node, preemptDraft(victim.ref, reason));
     }
     return true;
   }
@@ -621,6 +640,15 @@ export class Dispatcher {
     this.#isPlacementDue = true;
   }
 
+  #assignGang(at: Moment, leader: ActiveTask, nodes: readonly FleetNode[]): void {
+    const rendezvous = rendezvousOf(leader.record, nodes);
+    for (const [rank, task] of this.#tasks.gangOf(leader).entries()) {
+      const node = nodes[rank];
+      task.rendezvous = rendezvous[rank];
+      if (node) this.#assign(at, task, node);
+    }
+  }
+
   #assign(at: Moment, task: ActiveTask, node: FleetNode): void {
     task.demand.policy?.onAssigned(task.id, node);
     this.#tasks.assigned(at, task, node.id);
@@ -632,12 +660,19 @@ export class Dispatcher {
   }
 
   #assignment(
-    { record, account, demand: { role } }: ActiveTask,
+    { record, account, rendezvous, demand: { role } }: ActiveTask,
     { gpus, leaseMs, volumes }: FleetNode,
   ): OutgoingMessage {
     const existingVolumes = volumes.created(mountedVolumesOf(record.spec));
     const reserved = gpus.reservations.of(record.id);
-    return assignDraft(record, { leaseMs, account, role, gpus: reserved, existingVolumes });
+    return assignDraft(record, {
+      leaseMs,
+      account,
+      role,
+      gpus: reserved,
+      existingVolumes,
+      rendezvous,
+    });
   }
 
   #send(node: FleetNode, draft: OutgoingMessage): void {
@@ -647,10 +682,15 @@ export class Dispatcher {
   #cancel(at: Moment, taskId: string, reason: string, signal: Signal): void {
     const task = this.#tasks.get(taskId);
     if (!task) return;
+    for (const each of this.#tasks.gangOf(task)) this.#cancelOne(at, each, reason, signal);
+  }
+
+  #cancelOne(at: Moment, task: ActiveTask, reason: string, signal: Signal): void {
     const { record } = task;
-    if (!task.isPlaced) return this.#tasks.cancelled(at, task, reason);
+    if (!task.isPlaced && !isHeld(record)) return this.#tasks.cancelled(at, task, reason);
     record.cancelReason ??= reason;
     this.#outbox.changedSilently(task);
+    if (!task.isPlaced) return;
     const node = record.nodeId === null ? undefined : this.#fleet.get(record.nodeId);
     if (node) this.#send(node, cancelDraft(task.ref, signal));
     // Recompute the deadlines. A task with `on_disconnect: wait` had none, but once it is
@@ -695,12 +735,12 @@ export class Dispatcher {
       if (reported.get(taskId)?.attempt !== task.record.attempt) {
         // If the daemon has not restarted and never accepted the assignment, the message was lost
         // with its previous link, so resend it.
-        if (isSameBoot && node.tasks.get(taskId) !== null && task.record.cancelReason === null) {
+        if (isSameBoot && node.tasks.get(taskId) !== null && !this.#mustStop(task)) {
           node.tasks.set(taskId, at.nowMs);
           this.#send(node, this.#assignment(task, node));
           this.#resendPreemption(node, task);
         } else this.#endAttempt(at, task, 'lost', 'the node reconnected without the attempt', null);
-      } else if (task.record.cancelReason !== null) {
+      } else if (this.#mustStop(task)) {
         this.#send(node, cancelDraft(task.ref, 'SIGTERM'));
       } else this.#resendPreemption(node, task);
       // The machine may have restarted the process, so its old health check result is void.
@@ -730,6 +770,25 @@ export class Dispatcher {
 
   #resendPreemption(node: FleetNode, { ref, preemptionReason }: ActiveTask): void {
     if (preemptionReason !== null) this.#send(node, preemptDraft(ref, preemptionReason));
+  }
+
+  /** Whether the task has been cancelled, or another rank of its multi-node job has failed. */
+  #mustStop(task: ActiveTask): boolean {
+    const ranks = this.#tasks.gangOf(task);
+    return task.record.cancelReason !== null || ranks.some(({ record }) => stopsJob(record));
+  }
+
+  /** Stops the other ranks of a multi-node job if this rank is the first to fail. */
+  #stopPeers(ended: ActiveTask): void {
+    if (!stopsJob(ended.record) || ended.record.cancelReason !== null) return;
+    const peers = this.#tasks.gangOf(ended).filter((task) => task !== ended);
+    if (peers.some(({ record }) => stopsJob(record))) return;
+    for (const { isPlaced, record, ref, preemptionReason } of peers) {
+      const node = this.#fleet.get(record.nodeId ?? '');
+      // Many programs treat a second SIGTERM as a request to skip their cleanup.
+      if (isPlaced && node && preemptionReason === null)
+        this.#send(node, cancelDraft(ref, 'SIGTERM'));
+    }
   }
 
   /** Makes a lost attempt current again if it has no successor. Returns its task in that case. */
@@ -907,8 +966,8 @@ export class Dispatcher {
     const { data } = message;
     node.wasLastAttemptLost = data.status === 'lost';
     const task = this.#current(node.id, data);
-    // The schema allows unknown fields, so remove the one that only the controller may set.
-    const { reused_from: _reusedFrom, ...outcome }: AttemptOutcome = data.result;
+    // The schema allows unknown fields, so remove those that only the controller may set.
+    const { reused_from: _reusedFrom, held: _held, ...outcome }: AttemptOutcome = data.result;
     if (task)
       this.#endAttempt(
         at,
@@ -952,6 +1011,7 @@ export class Dispatcher {
     const counted = vote ? countVote(this.#fleet, task, vote) : undefined;
     this.#wrongResults.push(...(counted?.wrongResults ?? []));
     this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict });
+    this.#stopPeers(task);
     if (task.record.state === 'completed') this.#learn(task.account, task.record);
     this.#isPlacementDue = true;
   }
@@ -1043,6 +1103,20 @@ export class Dispatcher {
     this.#fleet.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
   }
+}
+
+/** Returns `count` different nodes, best first, or null if `best` runs out of nodes. */
+function chooseDistinct(
+  count: number,
+  best: (isUnused: (node: FleetNode) => boolean) => FleetNode | null,
+): FleetNode[] | null {
+  const chosen = new Set<FleetNode>();
+  while (chosen.size < count) {
+    const node = best((each) => !chosen.has(each));
+    if (node === null) return null;
+    chosen.add(node);
+  }
+  return [...chosen];
 }
 
 /** A node must not complete a task with `verify` by reporting a success without a result. */

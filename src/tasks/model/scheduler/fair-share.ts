@@ -72,7 +72,7 @@ export class Shares {
     const limits = this.limits.get(account);
     if (limits === undefined) return null;
     const held = this.#held.get(account) ?? zero();
-    if (held.tasks >= (limits.maxRunning ?? Number.POSITIVE_INFINITY))
+    if (held.tasks + demand.nodeCount > (limits.maxRunning ?? Number.POSITIVE_INFINITY))
       return `${limits.name} has reached the limit of ${limits.maxRunning} running tasks`;
     const exceeded = exceededQuota(limits, held, demand);
     return (
@@ -84,7 +84,11 @@ export class Shares {
   /** Describes the quota that this task exceeds by itself, or returns null. */
   exceededBy(account: string, demandOf: () => Demand): string | null {
     const limits = this.limits.get(account);
-    const exceeded = limits && exceededQuota(limits, zero(), demandOf());
+    if (limits === undefined) return null;
+    const demand = demandOf();
+    if (demand.nodeCount > Math.max(1, limits.maxRunning ?? Number.POSITIVE_INFINITY))
+      return `${limits.name} has a limit of ${limits.maxRunning} running tasks, but the job has ${demand.nodeCount} ranks`;
+    const exceeded = exceededQuota(limits, zero(), demand);
     if (!exceeded) return null;
     return `${limits.name} has a quota of ${exceeded.quota}, but the task reserves ${exceeded.requested}`;
   }
@@ -110,8 +114,11 @@ export class Shares {
 function exceededQuota(
   limits: AccountLimits,
   held: Amounts,
-  { resources, gpus }: Demand,
+  demand: Demand,
 ): { readonly quota: string; readonly requested: string } | null {
+  const milliCpus = demand.nodeCount * demand.resources.milliCpus;
+  const memoryBytes = demand.nodeCount * demand.resources.memoryBytes;
+  const gpus = demand.nodeCount * (demand.gpus?.count ?? 0);
   const counted = (unit: string, max: number, requested: number) => ({
     quota: `${max} ${unit}${max === 1 ? '' : 's'}`,
     requested: String(requested),
@@ -120,14 +127,14 @@ function exceededQuota(
   // A task that requests none of a resource may start even if the account is above that quota.
   const exceeds = (requested: number, used: number, max: number) =>
     requested > 0 && used + requested > max;
-  if (maxCpus != null && exceeds(resources.milliCpus, held.milliCpus, Math.ceil(maxCpus * 1000)))
-    return counted('CPU', maxCpus, resources.milliCpus / 1000);
-  if (maxMemoryBytes != null && exceeds(resources.memoryBytes, held.memoryBytes, maxMemoryBytes))
+  if (maxCpus != null && exceeds(milliCpus, held.milliCpus, Math.ceil(maxCpus * 1000)))
+    return counted('CPU', maxCpus, milliCpus / 1000);
+  if (maxMemoryBytes != null && exceeds(memoryBytes, held.memoryBytes, maxMemoryBytes))
     return {
       quota: `${formatSize(maxMemoryBytes)} of memory`,
-      requested: formatSize(resources.memoryBytes),
+      requested: formatSize(memoryBytes),
     };
-  return maxGpus != null && exceeds(gpus?.count ?? 0, held.gpus, maxGpus)
-    ? counted('GPU', maxGpus, gpus?.count ?? 0)
+  return maxGpus != null && exceeds(gpus, held.gpus, maxGpus)
+    ? counted('GPU', maxGpus, gpus)
     : null;
 }

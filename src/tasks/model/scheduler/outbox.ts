@@ -6,6 +6,7 @@
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
+import type { Rendezvous } from '../multi-node.ts';
 import { traceOfAttempt } from '../origin.ts';
 import { type AttemptRecord, assignedSpec, type TaskRecord } from '../records.ts';
 import type { ActiveTask, AttemptRef } from './active-task.ts';
@@ -138,6 +139,7 @@ export function assignDraft(
     role = 'submitter',
     gpus = [],
     existingVolumes = [],
+    rendezvous,
   }: {
     readonly leaseMs: number;
     readonly account: string;
@@ -145,6 +147,7 @@ export function assignDraft(
     /** UUIDs of the GPUs reserved for the attempt. */
     readonly gpus?: readonly string[];
     readonly existingVolumes?: readonly string[];
+    readonly rendezvous?: Rendezvous | undefined;
   },
 ): OutgoingMessage {
   const { env: environment = {}, ...payload } = assignedSpec(record);
@@ -167,6 +170,7 @@ export function assignDraft(
         lease_ms: leaseMs,
         ...(gpus.length === 0 ? {} : { gpus: [...gpus] }),
         ...(existingVolumes.length === 0 ? {} : { existing_volumes: [...existingVolumes] }),
+        ...(rendezvous && { rendezvous }),
         account,
         role,
         ...(origin.requestId !== undefined && { request_id: origin.requestId }),

@@ -28,9 +28,12 @@ export const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
  * Reserves one node for the longest-waiting task that fits nowhere because smaller tasks take every
  * freed resource. Other tasks may use the node (backfill) only if they will end before the waiting
  * task can start.
+ *
+ * A multi-node job reserves all the nodes that it needs, or none. Only one task holds a reservation at a
+ * time, so two such jobs never wait for each other's nodes.
  */
 export class Reservation {
-  #reserved: { readonly task: ActiveTask; readonly node: FleetNode } | null = null;
+  #reserved: { readonly task: ActiveTask; readonly nodes: readonly FleetNode[] } | null = null;
   /**
    * Whether the reservation has kept any other task off the node. If it has, those tasks must be
    * tried again when the reservation is released.
@@ -76,16 +79,16 @@ export class Reservation {
 
   /**
    * Releases the reservation if it is no longer useful. Call it before each pass over the queue.
-   * @returns The released node, or null.
+   * @returns The released nodes.
    */
-  releaseIfObsolete(): FleetNode | null {
+  releaseIfObsolete(): readonly FleetNode[] {
     this.#scans = 0;
-    if (this.#reserved === null) return null;
-    const { task, node } = this.#reserved;
-    if (!this.#isObsolete && this.#couldHost(node, task)) return null;
+    if (this.#reserved === null) return [];
+    const { task, nodes } = this.#reserved;
+    if (!this.#isObsolete && nodes.every((node) => this.#couldHost(node, task))) return [];
     this.#reserved = null;
     this.#hasBlocked = false;
-    return node;
+    return nodes;
   }
 
   /**
@@ -100,18 +103,15 @@ export class Reservation {
     const recheckMs = this.#unhostable.get(task.demandKey) ?? nowMs;
     if (recheckMs > nowMs) return recheckMs;
     this.#scans += 1;
-    let best: { readonly node: FleetNode; readonly freeAt: number } | null = null;
-    for (const node of nodes) {
-      if (!this.#couldHost(node, task)) continue;
-      const freeAt = this.#freeAt(node, wallMs);
-      const isSooner =
-        best === null ||
-        freeAt < best.freeAt ||
-        (freeAt === best.freeAt && node.attemptCount < best.node.attemptCount);
-      if (isSooner) best = { node, freeAt };
-    }
-    if (best !== null) {
-      this.#reserved = { task, node: best.node };
+    const { nodeCount } = task.demand;
+    const soonest = [...nodes]
+      .filter((node) => this.#couldHost(node, task))
+      .map((node) => ({ node, freeAt: this.#fitsAt(node, task, wallMs) }))
+      // Two times of Infinity give NaN, which `||` treats as a tie.
+      .sort((a, b) => a.freeAt - b.freeAt || a.node.attemptCount - b.node.attemptCount)
+      .slice(0, nodeCount);
+    if (soonest.length === nodeCount) {
+      this.#reserved = { task, nodes: soonest.map(({ node }) => node) };
       return nowMs;
     }
     if (this.#unhostable.size === unhostableMax) this.#unhostable.clear();
@@ -127,7 +127,8 @@ export class Reservation {
     // to the one that holds the reservation, it must be ahead of that task, so it may use the node.
     if (task.demandKey === other.demandKey && task.account === other.account) return false;
     const { timeout_ms: timeoutMs = Number.POSITIVE_INFINITY } = task.record.spec;
-    const freeAt = this.#freeAt(node, wallMs);
+    const reserved = this.#reserved?.nodes ?? [];
+    const freeAt = Math.max(...reserved.map((each) => this.#fitsAt(each, other, wallMs)));
     const isBlocked = freeAt === Number.POSITIVE_INFINITY || wallMs + timeoutMs > freeAt;
     this.#hasBlocked ||= isBlocked;
     return isBlocked;
@@ -135,7 +136,7 @@ export class Reservation {
 
   /** Returns the task for which the node is reserved, or null. */
   taskFor(node: FleetNode): ActiveTask | null {
-    return this.#reserved?.node === node ? this.#reserved.task : null;
+    return this.#reserved?.nodes.includes(node) ? this.#reserved.task : null;
   }
 
   /** Whether the task would fit once everything on the node except services has ended. */
@@ -158,6 +159,12 @@ export class Reservation {
       memoryBytes <= node.memoryFreeBytes + endingBytes &&
       (demand.gpus?.count ?? 0) <= node.gpus.count - gpusHeld
     );
+  }
+
+  /** Like `#freeAt`, but allows for a node that already has room for one rank of a multi-node job. */
+  #fitsAt(node: FleetNode, { demand }: ActiveTask, wallMs: number): number {
+    const fitsNow = demand.nodeCount > 1 && rules.every((rule) => rule.passes(node, demand));
+    return fitsNow ? wallMs : this.#freeAt(node, wallMs);
   }
 
   /**

@@ -46,19 +46,24 @@ export function whyWaiting(context: WaitContext, demand: Demand, taskId?: string
     const rule: RuleVerdict = { rule: 'reserved', pass: false, detail };
     return { ...verdict, fits: false, rules: [...verdict.rules, rule] };
   });
-  if (verdicts.length === 0 || verdicts.some(({ fits }) => fits)) {
+  const fitting = verdicts.filter(({ fits }) => fits).length;
+  if (verdicts.length === 0 || fitting >= demand.nodeCount) {
     return { summary: found.summary, nodes: verdicts };
   }
   // A task with volumes can run only on the node that stores them. The summary from `explain`
   // already covers that node, so return it unchanged.
   if (demand.volumes.length > 0) return { summary: found.summary, nodes: verdicts };
-  const able = feasibleVerdicts(verdicts);
+  const able = feasibleVerdicts(verdicts.filter(({ fits }) => !fits));
   const blocked = Map.groupBy(able, (verdict) => blockerOf(verdict)?.rule ?? '');
   const nodeOf = new Map(verdicts.map((verdict, index) => [verdict, nodes[index]]));
   const clauses = [...blocked].map(([rule, group]) => {
     const at = group.flatMap((verdict) => nodeOf.get(verdict) ?? []);
     return describeBlocker(rule, at, context, demand) ?? blockersText(group);
   });
+  if (demand.nodeCount > 1)
+    clauses.unshift(
+      `the job needs ${demand.nodeCount} nodes at once, and ${fitting} can run it now`,
+    );
   return { summary: clauses.join('; '), nodes: verdicts };
 }
 

@@ -1,0 +1,39 @@
+/** Checks the invariants of multi-node jobs in the simulation. */
+import type { TaskRecord } from '../../src/tasks/model/records.ts';
+import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
+import { isTerminal } from '../../src/tasks/model/states.ts';
+import type { SimStore } from './store.ts';
+import type { World } from './world.ts';
+
+/**
+ * Checks the state that each changed job will have in the store. Call it before the batch is applied.
+ * @param isCancelRequested Whether a client has cancelled a rank of the job with this id.
+ */
+export function checkGangs(
+  world: World,
+  store: SimStore,
+  { inserts, updates }: Batch,
+  isCancelRequested: (jobId: string) => boolean,
+): void {
+  const changed = [...inserts, ...updates].filter(({ spec }) => spec.nodes !== undefined);
+  for (const [id, own] of Map.groupBy(changed, ({ group }) => group?.id ?? '')) {
+    const stored = store.activeTasks().filter(({ group }) => group?.id === id);
+    const ranks = [...new Map([...stored, ...own].map((task) => [task.id, task])).values()];
+    const fail = (problem: string) =>
+      world.fail(
+        `${id} ${problem}: ${ranks.map((it) => `${it.id}/${it.attempt} ${it.state}`).join()}`,
+      );
+    const distinct = (of: (task: TaskRecord) => unknown) => new Set(ranks.map(of)).size;
+    const count = (...states: string[]) => ranks.filter((it) => states.includes(it.state)).length;
+    if (ranks.length !== own[0]?.spec.nodes) fail('lacks a rank');
+    if (distinct(({ attempt }) => attempt) > 1) fail('was assigned in part');
+    if (distinct(({ retries }) => retries) > 1) fail('was retried in part');
+    if (distinct(({ state }) => isTerminal(state)) > 1) fail('has ended in part');
+    if (distinct(({ id: task, nodeId }) => nodeId ?? task) < ranks.length)
+      fail('has two ranks on one node');
+    if (count('queued') > 0 && count('assigned', 'running') > 0) fail('is queued in part');
+    if (count('failed', 'timeout') > 1) fail('has several failed ranks');
+    if (count('cancelled') > 0 && count('failed', 'timeout') === 0 && !isCancelRequested(id))
+      fail('is cancelled without a cause');
+  }
+}
