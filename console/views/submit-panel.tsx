@@ -220,7 +220,7 @@ export function SubmitPanel() {
           <summary>Multi-node job</summary>
           <Fields fields={multiNodeFields} />
           <Checkbox
-            label="Start the command with MPICH"
+            label="Launch with MPICH"
             isOn={form.usesMpi}
             onChange={(usesMpi) => set({ usesMpi })}
           />

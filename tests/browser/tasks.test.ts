@@ -219,3 +219,15 @@ test('submits a task with input files, variables and outputs, then edits and rer
   await group.getByRole('link', { name: '↓ Download all' }).click();
   assert.match((await saving).suggestedFilename(), /^g\d+\.zip$/);
 });
+
+test('a multi-node job is submitted from the form', async () => {
+  await page.goto(`${muster.origin}/tasks/new`);
+  await page.getByLabel('Command').fill('echo rank $MUSTER_RANK of $MUSTER_WORLD_SIZE');
+  await page.getByText('Multi-node job', { exact: true }).click();
+  await page.getByLabel('Number of nodes').fill('1');
+  await page.getByRole('button', { name: 'Submit', exact: true }).click();
+  const group = page.getByRole('region', { name: 'Job arrays' });
+  await group.getByText('multi-node job, 1 rank').waitFor();
+  await group.getByText('Results', { exact: true }).click();
+  await group.getByText('rank 0 of 1').waitFor();
+});
