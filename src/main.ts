@@ -17,6 +17,7 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
     (await import('./drivers/network/projects/socket-helper.ts')).runSocketHelper(
       process.argv.slice(3),
     ),
+  __snapshot: () => import('./tasks/files/confined/snapshot-main.ts'),
   __files: () => import('./tasks/files/confined/main.ts'),
   __image: () => import('./drivers/images/confined/helper.ts'),
   __mounts: () => import('./drivers/oci/mount-helper.ts'),

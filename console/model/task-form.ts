@@ -40,6 +40,9 @@ export interface TaskForm extends ContainerForm {
   readonly variables: string;
   /** Output files: space-separated names and glob patterns. */
   readonly results: string;
+  /** The checkpoint directory; empty for none. */
+  readonly checkpoint: string;
+  readonly checkpointInterval: string;
   /** Number of tasks. Each gets a different `MUSTER_INDEX`. */
   readonly times: string;
   /** Number of nodes of a multi-node job; empty for an ordinary task. */
@@ -77,6 +80,8 @@ export const emptyForm: TaskForm = {
   shouldNotify: false,
   variables: '',
   results: '',
+  checkpoint: '',
+  checkpointInterval: '',
   times: '',
   nodes: '',
   processesPerNode: '',
@@ -151,6 +156,10 @@ export function specOf(form: TaskForm): SpecResult {
   }
   const outputs = splitWords(form.results);
   if (outputs === null) return invalid('outputs', 'unterminated quote');
+  const checkpoint = form.checkpoint.trim().replace(/\/$/, '');
+  const { checkpointInterval } = amounts;
+  if (checkpoint === '' && checkpointInterval !== undefined)
+    return invalid('checkpoint', 'enter a directory, or remove the interval');
   const resources = {
     ...form.extraSpec.resources,
     ...(cpus !== undefined && { cpus }),
@@ -180,6 +189,12 @@ export function specOf(form: TaskForm): SpecResult {
       }),
       ...(Object.keys(env).length > 0 && { env }),
       ...(outputs.length > 0 && { outputs: [...outputs] }),
+      ...(checkpoint !== '' && {
+        checkpoint: {
+          path: checkpoint,
+          ...(checkpointInterval !== undefined && { interval_ms: checkpointInterval }),
+        },
+      }),
       ...(timeout !== undefined && { timeout_ms: timeout }),
       ...(grace !== undefined && { grace_ms: grace }),
       ...(retries !== undefined && { max_retries: retries }),
@@ -204,7 +219,7 @@ export function specOf(form: TaskForm): SpecResult {
 
 /**
  * Fills in the form from a spec. Omits the fields that apply to one run: stdin, start time,
- * dependencies.
+ * dependencies and the task to resume from.
  */
 export function formOf(spec: TaskSpec): TaskForm {
   const {
@@ -213,6 +228,7 @@ export function formOf(spec: TaskSpec): TaskForm {
     image = '',
     env = {},
     outputs = [],
+    checkpoint,
     resources = {},
     requirements = {},
     timeout_ms: timeout,
@@ -281,6 +297,8 @@ export function formOf(spec: TaskSpec): TaskForm {
       .map((pair) => pair.join('='))
       .join('\n'),
     results: shellWords(outputs),
+    checkpoint: checkpoint?.path ?? '',
+    checkpointInterval: withUnit(checkpoint?.interval_ms, timeUnits),
     times: '',
     nodes: nodes?.toString() ?? '',
     processesPerNode: processesPerNode?.toString() ?? '',
@@ -310,4 +328,5 @@ const amountFields = [
   ['verify', 'verify', numberOf],
   ['nodes', 'nodes', numberOf],
   ['processesPerNode', 'processes_per_node', numberOf],
+  ['checkpointInterval', 'interval_ms', durationOf],
 ] as const;

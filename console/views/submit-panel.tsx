@@ -40,6 +40,8 @@ const advancedFields = [
   ['timeout', 'timeout_ms', 'Timeout', '90s, 5m, 2h'],
   ['grace', 'grace_ms', 'Grace period', '10s'],
   ['retries', 'max_retries', 'Retries', '0'],
+  ['checkpoint', 'checkpoint', 'Checkpoint directory', 'none'],
+  ['checkpointInterval', 'interval_ms', 'Checkpoint interval', '5m'],
   ['verify', 'verify', 'Nodes that must agree', 'no verification'],
 ] as const;
 /** The fields under "Multi-node job". */

@@ -5,12 +5,13 @@ import { useLive } from '../api/live.ts';
 import { LoadingOrError } from '../components/feedback.tsx';
 import { plural, sanitise, size } from '../model/format.ts';
 
-/** Poll interval. Retained files do not change; they only expire after a day. */
+/** Poll interval. Listing the files of a running task starts a process on its node. */
 const pollMs = 60_000;
 
 /** A task's output files. */
 export function TaskFiles({ task }: { readonly task: TaskView }) {
-  const { id, outputs, outputs_missing: areOutputsMissing } = task;
+  const { id, outputs, outputs_missing: areOutputsMissing, checkpoint } = task;
+  const isRunning = task.state === 'running';
   const bytes = outputs.reduce((sum, { size_bytes: fileBytes }) => sum + fileBytes, 0);
   return (
     <section aria-label="Files">
@@ -22,23 +23,54 @@ export function TaskFiles({ task }: { readonly task: TaskView }) {
           <FileList base={`/api/v1/tasks/${id}/outputs/`} files={outputs} />
         </>
       )}
-      {areOutputsMissing ? <RetainedFiles taskId={id} /> : null}
+      {checkpoint ? <CheckpointFiles taskId={id} savedAt={checkpoint.saved_at} /> : null}
+      {areOutputsMissing || isRunning || (checkpoint?.problem && task.ended_at !== null) ? (
+        <RetainedFiles taskId={id} isRunning={isRunning} />
+      ) : null}
     </section>
   );
 }
 
-/** Files that remain only on the task's node because its outputs could not be stored. */
-function RetainedFiles({ taskId }: { readonly taskId: string }) {
+/** The files of the latest checkpoint, which are loaded again after each save. */
+function CheckpointFiles({
+  taskId,
+  savedAt,
+}: {
+  readonly taskId: string;
+  readonly savedAt: string | null;
+}) {
+  const load = (signal: AbortSignal) =>
+    request('GET /tasks/:id/checkpoint', { id: taskId }, { signal });
+  const { data, error } = useLive(`checkpoint ${taskId} ${savedAt ?? ''}`, load, pollMs);
+  if (data.value === null) return <LoadingOrError error={error.value} />;
+  return (
+    <>
+      <p>The checkpoint has {plural(data.value.files.length, 'file')}.</p>
+      <FileList base={`/api/v1/tasks/${taskId}/checkpoint/`} files={data.value.files} />
+    </>
+  );
+}
+
+/** Files that are only on the task's node, because it is running or its files could not be stored. */
+function RetainedFiles({
+  taskId,
+  isRunning,
+}: {
+  readonly taskId: string;
+  readonly isRunning: boolean;
+}) {
   const load = (signal: AbortSignal) =>
     request('GET /tasks/:id/retained-files', { id: taskId }, { signal });
-  const { data, error } = useLive(`retained files ${taskId}`, load, pollMs);
+  const { data, error } = useLive(`retained files ${taskId} ${isRunning}`, load, pollMs);
   if (data.value === null) return <LoadingOrError error={error.value} />;
   const { node, files, files_total: total } = data.value;
   const base = `/api/v1/tasks/${taskId}/retained-files/`;
   return (
     <>
       <p>
-        {sanitise(node)} retains {plural(total, 'file')} from this task for one day:{' '}
+        {isRunning
+          ? `The task has ${plural(total, 'file')} on ${sanitise(node)}, which may be incomplete:`
+          : `${sanitise(node)} retains ${plural(total, 'file')} from this task for one day:`}{' '}
         <a download="" href={`${base}*?archive=true`}>
           ↓ Download all
         </a>

@@ -2,6 +2,7 @@
 import { useMemo } from 'preact/hooks';
 import type { TaskView } from '../../src/client/client.ts';
 import { shellWords } from '../../src/lib/command-text.ts';
+import { checkpointText } from '../../src/tasks/checkpoints/model/checkpoint-text.ts';
 import { estimateText } from '../../src/tasks/model/estimate-text.ts';
 import { call, request } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
@@ -51,6 +52,11 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
         {task.id.slice(0, 8)}
       </p>
       {task.estimate ? <p class="muted">Estimate: {estimateText(task.estimate)}</p> : null}
+      {task.checkpoint ? (
+        <p class={task.checkpoint.problem === null ? 'muted' : 'warning'}>
+          Checkpoint {sanitise(checkpointText(task.checkpoint))}
+        </p>
+      ) : null}
       <TaskActions task={task} onChanged={refresh} />
       <nav class="tabs" aria-label="Task details">
         {tabsOf(task).map(([key, label]) => (
@@ -76,11 +82,14 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
 
 /** Returns the tabs to show. The Files and Receipt tabs appear only if they have content. */
 function tabsOf({
+  state,
+  checkpoint,
   outputs,
   outputs_missing: hasRetainedFiles,
   has_receipt: hasReceipt = false,
 }: TaskView): readonly (typeof tabs)[number][] {
-  const hasFiles = outputs.length > 0 || hasRetainedFiles;
+  const hasFiles =
+    outputs.length > 0 || hasRetainedFiles || checkpoint !== undefined || state === 'running';
   return tabs.filter(([key]) => (key !== 'files' || hasFiles) && (key !== 'receipt' || hasReceipt));
 }
 
@@ -105,7 +114,7 @@ function TaskActions({
     <div class="buttons">
       {isEnded ? (
         <button type="button" disabled={isBusy} onClick={() => void run(retry)}>
-          Run again
+          {task.checkpoint?.saved_at && task.state !== 'completed' ? 'Resume' : 'Run again'}
         </button>
       ) : null}
       {task.spec === undefined ? null : (

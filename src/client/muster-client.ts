@@ -294,9 +294,16 @@ export class MusterClient {
     return response;
   }
 
+  /** Downloads one file of a task's latest checkpoint. `GET /tasks/:id/checkpoint` lists the paths. */
+  async readCheckpointFile(id: string, path: string): Promise<Readable> {
+    return await this.#transport.open({
+      path: apiPath('tasks', id, 'checkpoint', ...path.split('/')),
+    });
+  }
+
   /**
    * Downloads an archive of the files that match `pattern` in a task's retained work directory.
-   * Used when output files could not be stored.
+   * Used when output files could not be stored, and while the task is running.
    */
   async readRetainedFiles(id: string, pattern: string): Promise<IncomingMessage> {
     return await this.#transport.open({

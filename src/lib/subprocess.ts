@@ -13,6 +13,7 @@ export type Subprocess =
   | '__output'
   | '__sockets'
   | '__files'
+  | '__snapshot'
   | '__image'
   | '__mounts'
   | '__registry'

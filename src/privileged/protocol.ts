@@ -39,6 +39,7 @@ import type {
   Extracted,
   PackedEnvironment,
   ProducedFile,
+  Snapshot,
   UnfinishedAttempt,
 } from '../tasks/ports/attempt-directories.ts';
 
@@ -227,6 +228,23 @@ export const privilegedOperations = {
   'files.savePauses': operation(
     fields({ directory, pauses: fields({ totalMs: Amount, ranMs: nullable(Amount) }) }),
   ).returns<void>(),
+  'files.saveEnding': operation(
+    fields({
+      directory,
+      ending: fields({
+        status: Type.Enum([
+          'completed',
+          'failed',
+          'cancelled',
+          'timeout',
+          'lost',
+          'returned',
+          'preempted',
+        ]),
+        reason: Type.String({ maxLength: 4096 }),
+      }),
+    }),
+  ).returns<void>(),
   'files.saveImageId': operation(
     fields({ directory, id: Type.String({ maxLength: 1024 }) }),
   ).returns<void>(),
@@ -246,6 +264,28 @@ export const privilegedOperations = {
   ).returns<Extracted>(),
   'files.beginSetup': operation(fields({ directory })).returns<void>(),
   'files.packSetup': operation(fields({ directory })).returns<PackedEnvironment>(),
+  'files.placeLayout': operation(
+    fields({
+      directory,
+      layout: fields({
+        path: Text,
+        isReplaced: Flag,
+        directories: Texts,
+        links: Type.Array(fields({ path: Text, target: Text })),
+        mode: Type.Integer({ minimum: 0, maximum: 0o777 }),
+      }),
+    }),
+  ).returns<void>(),
+  'files.openSnapshot': operation(
+    fields({
+      directory,
+      query: fields({ pattern: Type.String({ maxLength: 4096 }), isCheckpoint: Flag }),
+    }),
+  ).returns<Snapshot>(),
+  'files.readSnapshot': operation(fields({ id: Count, index: nullable(Count) })).returns<
+    WithBody & { readonly sizeBytes: number }
+  >(),
+  'files.closeSnapshot': operation(fields({ id: Count })).returns<void>(),
   'files.collect': operation(fields({ directory, globs: Texts })).returns<
     readonly ProducedFile[]
   >(),

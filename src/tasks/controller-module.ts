@@ -23,6 +23,7 @@ import { files as fileEndpoints } from './api/files.ts';
 import { orphans as orphanEndpoints } from './api/orphans.ts';
 import { tasks as taskEndpoints } from './api/tasks.ts';
 import type { Groups } from './arrays/controller/arrays.ts';
+import { Checkpoints } from './checkpoints/controller.ts';
 import { FileOperations } from './controller/files.ts';
 import { Images } from './controller/images.ts';
 import { LiveTaskOperations } from './controller/live-tasks.ts';
@@ -149,7 +150,9 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
 
   function neededFiles(): ReadonlySet<string> {
     const { services, groups, schedules } = taskCreators;
-    const forFutureTasks = [services, groups, schedules].flatMap((one) => one.neededFiles());
+    const forFutureTasks = [services, groups, schedules, checkpoints].flatMap((one) =>
+      one.neededFiles(),
+    );
     return queue.neededFiles().union(new Set([...forFutureTasks, ...stdin.neededFiles()]));
   }
 
@@ -165,7 +168,15 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
     blobs,
     releaseFile: (sha256) => retention.release([sha256]),
   });
+  const checkpoints: Checkpoints = new Checkpoints({
+    store,
+    clock,
+    uploads,
+    dispatcher: queue.dispatcher,
+    releaseFiles: (hashes) => retention.release(hashes),
+  });
   const retention = new Retention({
+    checkpoints,
     store,
     blobs,
     clock,
@@ -181,6 +192,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
     ...deps,
     ...taskCreators,
     grants: accounts.grants,
+    checkpoints,
     keys,
     users,
     identities,
@@ -203,6 +215,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
       links,
       logs,
       downloadQuota,
+      checkpoints,
     }),
     logs: new LogOperations(logs, tasks, logQuota),
     images: new Images({
@@ -223,11 +236,19 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
   const module: ControllerModule = {
     async start() {
       await stdin.start();
+      await checkpoints.start();
       retention.start();
     },
     async stop() {
       retention.stop();
       await stdin.stop();
+    },
+    linkHandlers: {
+      checkpoint_request: (request, nodeId) => checkpoints.fetch(request, nodeId),
+      async checkpoint_save_request(request, nodeId) {
+        await checkpoints.save(request, nodeId);
+        return {};
+      },
     },
     addEndpoints: (endpoints) =>
       endpoints

@@ -97,6 +97,18 @@ export const taskLimits = {
    */
   outputFilesMax: 100_000,
   /**
+   * Files and symbolic links in a checkpoint, or in one download from a running task. A checkpoint with
+   * more is not saved, and the task shows that reason.
+   */
+  snapshotFilesMax: 2500,
+  /** Checkpoints and downloads from running tasks that one node reads at once. Further ones wait. */
+  snapshotsMax: 16,
+  /**
+   * Files in the checkpoints of all finished tasks. At the limit, the oldest of these checkpoints is
+   * deleted.
+   */
+  finishedCheckpointFilesMax: 200_000,
+  /**
    * Work budget for finding a task's output files: 100 steps per file examined and 1 per character
    * compared. If the budget runs out, no output is stored and the task fails with that reason.
    */

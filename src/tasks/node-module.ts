@@ -15,6 +15,7 @@ import { taskLimits } from './limits.ts';
 import type { CurrentLending } from './model/executor.ts';
 import { allowedLevels } from './model/isolation-settings.ts';
 import { RetainedFileSender } from './node/collect-outcome.ts';
+import { LiveFiles } from './node/live-files.ts';
 import { cacheOf } from './node/prepare-attempt.ts';
 import { Worker } from './node/worker.ts';
 import type { ControllerClient } from './ports/controller-client.ts';
@@ -40,7 +41,6 @@ export function tasksModule(
   { link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache, environments } = adapters;
-  const retained = new RetainedFileSender({ directories, files: client, log });
   const worker = new Worker({
     driver,
     gpus,
@@ -66,6 +66,13 @@ export function tasksModule(
       graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
     }),
     secretsOf: (key) => fetchSecrets(link, key),
+    checkpoints: {
+      fetch: ({ taskId: task_id, attempt }) =>
+        link.request('checkpoint_request', { task_id, attempt }),
+      async save({ taskId: task_id, attempt }, report) {
+        await link.request('checkpoint_save_request', { task_id, attempt, ...report });
+      },
+    },
     requestRegionAccess: ({ taskId: task_id, attempt }, region) =>
       link.request('region_access_request', { task_id, attempt, ...region }),
     sharedDirectory: (mount, isWhole) =>
@@ -74,6 +81,8 @@ export function tasksModule(
     register: () => link.renew(),
     send: (message) => link.send(message),
   });
+  const live = new LiveFiles({ directories, clock }, (key) => worker.directoryOf(key));
+  const retained = new RetainedFileSender({ directories, files: client, log }, live);
   const applyLending = () => worker.updateLending(lentNow(lending.state));
   const isNeeded = (sha256: string) => worker.needsInput(sha256);
   let cancelSweep: (() => void) | undefined;
@@ -112,6 +121,7 @@ export function tasksModule(
     },
     async stop() {
       cancelSweep?.();
+      live.stop();
       await worker.stop();
     },
     linkHandlers: {

@@ -66,6 +66,7 @@ class Rig {
       nodeName: () => 'test',
       baseEnv: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       secretsOf: async () => ({}),
+      checkpoints: { fetch: async () => ({ files: [], links: [] }), save: async () => {} },
       sharedDirectory: async ({ source }) => ({ path: source }),
       regionFiles: async () => ({
         fetch: async () => {},
@@ -251,6 +252,24 @@ describe('a worker', () => {
     assert.deepEqual([a.status, a.result.exit_code, b.status], ['failed', 0, 'completed']);
     assert.match(a.result.reason ?? '', /^OOM killed one of its processes/);
     assert.equal(b.result.usage?.oom_kills, 1);
+  });
+
+  test('does not report a stopped preemptible task as completed after a daemon restart', async (t) => {
+    const startWorker = await makeWorkers(t);
+    const first = await startWorker();
+    const script =
+      "trap 'until [ -e go ]; do sleep 0.1; done; exit 0' TERM; touch up; while :; do sleep 0.1; done";
+    first.assign('a', script, { preemptible: true, grace_ms: 600_000 });
+    const directory = join(first.root, 'active', 'a.1');
+    const has = async (path: string, name: string) =>
+      (await readdir(join(directory, path)).catch((): string[] => [])).includes(name);
+    await until('the task handles SIGTERM', () => has('work', 'up'));
+    first.cancel('a');
+    await until('the reason is saved', () => has('', 'ending.json'));
+    const second = await startWorker();
+    await writeFile(join(directory, 'work', 'go'), '');
+    const { status, result } = await second.resultOf('a');
+    assert.deepEqual([status, result.exit_code], ['cancelled', 0]);
   });
 
   test('sets thread count variables, which the task can override', async (t) => {

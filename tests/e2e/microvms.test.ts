@@ -57,6 +57,17 @@ describe('microVMs', { skip }, () => {
       directory,
     });
 
+  test('a guest saves its checkpoint while it runs, and resumes from it', async () => {
+    const flags = [...vm, '--checkpoint', 'ckpt', '--checkpoint-interval', '1s'];
+    const script = 'cat ckpt/step 2>/dev/null && exit; echo 7 >ckpt/step; sleep 600';
+    const id = await node.submit(flags, 'sh', '-c', script);
+    await node.untilTask(id, 'has saved', ({ checkpoint }) => checkpoint?.files === 1);
+    await node.expect('cancel', id);
+    await node.expect('wait', id);
+    const resumed = await run(['--checkpoint', 'ckpt', '--resume', id], script);
+    assert.equal(resumed.stdout, '7\n', resumed.stderr);
+  });
+
   test('settings that a microVM cannot honour are rejected', async () => {
     const cases = [
       [['--isolation', 'microvm'], /a microVM needs an image/],

@@ -128,6 +128,9 @@ export class Daemon {
 
   #perform(command: ExecutorCommand): void {
     switch (command.type) {
+      case 'save_ending':
+        // A restarted daemon forgets the reason, as after a crash just before this write.
+        return;
       case 'keep_stopped':
         // The simulation has no local restarts of replicas.
         return;

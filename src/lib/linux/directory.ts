@@ -133,6 +133,12 @@ export class Directory implements Disposable {
     return fs.readdirSync(entryPath(directory.fd, '.'), 'buffer');
   }
 
+  /** Returns the target of a symbolic link as raw bytes. */
+  readLink(path: RelativePath): Buffer {
+    using entry = this.#entry(path);
+    return fs.readlinkSync(entry.path, 'buffer');
+  }
+
   /** Returns an O_PATH descriptor of a directory or a regular file. The caller must close it. */
   openPath(path: RelativePath): number {
     using held = this.#hold(path);

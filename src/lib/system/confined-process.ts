@@ -32,6 +32,8 @@ export interface Confinement extends HelperSettings {
   /** The subprocess is killed after this time, or when the signal aborts. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
+  /** For work that precedes the confinement. Other users can read it, so it must not be a secret. */
+  readonly argument?: string;
 }
 
 const environment = { PATH: '/usr/bin:/bin:/usr/sbin:/sbin' };
@@ -72,12 +74,16 @@ export async function startConfined<Remote extends Operations>(
 /** Like `startConfined`, with limits on concurrency, time and memory. */
 export async function startConfinedHelper<Remote extends Operations>(
   subprocess: Subprocess,
-  { directory, slots, timeoutMs, signal, ...settings }: Confinement,
+  { directory, slots, timeoutMs, signal, argument, ...settings }: Confinement,
 ): Promise<HelperProcess<Remote>> {
   const prefix = await (namespaceCommand ??= findNamespaceCommand());
   const helper = holdSlot(await slots.take(signal), () => {
     signal?.throwIfAborted();
-    const child = spawnHelper(subprocess, settings.uid, { prefix, descriptors: [directory.fd] });
+    const child = spawnHelper(subprocess, settings.uid, {
+      prefix,
+      descriptors: [directory.fd],
+      argument,
+    });
     return new HelperProcess<Remote>(child, settings);
   });
   const abort = () => helper.kill(toMusterError(signal?.reason));
@@ -125,12 +131,18 @@ function holdSlot<Remote extends Operations>(
 function spawnHelper(
   subprocess: Subprocess,
   uid: number,
-  options: { prefix?: readonly string[]; descriptors?: readonly number[]; env?: NodeJS.ProcessEnv },
+  options: {
+    prefix?: readonly string[];
+    descriptors?: readonly number[];
+    env?: NodeJS.ProcessEnv;
+    argument?: string | undefined;
+  },
 ): ChildProcess {
   const [program, ...args] = [
     ...(options.prefix ?? []),
     process.execPath,
     ...subprocessArguments(subprocess, import.meta.url),
+    ...(options.argument === undefined ? [] : [options.argument]),
     process.getuid?.() === 0 ? String(uid) : '',
   ];
   return spawn(program, args, {

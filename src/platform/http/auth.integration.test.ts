@@ -71,6 +71,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', `/api/v1/tasks/${missing}/wait`, 'viewer'],
   ['GET', `/api/v1/tasks/${missing}/logs`, 'viewer'],
   ['GET', `/api/v1/tasks/${missing}/outputs/a`, 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}/checkpoint`, 'submitter'],
+  ['GET', `/api/v1/tasks/${missing}/checkpoint/a`, 'submitter'],
   ['GET', `/api/v1/tasks/${missing}/retained-files`, 'submitter'],
   ['GET', `/api/v1/tasks/${missing}/retained-files/a`, 'submitter'],
   ['POST', `/api/v1/tasks/${missing}/cancel`, 'submitter', {}],

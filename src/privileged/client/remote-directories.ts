@@ -33,6 +33,7 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
       }),
     unfinished: () => connection.call('files.unfinished', {}),
     savePauses: (directory, pauses) => connection.call('files.savePauses', { directory, pauses }),
+    saveEnding: (directory, ending) => connection.call('files.saveEnding', { directory, ending }),
     saveImageId: (directory, id) => connection.call('files.saveImageId', { directory, id }),
     imageIdOf: (directory) => connection.call('files.imageIdOf', { directory }),
     progressOf: (directory) => connection.call('files.progressOf', { directory }),
@@ -43,6 +44,10 @@ export function remoteDirectories(connection: PrivilegedConnection): AttemptDire
       (await connection.channel()).call('files.extract', { directory, body, ...options }),
     beginSetup: (directory) => connection.call('files.beginSetup', { directory }),
     packSetup: (directory) => connection.call('files.packSetup', { directory }),
+    placeLayout: (directory, layout) => connection.call('files.placeLayout', { directory, layout }),
+    openSnapshot: (directory, query) => connection.call('files.openSnapshot', { directory, query }),
+    readSnapshot: (id, index) => connection.call('files.readSnapshot', { id, index }),
+    closeSnapshot: (id) => connection.call('files.closeSnapshot', { id }),
     collect: (directory, globs) => connection.call('files.collect', { directory, globs }),
     pack: (directory, files) => connection.call('files.pack', { directory, files }),
     missing: (directory, globs, paths) =>

@@ -37,6 +37,8 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
     'files.unfinished': () => directories.unfinished(),
     'files.savePauses': ({ directory, pauses }) =>
       directories.savePauses(checked(directory), pauses),
+    'files.saveEnding': ({ directory, ending }) =>
+      directories.saveEnding(checked(directory), ending),
     'files.saveImageId': ({ directory, id }) => directories.saveImageId(checked(directory), id),
     'files.imageIdOf': ({ directory }) => directories.imageIdOf(checked(directory)),
     'files.progressOf': ({ directory }) => directories.progressOf(checked(directory)),
@@ -47,6 +49,12 @@ export function fileHandlers(context: SessionContext): HandlerGroup<'files'> {
       directories.extract(checked(directory), body, options),
     'files.beginSetup': ({ directory }) => directories.beginSetup(checked(directory)),
     'files.packSetup': ({ directory }) => directories.packSetup(checked(directory)),
+    'files.placeLayout': ({ directory, layout }) =>
+      directories.placeLayout(checked(directory), layout),
+    'files.openSnapshot': ({ directory, query }) =>
+      directories.openSnapshot(checked(directory), query),
+    'files.readSnapshot': ({ id, index }) => directories.readSnapshot(id, index),
+    'files.closeSnapshot': ({ id }) => directories.closeSnapshot(id),
     'files.collect': ({ directory, globs }) => directories.collect(checked(directory), globs),
     'files.pack': ({ directory, files }) => directories.pack(checked(directory), files),
     'files.missing': ({ directory, globs, paths }) =>

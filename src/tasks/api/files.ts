@@ -8,6 +8,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { CheckpointContent } from '../checkpoints/model/checkpoint.ts';
 import { taskLimits } from '../limits.ts';
 
 export const Prunable = namedObject('Prunable', {
@@ -45,10 +46,19 @@ export const files = defineEndpoints('files', {
     summary: 'List the files of a task that are retained on its node',
     description:
       'If requested outputs did not reach the controller, the node retains the files of the task for one day, ' +
-      'except inputs and hidden files.',
+      'except inputs and hidden files. For a running task, lists the files as they are now.',
     role: 'owner',
     input: { id: Id },
     output: refTo(RetainedFiles),
+  }),
+  checkpoint: endpoint({
+    route: 'GET /tasks/:id/checkpoint',
+    summary: 'List the files of a task’s latest checkpoint',
+    description:
+      'Paths are relative to the working directory. The lists are empty until the first save.',
+    role: 'owner',
+    input: { id: Id },
+    output: CheckpointContent,
   }),
   prunable: endpoint({
     route: 'GET /files/prunable',

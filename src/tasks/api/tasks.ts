@@ -68,6 +68,18 @@ const Estimate = Type.Object(
 );
 export type EstimateView = Wire<typeof Estimate>;
 
+const Checkpoint = Type.Object(
+  {
+    path: Type.String(),
+    saved_at: nullable(Time),
+    attempt: nullable(Type.Integer({ description: 'the attempt that saved the checkpoint' })),
+    files: Count,
+    size_bytes: Count,
+    problem: nullable(Type.String({ description: 'why the latest save failed' })),
+  },
+  { description: 'the stored checkpoint; absent if the task has no checkpoint directory' },
+);
+
 export const Task = namedObject('Task', {
   id: Type.String(),
   name: nullable(Type.String()),
@@ -115,6 +127,7 @@ export const Task = namedObject('Task', {
   ),
   trace_id: Type.Optional(nullable(Type.String({ description: 'the W3C trace id of the task' }))),
   estimate: Type.Optional(Estimate),
+  checkpoint: Type.Optional(Checkpoint),
   spec: Type.Optional(refTo(Spec)),
   attempts: Type.Optional(Type.Array(refTo(Attempt))),
 });
@@ -284,6 +297,7 @@ export interface LiveTaskView
     | 'request_id'
     | 'trace_id'
     | 'estimate'
+    | 'checkpoint'
     | 'spec'
     | 'attempts'
   > {

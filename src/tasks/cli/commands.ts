@@ -32,12 +32,18 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster why 01hf3k --format json', 'every placement rule on every node'],
   ]).remoteAction(run(async () => (await import('./actions.ts')).why));
 
-  leaf(program, 'fetch <task> [file...]', 'download the output files of a finished task', [
-    ['muster fetch 01hf3k', 'all files, into the current directory'],
-    ["muster fetch 01hf3k 'out/*.csv' --into results", 'matching files, into another directory'],
-    ['muster fetch 01hf3k --follow', 'wait for the task to end first'],
-    ['muster fetch 01hf3k model.pt', 'an undeclared file that its node still retains'],
-  ])
+  leaf(
+    program,
+    'fetch <task> [file...]',
+    'download the output files and the checkpoint of a task',
+    [
+      ['muster fetch 01hf3k', 'all files, into the current directory'],
+      ["muster fetch 01hf3k 'out/*.csv' --into results", 'matching files, into another directory'],
+      ['muster fetch 01hf3k loss.csv', 'any file of a running task, as it is now'],
+      ['muster fetch 01hf3k --follow', 'wait for the task to end first'],
+      ['muster fetch 01hf3k model.pt', 'an undeclared file that its node still retains'],
+    ],
+  )
     .option('--into, --output-dir <directory>', 'destination directory (default: the current one)')
     .option('-f, --follow', 'wait until the task has ended')
     .action(run(async () => (await import('./fetch.ts')).fetchFiles));

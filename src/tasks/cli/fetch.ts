@@ -4,8 +4,12 @@ import { resolveArrayId } from '../../cli/find-array.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { exactPattern } from '../../lib/glob.ts';
+import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { TaskView } from '../api/tasks.ts';
+import { checkpointText } from '../checkpoints/model/checkpoint-text.ts';
+import type { OutputFile } from '../model/spec.ts';
 import { isTerminal } from '../model/states.ts';
 import { waitFor } from './actions.ts';
 import {
@@ -34,7 +38,12 @@ const outputsView = viewOf<ListedFile>('path', {
 export async function listOutputs(cli: Cli, [id = '']: readonly string[]): Promise<void> {
   const client = await cli.client();
   const task = await client.request('GET /tasks/:id', { id });
-  const outputs = task.outputs.map((file) => ({ ...file, node: null }));
+  const { files: saved = [] } =
+    task.checkpoint && task.is_owner
+      ? await client.request('GET /tasks/:id/checkpoint', { id: task.id })
+      : {};
+  const stored = new Map([...saved, ...task.outputs].map((file) => [file.path, file]));
+  const outputs = [...stored.values()].map((file) => ({ ...file, node: null }));
   const retained = task.outputs_missing ? await listRetained(cli, client, task.id) : [];
   await cli.showList(
     outputsView,
@@ -89,14 +98,96 @@ export async function fetchFiles(
   const shown = await client.request('GET /tasks/:id', { id });
   if (!isExplicit) requireOwnTask(shown);
   const task = follow ? await waitFor(client, shown.id, Infinity) : shown;
-  const globs = (patterns.length > 0 ? patterns : (task.spec?.outputs ?? [])).map(normalizeGlob);
-  const { files, unmatched } = selectOutputs(task.outputs, globs);
+  const { checkpoint } = task;
+  const declared = [
+    ...(task.spec?.outputs ?? []),
+    ...(checkpoint ? [exactPattern(checkpoint.path)] : []),
+  ];
+  const globs = (patterns.length > 0 ? patterns : declared).map(normalizeGlob);
+  const saved = checkpoint ? await fetchSaved(cli, client, task, { globs, directory }) : [];
+  const { files } = selectOutputs(task.outputs, globs);
   await fetchOutputs(cli, client, task.id, { files, directory, globs });
-  if (unmatched.length === 0 && files.length > 0) return;
+  const { unmatched } = selectOutputs([...task.outputs, ...saved], globs);
+  const count = files.length + saved.length;
+  if (task.state === 'running') {
+    const missing = await fetchLive(cli, client, task.id, { globs: unmatched, directory });
+    if (missing.length === globs.length || (missing.length > 0 && patterns.length > 0))
+      throw noSuchOutput(task, missing);
+    for (const glob of missing) await cli.note(`muster: no file matches ${printable(glob)} yet`);
+    return;
+  }
+  // Until a task has completed, it may have only a checkpoint. Afterwards, that may be empty.
+  const isEnough = checkpoint !== undefined && patterns.length === 0 && !task.outputs_missing;
+  if ((unmatched.length === 0 || isEnough) && count > 0) return;
   if (!task.outputs_missing) throw noSuchOutput(task, unmatched);
   // Without patterns, fetch all files that the node retained, in case `--output` misspelled a name.
   const retained = patterns.length > 0 ? unmatched : [null];
   for (const glob of retained) await fetchRetainedFiles(cli, client, task.id, { glob, directory });
+}
+
+interface Selection {
+  readonly globs: readonly string[];
+  readonly directory: string;
+}
+
+/**
+ * Downloads the selected files of the checkpoint. If the last save failed, the node retains newer files than
+ * the controller has. They are used if the command succeeded or nothing was stored.
+ */
+async function fetchSaved(
+  cli: Cli,
+  client: MusterClient,
+  { id, checkpoint, state, outputs_missing: isRetained, is_owner: isOwn }: TaskView,
+  { globs, directory }: Selection,
+): Promise<readonly OutputFile[]> {
+  if (checkpoint === undefined) return [];
+  await cli.note(`muster: checkpoint ${printable(checkpointText(checkpoint))}`);
+  const { path, problem, saved_at: savedAt } = checkpoint;
+  const glob = exactPattern(path);
+  if (
+    problem !== null &&
+    isTerminal(state) &&
+    (isRetained || savedAt === null) &&
+    globs.includes(glob)
+  ) {
+    try {
+      await fetchRetainedFiles(cli, client, id, { glob, directory });
+      await cli.note(`muster: downloaded the unsaved ${printable(path)} from the task’s node`);
+      return [{ path, sha256: '', size_bytes: 0 }];
+    } catch (error) {
+      if (!(error instanceof MusterError) || savedAt === null) throw error;
+      await cli.note(`muster: downloading the older checkpoint instead: ${error.message}`);
+    }
+  }
+  const { fetchCheckpoint } = await import('../checkpoints/cli.ts');
+  return await fetchCheckpoint(cli, client, id, { globs, directory }).catch(
+    async (error: unknown) => {
+      // Viewers can still download the outputs.
+      if (isOwn !== false || !(error instanceof MusterError) || error.code !== 'PERMISSION_DENIED')
+        throw error;
+      await cli.note('muster: only the task’s owner and operators can download its checkpoint');
+      return [];
+    },
+  );
+}
+
+/** Downloads files from the directory of a running task. Returns the globs without a match. */
+async function fetchLive(
+  cli: Cli,
+  client: MusterClient,
+  id: string,
+  { globs, directory }: Selection,
+): Promise<readonly string[]> {
+  const missing: string[] = [];
+  for (const glob of globs) {
+    await fetchRetainedFiles(cli, client, id, { glob, directory }).catch((error: unknown) => {
+      if (!(error instanceof MusterError) || error.code !== 'NOT_FOUND') throw error;
+      missing.push(glob);
+    });
+  }
+  if (missing.length < globs.length)
+    await cli.note('muster: the task is still running, so files from its node may be incomplete');
+  return missing;
 }
 
 /**
@@ -118,7 +209,10 @@ function requireOwnTask({
 function noSuchOutput(task: TaskView, unmatched: readonly string[]): MusterError {
   const hasEnded = isTerminal(task.state);
   return new MusterError('NOT_FOUND', 'the task has no such output file', {
-    details: task.outputs.length === 0 ? noOutputsReason(task) : unmatched.join(' '),
+    details:
+      task.outputs.length === 0 && (task.state !== 'running' || unmatched.length === 0)
+        ? noOutputsReason(task)
+        : unmatched.join(' '),
     suggestion: hasEnded
       ? `list its files: ${commandName()} tasks outputs ${task.id}`
       : `wait for the task to end: ${fetchHint(task.id)} --follow`,
@@ -126,6 +220,8 @@ function noSuchOutput(task: TaskView, unmatched: readonly string[]): MusterError
 }
 
 function noOutputsReason({ state }: TaskView): string {
+  if (state === 'running')
+    return 'the task is running; name the files to download from its directory';
   return isTerminal(state)
     ? 'no output files: only files declared with --output are kept'
     : `the task is ${state}; output files are available after it ends`;

@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { access, constants, mkdir, stat } from 'node:fs/promises';
 import { dirname, posix } from 'node:path';
+import type { Readable } from 'node:stream';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { withInterruptCleanup } from '../../cli/environment.ts';
 import { showTransfer } from '../../cli/progress.ts';
@@ -76,7 +77,9 @@ export async function fetchOutputs(
     files,
     directory,
     globs,
+    read = (path) => client.readOutput(taskId, path),
   }: {
+    readonly read?: (path: string) => Promise<Readable>;
     readonly files: readonly OutputFile[];
     readonly directory: string;
     /** Archive entries to extract. If empty, all of them. */
@@ -89,7 +92,7 @@ export async function fetchOutputs(
   const bar = showTransfer(cli, 'downloading', total);
   try {
     for (const file of files) {
-      const open = () => client.readOutput(taskId, file.path);
+      const open = () => read(file.path);
       const isWanted = (path: string) => globs.length === 0 || matchesPatterns(globs, path);
       await withInterruptCleanup(cli.remoteCaller, (signal) => {
         const save = file.packed_files === undefined ? saveOutput : saveOutputs;

@@ -45,8 +45,13 @@ export async function prepareSpec(
   const sync = options.sync && (await (await import('./sync.ts')).syncCurrentDirectory(cli));
   await uploadInputs(cli, await cli.client(), inputs);
   const deps = { env, stdin, inputs: inputs.map(({ file }) => file) };
+  const resumed = options.resume && (await cli.request('GET /tasks/:id', { id: options.resume }));
   const spec = {
-    ...taskSpec(command, { ...options, ...(image && { image: image.name }) }, deps),
+    ...taskSpec(
+      command,
+      { ...options, ...(resumed && { resume: resumed.id }), ...(image && { image: image.name }) },
+      deps,
+    ),
     ...(sync && { sync }),
   };
   if (options.at === undefined) return spec;

@@ -26,6 +26,7 @@ export function define(program: MusterCommand, run: Run): void {
     ["muster run --sync --setup 'uv sync' -- uv run train.py", 'with a cached environment'],
     ['muster run --input data.csv -- wc -l data.csv', 'upload a file'],
     ["muster run --output 'out/*' -- ./render.sh", 'download result files'],
+    ['muster run --checkpoint ckpt --retries 3 -- ./train.sh', 'resume from ckpt/ on any node'],
     ['muster run --env A=1 --env HOME -- env', 'set or pass on environment variables'],
     ['muster run --mount /mnt/models -- ls /mnt/models', 'mount a directory that a node shares'],
     ['muster run --cache pip --network -- pip install numpy', 'keep a cache for later tasks'],
@@ -180,6 +181,15 @@ export function defineOutcome(command: MusterCommand): void {
       ).conflicts('detach'),
     )
     .optionsGroup('Failure handling:')
+    .option(
+      '--checkpoint <directory>',
+      'save this directory periodically and at exit, and restore it for the next attempt',
+    )
+    .duration(
+      '--checkpoint-interval <duration>',
+      'time between saves of the checkpoint (default: 5m)',
+    )
+    .option('--resume <task>', 'start from the checkpoint of this finished task')
     .duration('--timeout <duration>', 'time limit per attempt, e.g. 60s')
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
     .number('--retries <n>', 'number of retries after a failure', {

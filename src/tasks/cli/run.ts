@@ -96,6 +96,8 @@ export async function run(
   if (notice) await cli.note(notice);
   else if (end.reason !== null && (spec.reuse || spec.verify))
     await cli.note(`muster: ${printable(end.reason)}`);
+  if (spec.checkpoint)
+    await (await import('../checkpoints/cli.ts')).printCheckpointNotice(cli, client, end.id);
   const hint = end.exit_code === 127 ? shellHint(command) : undefined;
   if (hint) await cli.note(hint);
   // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.

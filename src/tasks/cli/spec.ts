@@ -53,6 +53,10 @@ export interface RunOptions extends ContainerFlags {
   readonly input?: readonly string[];
   readonly output?: readonly string[];
   readonly outputDir?: string;
+  readonly checkpoint?: string;
+  readonly checkpointInterval?: number;
+  /** The task to resume from. `prepareSpec` resolves it to an ID. */
+  readonly resume?: string;
   /** True with `--stdin`, false with `--no-stdin`. */
   readonly stdin?: boolean;
   readonly tty?: boolean;
@@ -275,6 +279,7 @@ export function taskSpec(
         ? localFlags(options.output).map(normalizeGlob)
         : undefined,
     ...memoryFields(options),
+    checkpoint: checkpointOf(options),
     resources: definedFields({
       cpus: options.cpus,
       memory_bytes: options.memory,
@@ -317,6 +322,32 @@ export function taskSpec(
     queue_if_unsatisfiable: options.queueIfUnsatisfiable,
   };
   return { command: [...command], ...definedFields(fields) };
+}
+
+function checkpointOf({
+  checkpoint,
+  checkpointInterval,
+  resume,
+}: RunOptions): TaskSpec['checkpoint'] {
+  const settings = definedFields({ interval_ms: checkpointInterval, resume_from: resume });
+  if (checkpoint === undefined) {
+    if (settings === undefined) return undefined;
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      '--checkpoint-interval and --resume require --checkpoint',
+      {
+        suggestion: 'name the directory, for example: --checkpoint ckpt',
+      },
+    );
+  }
+  const path = normalizeGlob(checkpoint);
+  if (/^(\/|\.\.?(\/|$)|$)/.test(path)) {
+    throw invalidFlagValue('--checkpoint', checkpoint, {
+      details: 'expected a subdirectory of the task’s work directory',
+      suggestion: 'use a relative path, for example: --checkpoint ckpt',
+    });
+  }
+  return { path, ...settings };
 }
 
 const mark = 'mem:';

@@ -14,6 +14,7 @@ import { formatDuration } from '../../lib/duration.ts';
 import { elementId } from '../../lib/ids.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { AttemptView, TaskView } from '../api/tasks.ts';
+import { checkpointText } from '../checkpoints/model/checkpoint-text.ts';
 import { estimateText } from '../model/estimate-text.ts';
 import { progressOf, type TaskState } from '../model/states.ts';
 
@@ -125,6 +126,7 @@ export const taskView = viewOf<TaskView>('id', {
     text: (task) =>
       task.outputs.map((file) => `${file.path} (${formatSize(file.size_bytes)})`).join(', ') || '-',
   },
+  checkpoint: { value: ({ checkpoint }) => (checkpoint ? checkpointText(checkpoint) : null) },
   usage: columnsWithin(
     ({ usage }) => usage ?? {},
     columnsOf<NonNullable<TaskView['usage']>>({

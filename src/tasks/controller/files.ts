@@ -17,6 +17,8 @@ import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { files as endpoints } from '../api/files.ts';
+import type { Checkpoints } from '../checkpoints/controller.ts';
+import type { CheckpointContent } from '../checkpoints/model/checkpoint.ts';
 import type { RetainedFileList } from '../model/outcome.ts';
 import { isTrustedFor } from '../model/placement/trust.ts';
 import type { TaskRecord } from '../model/records.ts';
@@ -49,6 +51,7 @@ export interface FileOperationsDeps {
   readonly stdin: StdinSpool;
   readonly tasks: TaskOperations;
   readonly retention: Retention;
+  readonly checkpoints: Pick<Checkpoints, 'find' | 'view'>;
   readonly dispatcher: Pick<DispatcherView, 'node' | 'task'>;
   readonly links: Links;
   readonly logs: Logs;
@@ -68,10 +71,11 @@ export class FileOperations {
     prunable: async ({ unused_ms: unusedMs }) =>
       sizeOfFiles(await this.#deps.retention.prunable(unusedMs)),
     kept: async ({ id }, { caller }) => {
-      const task = await this.#deps.tasks.findAuthorised(caller, id);
+      const task = await this.#findForNodeFiles(caller, id);
       const { files, files_total } = await this.#queryRetained(task, { path: '*', packed: true });
       return { node: this.#deps.tasks.view(task).node ?? '', files, files_total };
     },
+    checkpoint: ({ id }, { caller }) => this.#checkpointOf(caller, id),
     prune: async ({ unused_ms: unusedMs }) =>
       sizeOfFiles(await this.#deps.retention.prune(unusedMs)),
   };
@@ -150,9 +154,33 @@ export class FileOperations {
     });
   }
 
+  /** Opens a file of the task's latest checkpoint. Only the owner and operators may do this. */
+  async openCheckpointFile(
+    caller: AuthenticatedCaller,
+    taskId: string,
+    path: string,
+  ): Promise<BlobContent> {
+    const file = (await this.#checkpointOf(caller, taskId)).files.find((one) => one.path === path);
+    if (file !== undefined) return await this.openBlob(caller, file.sha256);
+    throw new MusterError('NOT_FOUND', 'the checkpoint has no such file', {
+      details: JSON.stringify(path.slice(0, 200)),
+      suggestion: `list its files with \`muster tasks outputs ${taskId}\``,
+    });
+  }
+
+  async #checkpointOf(caller: AuthenticatedCaller, taskId: string): Promise<CheckpointContent> {
+    const { id, spec } = await this.#deps.tasks.findAuthorised(caller, taskId);
+    const { files = [], links = [] } = this.#deps.checkpoints.find(id) ?? {};
+    const inWork = <Entry extends { readonly path: string }>(entry: Entry) => ({
+      ...entry,
+      path: `${spec.checkpoint?.path}/${entry.path}`,
+    });
+    return { files: files.map(inWork), links: links.map(inWork) };
+  }
+
   /**
-   * Opens files that the node retained because the task's outputs could not be stored: one file, or
-   * an archive of all matches. Only the owner and operators may do this, because the working
+   * Opens the files of a running task, or files that the node retained because they could not be stored:
+   * one file, or an archive of all matches. Only the owner and operators may do this, because the working
    * directory also holds the task's inputs.
    */
   async openRetained(
@@ -160,8 +188,8 @@ export class FileOperations {
     taskId: string,
     selection: RetainedSelection,
   ): Promise<RetainedContent> {
-    const { tasks, logs, downloadQuota } = this.#deps;
-    const task = await tasks.findAuthorised(caller, taskId);
+    const { logs, downloadQuota } = this.#deps;
+    const task = await this.#findForNodeFiles(caller, taskId);
     const { stream_bytes: sizeBytes } = await this.#queryRetained(task, selection);
     const nodeId = task.nodeId ?? '';
     const buildRequest = (id: string) =>
@@ -188,8 +216,19 @@ export class FileOperations {
     };
   }
 
+  /** The directory of a running task can hold anything that a shell in it could read. */
+  async #findForNodeFiles(caller: AuthenticatedCaller, taskId: string): Promise<TaskRecord> {
+    const task = await this.#deps.tasks.findAuthorised(caller, taskId);
+    if (task.state === 'running') this.#deps.tasks.checkCommandAccess(caller, task);
+    return task;
+  }
+
   async #queryRetained(task: TaskRecord, selection: RetainedSelection): Promise<RetainedFileList> {
-    if (task.nodeId !== null && task.outcome?.lacks_outputs === true) {
+    const hasFiles =
+      task.state === 'running' ||
+      task.outcome?.lacks_outputs === true ||
+      Boolean(task.outcome && this.#deps.checkpoints.view(task)?.problem);
+    if (task.nodeId !== null && hasFiles) {
       return await this.#deps.links.request(
         task.nodeId,
         'retained_list_request',

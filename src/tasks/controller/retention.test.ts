@@ -28,6 +28,7 @@ async function blobsOf(clock: Clock): Promise<FileBlobs> {
   return blobs;
 }
 
+const checkpoints = { referencedFiles: () => [], prune: async () => {} };
 const uploads = { isAwaited: () => false, release() {} };
 const log = { debug() {}, info() {}, warn() {}, error() {} };
 
@@ -56,6 +57,7 @@ async function survivingAges(
   Object.defineProperty(blobs, 'isDiskLow', { value: isDiskLow });
   const neededFiles = () => new Set(hashes.slice(0, 1));
   const retention = new Retention({
+    checkpoints,
     store,
     blobs,
     uploads,
@@ -112,7 +114,7 @@ test('a clock jump in either direction, at startup or later, deletes no files', 
   const put = () => blobs.put(sha256, Readable.from([Buffer.from('output')]), sizeBytes);
   yearsAhead = 0;
   await put();
-  const retention = new Retention(deps);
+  const retention = new Retention({ ...deps, checkpoints });
   for (const years of [3, 0, -3, 0, 3]) {
     yearsAhead = years;
     await retention.run();
@@ -137,6 +139,7 @@ test('files of a deleted task are removed even while other deletions keep arrivi
   const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
   const neededFiles = () => new Set<string>();
   const retention = new Retention({
+    checkpoints,
     store,
     blobs,
     uploads,
@@ -168,6 +171,6 @@ test('the scan for referenced files reads tasks in small pages', async () => {
   };
   const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
   const deps = { store, blobs: await blobsOf(clock), uploads, clock, log, fileRetention };
-  await new Retention({ ...deps, neededFiles: () => new Set() }).prunable();
+  await new Retention({ ...deps, checkpoints, neededFiles: () => new Set() }).prunable();
   assert.ok(pageLimits.length > 0 && Math.max(...pageLimits) <= 100, pageLimits.join());
 });

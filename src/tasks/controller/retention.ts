@@ -10,6 +10,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { parseSize } from '../../lib/size.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import type { Checkpoints } from '../checkpoints/controller.ts';
 import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
 import { blobsOf } from '../model/storage-spec.ts';
@@ -69,6 +70,7 @@ export interface RetentionDeps {
   readonly store: Store;
   readonly blobs: Blobs;
   readonly uploads: Pick<Uploads, 'isAwaited' | 'release'>;
+  readonly checkpoints: Pick<Checkpoints, 'referencedFiles' | 'prune'>;
   readonly clock: Clock;
   readonly log: Log;
   readonly fileRetention: FileRetentionPolicy;
@@ -195,8 +197,10 @@ export class Retention {
         for (const { sha256 } of outcome?.outputs ?? []) referenced.set(sha256, 'output');
       }
       after = items.at(-1)?.id;
-      if (items.length < pageSize) return referenced;
+      if (items.length < pageSize) break;
     }
+    for (const sha256 of this.#deps.checkpoints.referencedFiles()) referenced.set(sha256, 'output');
+    return referenced;
   }
 
   /** The disk space that task files may use, in bytes. */
@@ -219,6 +223,7 @@ export class Retention {
     const bytesMax = Math.min(taskLimits.historyBytesMax, blobs.usage.diskBytes * diskShare);
     const bounds = { finishedTasksMax, auditMax, perOwnerMin, bytesMax };
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
+    if (!this.#isStopped) await this.#deps.checkpoints.prune();
     const isFull = this.#needsDiskSpace || blobs.usage.bytes > this.bytesMax;
     if (!isFull && clock.now() - this.#blobsSweptMs < sweepBlobsMs) return;
     this.#blobsSweptMs = clock.now();

@@ -32,6 +32,7 @@ import { noSuchSecret, type Secrets } from '../../services/secrets/controller.ts
 import type { Volumes } from '../../services/volumes/controller.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
+import type { Checkpoints } from '../checkpoints/controller.ts';
 import { taskLimits } from '../limits.ts';
 import { checkSpec } from '../model/check-spec.ts';
 import { withImpliedNetwork } from '../model/multi-node.ts';
@@ -99,6 +100,7 @@ export interface TaskOperationsDeps extends TaskCreators {
   readonly clock: Clock;
   readonly events: Events;
   readonly retention: Retention;
+  readonly checkpoints: Pick<Checkpoints, 'find' | 'isResumable' | 'view' | 'remove'>;
   readonly secrets: Pick<Secrets, 'find'>;
   readonly volumes: Pick<Volumes, 'find' | 'all'>;
   readonly groups: Pick<Groups, 'all' | 'find' | 'unfinished'>;
@@ -289,6 +291,7 @@ export class TaskOperations {
         { ...taskEvent(task, node, clock.wallNow(), caller.request?.id), what: 'deleted', cause },
       ]);
       retention.release(filesOf(task));
+      await this.#deps.checkpoints.remove(task.id);
       for (const { attempt, nodeId } of attempts) {
         const data = { task_id: task.id, attempt };
         queue.links.sendOrQueue(nodeId, { message_type: 'attempt_deleted', data });
@@ -328,16 +331,17 @@ export class TaskOperations {
    * Submits a new task with the same spec. It keeps the original owner, so that another user's
    * program does not gain access to the caller's caches and memory regions.
    * @param key An idempotency key, as for `submit`.
-   * @param specOf Derives the new spec from the task.
+   * @param specOf Derives the new spec from the task. By default, the new task resumes from the
+   *   checkpoint of a task that has ended without completing.
    */
   async retry(
     caller: AuthenticatedCaller,
     id: string,
     key?: string,
-    specOf = ({ spec }: TaskRecord) => spec,
+    specOf?: (task: TaskRecord) => TaskSpec,
   ): Promise<TaskView> {
     const task = await this.findAuthorised(caller, id);
-    const spec = specOf(task);
+    const spec = specOf ? specOf(task) : await this.#resumedSpec(task);
     if (spec.nodes !== undefined) {
       throw new MusterError('CONFLICT', 'one rank of a multi-node job cannot be retried alone', {
         suggestion: `retry the job: muster tasks retry ${task.group?.id}`,
@@ -354,6 +358,39 @@ export class TaskOperations {
     this.checkStart(caller, task, spec);
     const [retried = task] = await this.#submit(caller, [spec], key, task);
     return this.view(retried);
+  }
+
+  async #resumedSpec({ id, spec, state }: TaskRecord): Promise<TaskSpec> {
+    if (spec.checkpoint === undefined) return spec;
+    const { resume_from: earlier, ...checkpoint } = spec.checkpoint;
+    const isUnfinished = isTerminal(state) && state !== 'completed';
+    for (const source of [isUnfinished ? id : undefined, earlier]) {
+      if (source !== undefined && (await this.#deps.checkpoints.isResumable(source)))
+        return { ...spec, checkpoint: { ...checkpoint, resume_from: source } };
+    }
+    return { ...spec, checkpoint };
+  }
+
+  /** Throws unless the task has ended with a checkpoint, and the owner of the new work may read that. */
+  #checkResume(caller: AuthenticatedCaller, sourceId: string, holder: Owned | undefined): void {
+    const { checkpoints, queue, identities } = this.#deps;
+    const source = checkpoints.find(sourceId);
+    if (source === undefined) {
+      throw new MusterError('NOT_FOUND', `task ${sourceId} has no checkpoint to resume from`, {
+        suggestion: 'give the full id of a task that saved a checkpoint, or remove --resume',
+      });
+    }
+    if (!this.isOwner(caller, source)) requireRole(caller, 'operator');
+    if (holder && !identities.isSamePerson(holder.owner, source.owner))
+      this.checkNoDisclosure(caller, holder, 'the task', 'remove the checkpoint to resume from');
+    if (queue.dispatcher.task(sourceId) === undefined) return;
+    throw new MusterError(
+      'CONFLICT',
+      `task ${sourceId} has not ended, so its checkpoint may still change`,
+      {
+        suggestion: `wait for it, or stop it: muster tasks cancel ${sourceId}`,
+      },
+    );
   }
 
   view(task: TaskRecord): TaskView {
@@ -489,6 +526,8 @@ export class TaskOperations {
     } = spec;
     this.checkPrivilegedAccess(caller, spec);
     checkIsolationRole(caller, isolation);
+    const resumedId = spec.checkpoint?.resume_from;
+    if (resumedId !== undefined) this.#checkResume(caller, resumedId, holder);
     if (isHost) this.#checkHostNetwork(caller, spec, holder);
     const { queue, identities } = this.#deps;
     const belongsToHolder = (thing: Owned) =>
@@ -792,8 +831,10 @@ export class TaskOperations {
     const { spec, owner, state, nodeId, startedAt } = task;
     const estimate = isTerminal(state) ? null : queue.dispatcher.estimate(spec, owner, nodeId);
     const ranMs = state === 'running' && startedAt !== null ? clock.wallNow() - startedAt : null;
+    const checkpoint = this.#deps.checkpoints.view(task);
     const view = {
       ...found,
+      ...(checkpoint && { checkpoint }),
       reason: this.#pendingCancellation(task) ?? found.reason,
       ...(estimate && { estimate: estimateView(estimate, ranMs) }),
     };

@@ -23,6 +23,7 @@ import { paddedBytes, tarEnd, tarHeader } from '../../lib/tar.ts';
 import { matches } from '../../lib/validate.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
+import type { Ending } from '../model/attempt-result.ts';
 import type { OutputTail } from '../model/outcome.ts';
 import { progressFile } from '../model/spec.ts';
 import type {
@@ -38,11 +39,15 @@ import type {
   ProducedFile,
   RetainedFiles,
   RetainedParts,
+  Snapshot,
+  SnapshotQuery,
+  TreeLayout,
   UnfinishedAttempt,
 } from '../ports/attempt-directories.ts';
 import { explainStartFailure, isStartFailure } from './failed-start.ts';
 import { followFile } from './follow-file.ts';
 import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
+import { Snapshots } from './snapshots.ts';
 import { writeWithHoles } from './sparse-files.ts';
 import { WorkProcesses } from './work-processes.ts';
 import { workOutputs } from './work-protocol.ts';
@@ -86,6 +91,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
    * the others.
    */
   readonly #processes: Readonly<Record<'inputs' | 'outputs' | 'retained', WorkProcesses>>;
+  readonly #snapshots: Snapshots;
   #isWritable = true;
   #moveCount = 0;
   /** Cancels the timer that empties the trash. Null if no emptying is scheduled. */
@@ -100,6 +106,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
       outputs: new WorkProcesses(deps.clock),
       retained: new WorkProcesses(deps.clock),
     };
+    this.#snapshots = new Snapshots(deps.clock);
     this.#retainedWork = new RetainedWork({
       directory: join(deps.root, 'ended'),
       clock: deps.clock,
@@ -134,6 +141,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   stop(): void {
     this.#retainedWork.stop();
+    this.#snapshots.closeAll();
     for (const processes of Object.values(this.#processes)) processes.stop();
     if (this.#cancelEmptying) void this.#emptyTrash();
   }
@@ -211,7 +219,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
       if (assignment) {
         const pauses = await readPauses(root, `active/${name}`);
         const isInSetup = root.stat(`active/${name}/${baselineName}`) !== undefined;
-        found.push({ assignment, directory, pauses, isInSetup });
+        const ending = await readEnding(root, `active/${name}`);
+        found.push({ assignment, directory, pauses, isInSetup, ...(ending && { ending }) });
       } else await this.#retireDamaged(name);
     }
     return found;
@@ -237,6 +246,11 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async savePauses(directory: string, pauses: Pauses): Promise<void> {
     using attempt = this.#open(directory);
     await attempt.replaceFile('pauses.json', JSON.stringify(pauses), 0o600);
+  }
+
+  async saveEnding(directory: string, ending: Ending): Promise<void> {
+    using attempt = this.#open(directory);
+    await attempt.replaceFile('ending.json', JSON.stringify(ending), 0o600);
   }
 
   async saveImageId(directory: string, id: string): Promise<void> {
@@ -317,6 +331,27 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const body = Readable.from(limited(source, sizeBytes), { objectMode: false });
     body.once('close', () => source.destroy());
     return { sizeBytes, isEmpty, hasCopyOfCode, body };
+  }
+
+  async placeLayout(directory: string, layout: TreeLayout): Promise<void> {
+    await this.#processes.inputs.query(this.#checked(directory), 'placeLayout', layout);
+  }
+
+  async openSnapshot(directory: string, query: SnapshotQuery): Promise<Snapshot> {
+    using attempt = this.#open(directory);
+    using work = attempt.openDirectory('work');
+    return await this.#snapshots.open(work, query);
+  }
+
+  async readSnapshot(id: number, index: number | null): Promise<FileStream> {
+    const files = this.#snapshots.filesOf(id);
+    const sizeBytes = index === null ? archiveBytes(files) : (files[index]?.sizeBytes ?? 0);
+    const chunks = limited(this.#snapshots.read(id, index), sizeBytes);
+    return { sizeBytes, body: Readable.from(chunks, { objectMode: false }) };
+  }
+
+  async closeSnapshot(id: number): Promise<void> {
+    this.#snapshots.close(id);
   }
 
   async collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]> {
@@ -605,7 +640,7 @@ function invalidOutput(): MusterError {
 }
 
 /** The size of the tar archive of the files. */
-function archiveBytes(files: readonly ProducedFile[]): number {
+function archiveBytes(files: readonly Omit<ProducedFile, 'source'>[]): number {
   const sizes = files.map(({ path, sizeBytes, mode }) => {
     return tarHeader({ name: bytesOfPath(path), sizeBytes, mode }).length + paddedBytes(sizeBytes);
   });
@@ -660,6 +695,11 @@ async function readAssignment(root: Directory, name: string): Promise<Assignment
   } catch {
     return undefined;
   }
+}
+
+async function readEnding(root: Directory, name: string): Promise<Ending | undefined> {
+  // Written by `saveEnding`.
+  return (await readJson(root, `${name}/ending.json`).catch(() => undefined)) as Ending | undefined;
 }
 
 async function readPauses(root: Directory, name: string): Promise<Pauses> {

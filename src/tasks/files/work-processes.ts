@@ -51,7 +51,7 @@ export class WorkProcesses {
   }
 
   /** Returns the process's response, which the caller must validate. */
-  async query<Name extends 'collect' | 'missing' | 'explain'>(
+  async query<Name extends 'collect' | 'missing' | 'explain' | 'placeLayout'>(
     directory: string,
     name: Name,
     input: InputOf<WorkProtocol[Name]>,

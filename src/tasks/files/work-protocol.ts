@@ -3,10 +3,11 @@
  * `source` of a file, are relative to that directory.
  */
 import { operation, operationWithBody, type WithBody } from '../../lib/rpc/operations.ts';
-import { optional, Type } from '../../lib/schema.ts';
+import { nullable, optional, Type } from '../../lib/schema.ts';
 
 const Text = Type.String();
 const Texts = Type.Array(Text);
+const Links = Type.Array(Type.Object({ path: Text, target: Text }));
 const Count = Type.Integer({ minimum: 0 });
 
 /** The parent checks outputs against these schemas, because a task may have compromised the process. */
@@ -30,6 +31,20 @@ export const workOutputs = {
     isEmpty: Type.Boolean(),
     hasCopyOfCode: Type.Boolean(),
   }),
+  snapshot: Type.Object({
+    files: Type.Array(
+      Type.Object({
+        path: Text,
+        sizeBytes: Count,
+        mode: Count,
+        version: Text,
+        createdAt: Type.Number(),
+        modifiedAt: Type.Number(),
+      }),
+    ),
+    links: Links,
+    ...optional({ activity: Text }),
+  }),
 };
 
 /**
@@ -40,6 +55,15 @@ const aliases = Texts;
 
 export const workProtocol = {
   place: operationWithBody(Type.Object({ path: Text, mode: Count })).returns<void>(),
+  placeLayout: operation(
+    Type.Object({
+      path: Text,
+      isReplaced: Type.Boolean(),
+      directories: Texts,
+      links: Links,
+      mode: Count,
+    }),
+  ).returns<void>(),
   /** Returns `workOutputs.extracted`. */
   extract: operationWithBody(
     Type.Object({ entriesMax: Count, ...optional({ setup: Text, modifiedAt: Count }) }),
@@ -65,3 +89,11 @@ export const workProtocol = {
 };
 
 export type WorkProtocol = typeof workProtocol;
+
+/** The operations of the process that holds one snapshot. */
+export const snapshotProtocol = {
+  /** Returns `workOutputs.snapshot`. */
+  list: operation(Type.Object({})).returns<unknown>(),
+  /** Streams one file, or an archive of all files if `index` is null. */
+  read: operation(Type.Object({ index: nullable(Count) })).returns<WithBody>(),
+};

@@ -74,7 +74,7 @@ function bounded(outcome: AttemptOutcome): AttemptOutcome {
  */
 export function isUnfinished(spec: TaskSpec, ending: Ending | null, ranMs: number): boolean {
   if (ending?.status === 'preempted') return true;
-  if (ending === null || !spec.preemptible) return false;
+  if (ending === null || !(spec.preemptible || spec.checkpoint)) return false;
   // The process may have finished in time while the daemon was stalled.
   if (ending.status === 'timeout') return ranMs >= (spec.timeout_ms ?? 0);
   return ending.status === 'returned' || ending.status === 'cancelled';
@@ -95,7 +95,11 @@ function verdictOn(
   // then exits with 0.
   if (ending?.status === 'failed') return ending;
   const isKnown = !interrupted && exitCode !== null;
-  if (ending && isUnfinished(spec, ending, executionMs)) return ending;
+  if (ending && isUnfinished(spec, ending, executionMs)) {
+    // The outcome's reason reports a checkpoint that could not be saved.
+    const reasons = reason === undefined ? ending.reason : `${ending.reason}; ${reason}`;
+    return { status: ending.status, reason: reasons.slice(0, 4096) };
+  }
   if (isKnown && exitCode === 0 && reason === undefined) return { status: 'completed', reason };
   if (ending === null) return { status: interrupted ? 'lost' : 'failed', reason };
   // The node decided to stop the process, but the process may already have exited by itself while

@@ -8,6 +8,7 @@ import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { driverLimits } from '../../drivers/limits.ts';
 import { microvmContainerSettings } from '../../drivers/microvm/model/microvm.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { isTemporaryName } from '../checkpoints/model/checkpoint.ts';
 import { taskLimits } from '../limits.ts';
 import { reuseObstacle } from '../receipts/model/reuse.ts';
 import { checkPortOptions, checkProjectNetwork } from './check-network.ts';
@@ -67,6 +68,7 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
   checkTimes,
   checkResultOptions,
   checkPreemptible,
+  checkCheckpoint,
   checkSize,
 ];
 
@@ -115,6 +117,33 @@ function checkPreemptible({ preemptible, priority, lifetime }: TaskSpec): Violat
   if (lifetime === 'service') return violation('preemptible', 'a service cannot be preempted');
   if (priority !== 'urgent') return undefined;
   return violation('preemptible', 'an urgent task is never preempted; choose a lower priority');
+}
+
+function checkCheckpoint(spec: TaskSpec): Violation | undefined {
+  if (spec.checkpoint === undefined) return undefined;
+  const { path } = spec.checkpoint;
+  const invalid = (details: string) => violation('checkpoint', details);
+  if (!isPlainPath(path)) return invalid(`${quote(path)} must name a subdirectory, such as ckpt`);
+  if (path.includes('{'))
+    return invalid('the path cannot contain placeholders; each task has its own checkpoint');
+  if (path.split('/').some(isTemporaryName))
+    return invalid('names that end in .tmp are never saved; choose another directory');
+  if (spec.lifetime === 'service') return invalid('a service keeps its data in a volume instead');
+  if (spec.verify !== undefined)
+    return invalid(
+      '--verify needs independent runs, which cannot share a checkpoint; remove one of them',
+    );
+  if (spec.allow_untrusted)
+    return invalid(
+      'an untrusted node could forge a checkpoint that a trusted node then loads; remove --allow-untrusted',
+    );
+  const overlaps = (other: string) =>
+    `${other}/`.startsWith(`/work/${path}/`) || `/work/${path}/`.startsWith(`${other}/`);
+  const mounts = [...volumesOf(spec), ...hostMountsOf(spec), ...(spec.files ?? [])];
+  const caches = (spec.caches ?? []).map((name) => `/work/.cache/${name}`);
+  const mounted = [...mounts.map(({ target }) => target), ...caches].find(overlaps);
+  if (mounted === undefined) return undefined;
+  return invalid(`the mount at ${quote(mounted)} would not be saved; choose another directory`);
 }
 
 function checkNodeSelector({ requirements }: TaskSpec): Violation | undefined {

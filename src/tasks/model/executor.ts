@@ -204,7 +204,8 @@ export class Executor {
   handle(nowMs: number, input: ExecutorInput): void {
     switch (input.type) {
       case 'adopted':
-        return this.#adopt(input.assignment, input.restarts);
+        this.#adopt(input.assignment, input.restarts);
+        return input.ending && this.#resumeEnding(nowMs, input.assignment, input.ending);
       case 'message':
         return this.#message(nowMs, input.message);
       case 'lease':
@@ -399,6 +400,14 @@ export class Executor {
     tracked.restarts = restarts ?? 0;
   }
 
+  /** Continues to stop an adopted attempt. It has received its signal, and gets a new grace period. */
+  #resumeEnding(nowMs: number, assignment: Assignment, ending: Ending): void {
+    const tracked = this.#current(assignment);
+    if (!tracked) return;
+    tracked.ending = ending;
+    tracked.killAtMs = nowMs + this.#graceMs(tracked);
+  }
+
   #track(assignment: Assignment, demand: Demand): TrackedAttempt {
     const tracked: TrackedAttempt = {
       assignment,
@@ -529,7 +538,7 @@ export class Executor {
     tracked.acceptAtMs = Number.POSITIVE_INFINITY;
     const timeoutMs = tracked.assignment.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
     const leftMs = timeoutMs - input.runningForMs;
-    tracked.timeoutAtMs = nowMs + leftMs;
+    if (tracked.ending?.status !== 'timeout') tracked.timeoutAtMs = nowMs + leftMs;
     // A previous daemon may have paused this process. If it should run now, record it as paused, so
     // that `#applyLending` resumes it. If it should stay paused, record it as running, so that
     // `#applyLending` pauses it again: the previous daemon may have died before it finished pausing
@@ -662,9 +671,12 @@ export class Executor {
     reason: string,
     signal: Signal,
   ): void {
-    tracked.ending ??= { status, reason };
-    const { taskId, attempt } = tracked.assignment;
+    const isFirst = tracked.ending === null;
+    const ending = (tracked.ending ??= { status, reason });
+    const { taskId, attempt, spec } = tracked.assignment;
     this.#commands.push({ type: 'signal', taskId, attempt, signal });
+    if (isFirst && isUnfinished(spec, ending, Number.POSITIVE_INFINITY))
+      this.#commands.push({ type: 'save_ending', taskId, attempt, ending });
     // A paused process reacts to no signal except SIGKILL, so resume it.
     this.#resume(nowMs, tracked);
     const graceEndMs =
@@ -769,6 +781,8 @@ export type ExecutorInput =
       readonly assignment: Assignment;
       /** The restarts so far. Absent if the node has not saved the attempt for a restart. */
       readonly restarts?: number;
+      /** The argument of the attempt's `save_ending` command, if there was one. */
+      readonly ending?: Ending;
     }
   | { readonly type: 'message'; readonly message: LinkMessage }
   /** The controller responded to a `register` or heartbeat message that was sent at `sentMs`. */
@@ -836,6 +850,13 @@ export type ExecutorCommand =
       readonly taskId: string;
       readonly attempt: number;
       readonly signal: Signal;
+    }
+  /** Persist why the attempt is stopping, so that a later daemon does not mistake its exit for a success. */
+  | {
+      readonly type: 'save_ending';
+      readonly taskId: string;
+      readonly attempt: number;
+      readonly ending: Ending;
     }
   /** Pause or resume the attempt's processes. */
   | {

@@ -11,14 +11,16 @@ import {
   SafeCount,
   text,
 } from '../../platform/link/model/define-messages.ts';
+import { CheckpointContent } from '../checkpoints/model/checkpoint.ts';
 import { taskLimits } from '../limits.ts';
 import { Rendezvous } from './multi-node.ts';
 import { AttemptOutcome, Readiness, RetainedFileList } from './outcome.ts';
-import { VolumeName } from './spec.ts';
+import { Sha256, VolumeName } from './spec.ts';
 
 /**
  * Selects files in the working directory of a finished attempt. A node retains that directory if
- * some of the attempt's outputs did not reach the controller.
+ * some of the attempt's outputs did not reach the controller. For a running attempt, it selects the
+ * files as they are now.
  */
 const RetainedFileSelector = {
   ...AttemptRef,
@@ -141,6 +143,27 @@ export const taskMessages = defineMessages({
   /** Stops a `preemptible` attempt with SIGTERM and its grace period, unless it is already stopping. */
   task_preempt: {
     data: { ...AttemptRef, reason: text(4096) },
+  },
+
+  /** Requests the checkpoint of a task. Only the current attempt may send this. */
+  checkpoint_request: {
+    data: AttemptRef,
+    response: CheckpointContent,
+  },
+
+  /**
+   * Replaces the checkpoint of a task with `content`, whose files have been uploaded, or records why it
+   * could not be saved. Only the current attempt may send this.
+   */
+  checkpoint_save_request: {
+    data: {
+      ...AttemptRef,
+      content: Type.Optional(CheckpointContent),
+      problem: Type.Optional(text(4096)),
+      /** Files that were uploaded for saves that did not complete. */
+      abandoned: Type.Array(Sha256, { maxItems: taskLimits.snapshotFilesMax }),
+    },
+    response: Type.Object({}),
   },
 
   /** Requests a summary of each attempt on the node. The controller uses it to describe orphans. */

@@ -410,6 +410,27 @@ export const TaskSpec = Type.Object(
       outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {
         maxItems: taskLimits.filesPerTaskMax,
       }),
+      checkpoint: Type.Object(
+        {
+          path: relativePath('directory in the working directory, e.g. ckpt'),
+          ...optional({
+            interval_ms: Type.Integer({
+              minimum: 1000,
+              maximum: taskLimits.timeoutMsMax,
+              description: 'time between periodic saves; default 300000',
+            }),
+            resume_from: name(
+              64,
+              'id of a finished task whose checkpoint the first attempt receives',
+            ),
+          }),
+        },
+        {
+          ...closed,
+          description:
+            'a directory that is saved periodically and when an attempt ends, and restored for the next attempt',
+        },
+      ),
       memory_inputs: Type.Record(
         relativePath('path of the file in the working directory'),
         Type.String({ pattern: '^[0-9a-f]{16}$' }),

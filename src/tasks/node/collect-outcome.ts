@@ -5,6 +5,7 @@
 import type { DriverExit } from '../../drivers/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { CheckpointSaver } from '../checkpoints/node.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { AttemptOutcome, OutputTail, RetainedFileList } from '../model/outcome.ts';
@@ -12,29 +13,35 @@ import { isolationLevels, type OutputFile } from '../model/spec.ts';
 import { notStarted } from '../model/states.ts';
 import type { ProducedFile } from '../ports/attempt-directories.ts';
 import { isUnreachableError, pauseBeforeRetry } from './feed-stdin.ts';
+import type { LiveFiles } from './live-files.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The JSON size of one entry in the output list, excluding its path. */
 const listedFileBytes = 140;
 
+interface AttemptExit extends DriverExit {
+  /** An exit status of 0 is not a success, because the attempt was stopped. */
+  readonly isUnfinished?: boolean;
+  readonly checkpoint?: Pick<CheckpointSaver, 'saveFinal'> | null;
+}
+
 export interface Collected {
   readonly outcome: AttemptOutcome;
   /** The outcome contains all of stdout and stderr. */
   readonly isOutputComplete: boolean;
-  /** The command succeeded, but some declared outputs are missing or could not be stored. */
+  /** Declared outputs of a successful command are missing, or the checkpoint could not be saved. */
   readonly hasMissingOutputs: boolean;
 }
 
 /**
  * Collects a finished attempt's exit status and log tails, and uploads its output files. Once
  * `stopping` aborts, it no longer waits for an unreachable controller or a stalled region transfer.
- * @param exit `isUnfinished` means that an exit status of 0 is not a success.
  */
 export async function collectOutcome(
   deps: WorkerDeps,
   assignment: Assignment,
   directory: string,
-  exit: DriverExit & { readonly isUnfinished?: boolean },
+  exit: AttemptExit,
   stopping: AbortSignal,
 ): Promise<Collected> {
   let readError: string | undefined;
@@ -62,19 +69,27 @@ export async function collectOutcome(
   const memoryError = isDone
     ? await storeInMemory(deps, assignment, directory, stopping)
     : undefined;
-  const lacking = stored.problem ?? missing ?? memoryError;
+  // The checkpoint comes last, because saving it deletes replaced files, which an output may equal.
+  // After an interruption such as a power cut, the files on the disk may be incomplete.
+  const checkpointError = exit.interrupted
+    ? undefined
+    : await exit.checkpoint?.saveFinal(exit, stopping);
+  const lacking =
+    stored.problem ?? missing ?? memoryError ?? (isDone ? checkpointError : undefined);
   const hasMissingOutputs = isDone && lacking !== undefined;
   const retentionNote = hasMissingOutputs
     ? `; its files are retained on ${deps.nodeName()} for a day: muster fetch ${assignment.taskId}`
     : '';
   const outputError = lacking === undefined ? undefined : lacking.slice(0, 3900) + retentionNote;
-  const reason = ownReason ?? outputError ?? readError;
+  const causes = [ownReason ?? outputError ?? readError, isDone ? undefined : checkpointError];
+  const reason = causes.filter((cause) => cause !== undefined).join('; ') || undefined;
   // If the disk is nearly full, delete the working directory now, because storing the result may
   // need space on the same disk.
-  if (globs.length === 0 && !hasMissingOutputs && !(await deps.directories.reclaimSpace()))
+  const isRetained = hasMissingOutputs || checkpointError !== undefined;
+  if (globs.length === 0 && !isRetained && !(await deps.directories.reclaimSpace()))
     await deps.directories.clearWork(directory);
   return {
-    hasMissingOutputs,
+    hasMissingOutputs: isRetained,
     isOutputComplete: readError === undefined && isComplete(stdout) && isComplete(stderr),
     outcome: {
       exit_code: exit.exitCode,
@@ -233,18 +248,28 @@ async function storeWithRetry(
   }
 }
 
-/** Serves the controller's requests for files of finished attempts that exist only on this node. */
+/** Serves the controller's requests for files that exist only on this node. */
 export class RetainedFileSender {
   readonly #deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>;
+  readonly #live: Pick<LiveFiles, 'list' | 'read'>;
   #count = 0;
 
-  constructor(deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>) {
+  constructor(
+    deps: Pick<WorkerDeps, 'directories' | 'files' | 'log'>,
+    live: Pick<LiveFiles, 'list' | 'read'>,
+  ) {
+    this.#live = live;
     this.#deps = deps;
   }
 
   /** Handles a `retained_list_request` request. Rejects with NOT_FOUND or RESOURCE_EXHAUSTED. */
   async list(query: DataOf<'retained_list_request'>): Promise<RetainedFileList> {
     return await this.#withReaderSlot(async () => {
+      const live = await this.#live.list(query);
+      if (live) {
+        const { files, sizeBytes } = live;
+        return { files: boundedList(files), files_total: files.length, stream_bytes: sizeBytes };
+      }
       const { directory, files: found } = await this.#find(query);
       const { sizeBytes, body } = await this.#deps.directories.stream(
         directory,
@@ -263,8 +288,11 @@ export class RetainedFileSender {
     const { directories, files, log } = this.#deps;
     try {
       await this.#withReaderSlot(async () => {
-        const found = await this.#find(request);
-        const { body } = await directories.stream(found.directory, found.files, request.packed);
+        const readRetained = async () => {
+          const found = await this.#find(request);
+          return await directories.stream(found.directory, found.files, request.packed);
+        };
+        const { body } = (await this.#live.read(request)) ?? (await readRetained());
         await files.sendOutput(request.stream_id, body, 0).finally(() => body.destroy());
       });
     } catch (error) {
@@ -292,7 +320,7 @@ export class RetainedFileSender {
 }
 
 /** As many of the files as fit in one control link message. */
-function boundedList(found: readonly ProducedFile[]): RetainedFileList['files'] {
+function boundedList(found: readonly Omit<ProducedFile, 'source'>[]): RetainedFileList['files'] {
   const files: RetainedFileList['files'] = [];
   let bytes = 0;
   for (const { path, sizeBytes } of found.slice(0, taskLimits.outputsListedMax)) {

@@ -12,6 +12,7 @@ import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { ImageSource, Launch } from '../../drivers/ports.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { traceHeaders } from '../../lib/request-context.ts';
+import { restoreLayout } from '../checkpoints/node.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
@@ -126,6 +127,21 @@ async function extractSynced(
   return digest.toString(16);
 }
 
+/** Runs after the setup command, so that a checkpoint never becomes part of a cached environment. */
+async function restoreCheckpoint(deps: WorkerDeps, preparation: Preparation): Promise<void> {
+  const { directories, files } = deps;
+  const { assignment, directory, abort, timer } = preparation;
+  for (const file of await unlessAborted(abort, restoreLayout(deps, assignment, directory))) {
+    const place = async () => {
+      await unlessAborted(abort, files.fetchBlob(file.sha256, file.size_bytes));
+      const content = await files.openBlob(file.sha256, file.size_bytes);
+      const placed = directories.placeInput(directory, file.path, content, file.mode ?? 0o644);
+      await unlessAborted(abort, placed).finally(() => content.destroy());
+    };
+    await timer.measure('inputs', place, file.size_bytes);
+  }
+}
+
 /** Fetches the inputs and starts the process. Rejects if the attempt is aborted or cannot start. */
 export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation): Promise<Fetched> {
   const { directories, files, driver, transferCap } = deps;
@@ -187,6 +203,7 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     });
   }
   if (image !== undefined && wantsReceipt(spec)) await directories.saveImageId(directory, image);
+  if (spec.checkpoint) await restoreCheckpoint(deps, preparation);
   await launch(preparation);
   if (assignment.spec.stdin === 'stream') startFeeding(deps, preparation);
   return { ...(image !== undefined && { image }), ...(secrets && { secrets }) };
@@ -345,6 +362,7 @@ function launchOf(
   const listeners = ports.map(({ name, container: port }) => {
     return { port, protocol: spec.ports?.[name]?.protocol ?? 'tcp' };
   });
+  const work = posix.join(isolationLevel >= isolationLevels.sandbox ? '/' : directory, 'work');
   const { pids, output_bytes: outputBytes } = spec.limits ?? {};
   // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;
@@ -369,11 +387,8 @@ function launchOf(
       MUSTER_TASK: taskId,
       MUSTER_ATTEMPT_NUMBER: String(attempt),
       MUSTER_NODE: nodeName(),
-      MUSTER_PROGRESS: posix.join(
-        isolationLevel >= isolationLevels.sandbox ? '/' : directory,
-        'work',
-        progressFile,
-      ),
+      MUSTER_PROGRESS: posix.join(work, progressFile),
+      ...(spec.checkpoint && { MUSTER_CHECKPOINT: posix.join(work, spec.checkpoint.path) }),
       // Otherwise Python buffers its output, which then appears only at exit, or never.
       PYTHONUNBUFFERED: '1',
       // Set explicitly, because an image may use a different home directory.

@@ -9,7 +9,8 @@ import type { LocalPorts } from '../../lib/ports/network.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
 import type { RegionAccess, RegionFiles } from '../../memory/ports.ts';
-import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
+import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages.ts';
+import type { CheckpointContent } from '../checkpoints/model/checkpoint.ts';
 import type { Lending } from '../model/executor.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 import type { ControllerFiles } from '../ports/controller-client.ts';
@@ -42,6 +43,14 @@ export interface WorkerDeps {
    * Fetches an attempt's secrets, by name. Rejects with UNAVAILABLE if the control link is down.
    */
   secretsOf(key: AttemptKey): Promise<Readonly<Record<string, string>>>;
+  /** Both calls reject with NOT_FOUND unless the attempt is current, or with UNAVAILABLE. */
+  readonly checkpoints: {
+    fetch(key: AttemptKey): Promise<CheckpointContent>;
+    save(
+      key: AttemptKey,
+      report: Omit<DataOf<'checkpoint_save_request'>, 'task_id' | 'attempt'>,
+    ): Promise<void>;
+  };
   /** Resolves a host directory that the node's owner shares; see `SharedDirectories.find`. */
   sharedDirectory(mount: SharedPathRequest, isWhole: boolean): Promise<SharedPath>;
   regionFiles(): Promise<RegionFiles>;

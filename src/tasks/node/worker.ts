@@ -11,6 +11,7 @@ import { type Duplex, Readable } from 'node:stream';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
+import { CheckpointSaver } from '../checkpoints/node.ts';
 import type { Assignment } from '../model/assignment.ts';
 import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
 import type { AttemptSummary } from '../model/link-messages.ts';
@@ -51,6 +52,7 @@ interface ActiveAttempt {
   /** The health checker of a running attempt that has ports or a health command. */
   health: HealthWatch | null;
   progress: ProgressWatch | null;
+  checkpoint: CheckpointSaver | null;
   /** Whether gateways may send requests to the attempt's ports. */
   isServing: boolean;
   /** Whether the attempt is saved for a restart once it has been launched. */
@@ -159,7 +161,8 @@ export class Worker {
     this.#isStopped = true;
     this.#stopping.abort();
     this.#cancelTimer();
-    for (const { health, progress } of this.#activeAttempts.values()) {
+    for (const { health, progress, checkpoint } of this.#activeAttempts.values()) {
+      checkpoint?.stop();
       health?.stop();
       progress?.stop();
     }
@@ -239,6 +242,12 @@ export class Worker {
     return [...this.#activeAttempts.values()]
       .filter(({ directory }) => directory !== null)
       .map(({ assignment: { taskId, attempt } }) => ({ taskId, attempt }));
+  }
+
+  /** The directory of an attempt whose process has started and that is not retired yet. */
+  directoryOf(key: AttemptKey): string | undefined {
+    const { directory = null, hasStarted = false } = this.#find(key) ?? {};
+    return hasStarted && directory !== null ? directory : undefined;
   }
 
   /** The state of this node's replicas. */
@@ -358,6 +367,11 @@ export class Worker {
       case 'signal':
         this.#activeAttempts.get(command.taskId)?.abort.abort();
         return void driver.signal(command, command.signal).catch(report);
+      case 'save_ending': {
+        const directory = this.#find(command)?.directory;
+        if (directory) this.#deps.directories.saveEnding(directory, command.ending).catch(report);
+        return;
+      }
       case 'renew':
         return void driver.renewLease(command, command.remainingMs).catch(report);
       case 'pause':
@@ -385,6 +399,7 @@ export class Worker {
       assignment,
       health: null,
       progress: null,
+      checkpoint: null,
       isServing: false,
       isRestartable: canRestartLocally(assignment.spec),
       directory: null,
@@ -613,10 +628,18 @@ export class Worker {
     const isPaused = ranMs !== null;
     this.#handle({ type: 'started', taskId, attempt, startedAtWallMs, runningForMs, isPaused });
     if (isSetup) return;
+    this.#saverOf(activeAttempts, startedAtWallMs)?.start();
     if (reportsReadiness(activeAttempts.assignment.spec))
       activeAttempts.health = this.#watchHealth(activeAttempts, ageMs);
     else if (activeAttempts.directory !== null)
       activeAttempts.progress = this.#watchProgress(key, activeAttempts.directory);
+  }
+
+  #saverOf(active: ActiveAttempt, startedAt: number): CheckpointSaver | null {
+    const { assignment, directory } = active;
+    if (assignment.spec.checkpoint === undefined || directory === null) return null;
+    active.checkpoint ??= new CheckpointSaver(this.#deps, assignment, directory, startedAt);
+    return active.checkpoint;
   }
 
   #watchProgress({ taskId, attempt }: AttemptKey, directory: string): ProgressWatch {
@@ -659,14 +682,25 @@ export class Worker {
       .catch(report);
   }
 
-  async #adopt({ assignment, directory, pauses, isInSetup }: UnfinishedAttempt): Promise<void> {
+  async #adopt({
+    assignment,
+    directory,
+    pauses,
+    isInSetup,
+    ending,
+  }: UnfinishedAttempt): Promise<void> {
     const activeAttempts = this.#track(assignment);
     activeAttempts.directory = directory;
     activeAttempts.pauses = pauses;
     // Keep the routes of an adopted attempt until its first health check.
     activeAttempts.isServing = true;
     const saved = this.#saved.find(assignment);
-    this.#handle({ type: 'adopted', assignment, ...(saved && { restarts: saved.restarts }) });
+    this.#handle({
+      type: 'adopted',
+      assignment,
+      ...(saved && { restarts: saved.restarts }),
+      ...(ending && { ending }),
+    });
     let reason = 'the daemon stopped before the process was started';
     await this.#forwardOutput(activeAttempts, directory);
     if (isInSetup) {
@@ -711,6 +745,7 @@ export class Worker {
     if (activeAttempts?.onSetupExit) return activeAttempts.onSetupExit(exit);
     activeAttempts?.health?.stop();
     activeAttempts?.progress?.stop();
+    activeAttempts?.checkpoint?.stop();
     if (!activeAttempts || activeAttempts.directory === null || this.#isStopped) return;
     this.#setServing(activeAttempts, false);
     this.#handle({ type: 'exited', ...key });
@@ -719,7 +754,11 @@ export class Worker {
     const stopping = AbortSignal.any([this.#stopping.signal, activeAttempts.uploadAbort.signal]);
     const collectionMs = this.#deps.clock.now();
     const isUnfinished = this.#executor?.isUnfinished(key, exit.endedAt - exit.startedAt) ?? false;
-    const ended = { ...exit, isUnfinished };
+    const ended = {
+      ...exit,
+      isUnfinished,
+      checkpoint: this.#saverOf(activeAttempts, exit.startedAt),
+    };
     const collected = await collectOutcome(this.#deps, assignment, directory, ended, stopping);
     activeAttempts.isOutputComplete = collected.isOutputComplete;
     activeAttempts.hasMissingOutputs = collected.hasMissingOutputs;

@@ -1,7 +1,9 @@
 /** The interface to a node's on-disk storage for attempts. */
 import type { Readable } from 'node:stream';
 import type { AttemptKey } from '../../drivers/ports.ts';
+import type { FileState, Link } from '../checkpoints/model/checkpoint.ts';
 import type { Assignment } from '../model/assignment.ts';
+import type { Ending } from '../model/attempt-result.ts';
 import type { OutputTail } from '../model/outcome.ts';
 
 /** A file that a task produced, found after all of its processes have exited. */
@@ -30,6 +32,8 @@ export interface UnfinishedAttempt {
   readonly assignment: Assignment;
   readonly directory: string;
   readonly pauses: Pauses;
+  /** Absent unless `saveEnding` was called. */
+  readonly ending?: Ending;
   /** Whether its process, if it has one, is the setup command. */
   readonly isInSetup: boolean;
 }
@@ -88,6 +92,45 @@ export interface RetainedFiles {
   readonly files: readonly ProducedFile[];
 }
 
+/** Selects the files of a snapshot. */
+export interface SnapshotQuery {
+  /** A glob, relative to the working directory. */
+  readonly pattern: string;
+  /** Omits temporary names, checks for writers, and fails a read if the file has changed. */
+  readonly isCheckpoint: boolean;
+}
+
+/**
+ * Files that are held open, so that they stay readable while a running task renames or deletes them.
+ * Paths are relative to the working directory.
+ */
+export interface Snapshot {
+  readonly id: number;
+  readonly files: readonly SnapshotFile[];
+  readonly links: readonly Link[];
+  /** For a checkpoint, the evidence that the task is writing, such as `a.pt is open for writing`. */
+  readonly activity?: string;
+}
+
+export interface SnapshotFile extends FileState {
+  /** Permission bits. */
+  readonly mode: number;
+  /** Differs after the file has been replaced or written to. */
+  readonly version: string;
+}
+
+/** Directories and symbolic links to create in the working directory before the launch. */
+export interface TreeLayout {
+  readonly path: string;
+  /** Whether to delete what the inputs have put at `path`. */
+  readonly isReplaced: boolean;
+  /** Relative to `path`, each after its parent. */
+  readonly directories: readonly string[];
+  readonly links: readonly Link[];
+  /** Permission bits of the directories. */
+  readonly mode: number;
+}
+
 /** The part of a log to read. */
 export interface LogRange {
   readonly offsetBytes: number;
@@ -128,6 +171,8 @@ export interface AttemptDirectories {
   unfinished(): Promise<readonly UnfinishedAttempt[]>;
   /** Persists the pause state for a daemon that later adopts the attempt. */
   savePauses(directory: string, pauses: Pauses): Promise<void>;
+  /** Persists why the attempt is being stopped, for a daemon that later adopts it. */
+  saveEnding(directory: string, ending: Ending): Promise<void>;
   /** Persists the id of the attempt's image for its receipt, which a later daemon may have to sign. */
   saveImageId(directory: string, id: string): Promise<void>;
   /** Resolves with undefined if no id was saved. */
@@ -152,6 +197,16 @@ export interface AttemptDirectories {
    * Rejects with PAYLOAD_TOO_LARGE if there are more than `taskLimits.outputFilesMax`.
    */
   collect(directory: string, globs: readonly string[]): Promise<readonly ProducedFile[]>;
+  /** Creates a directory in `work/`, with subdirectories and links. Rejects links that leave it. */
+  placeLayout(directory: string, layout: TreeLayout): Promise<void>;
+  /**
+   * Opens files under `work/` without changing their owner, so the attempt may be running. Follows no
+   * symbolic link. The caller must close the snapshot.
+   */
+  openSnapshot(directory: string, query: SnapshotQuery): Promise<Snapshot>;
+  /** Streams one file of a snapshot, or all of them as an archive if `index` is null. */
+  readSnapshot(id: number, index: number | null): Promise<FileStream>;
+  closeSnapshot(id: number): Promise<void>;
   /** Packs the files into one archive next to the working directory. */
   pack(directory: string, files: readonly ProducedFile[]): Promise<ProducedFile>;
   /**

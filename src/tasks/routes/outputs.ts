@@ -68,6 +68,27 @@ export function outputRoutes(app: App, files: FileOperations): void {
       );
     },
   );
+  app.get(
+    '/tasks/:id/checkpoint/*',
+    {
+      exposeHeadRoute: false,
+      schema: {
+        ...routeMetadata('files', 'Download a file of a task’s latest checkpoint', 'owner'),
+        params: OutputParams,
+        response: contentResponses('The file contents', octetStreamType),
+      },
+    },
+    async (request, reply) => {
+      const { id, '*': path } = request.params;
+      const file = await files.openCheckpointFile(authenticatedCaller(request.caller), id, path);
+      abortOnPermissionLoss(reply);
+      return reply
+        .header('content-length', file.sizeBytes)
+        .header('content-disposition', 'attachment')
+        .type(octetStreamType)
+        .send(file.stream);
+    },
+  );
 }
 
 const RetainedParams = Type.Object({

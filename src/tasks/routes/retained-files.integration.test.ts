@@ -128,6 +128,30 @@ test('pruning can be previewed, and keeps files that are in use or were just upl
   );
 });
 
+test('another submitter can neither read a checkpoint nor resume from it', async () => {
+  const member = await cluster.join('trainer');
+  const worker = new TestWorker(cluster, member, { features: ['checkpoint'] });
+  const start = (key: string, checkpoint: object) =>
+    client.call('POST', '/api/v1/tasks', { key, json: { command: ['true'], checkpoint } });
+  await start(ownerKey, { path: 'ckpt' });
+  const key = await worker.run();
+  const id = key.task_id;
+  const files = [{ path: 'step', sha256: await upload('s'), size_bytes: 1 }];
+  const report = { ...key, content: { files, links: [] }, abandoned: [] };
+  await cluster.modules.tasks.linkHandlers?.checkpoint_save_request?.(report, member.nodeId);
+  const resume = { path: 'ckpt', resume_from: id };
+  assert.match((await start(ownerKey, resume)).text, /has not ended/);
+  worker.end(key);
+  await call('GET', `tasks/${id}/wait`);
+  worker.disconnect();
+  assert.equal((await call('GET', `tasks/${id}/checkpoint/ckpt/step`)).text, 's');
+  for (const path of ['checkpoint', 'checkpoint/ckpt/step'])
+    assert.equal((await call('GET', `tasks/${id}/${path}`, otherKey)).status, 403);
+  assert.equal((await start(otherKey, resume)).status, 403);
+  assert.equal((await call('DELETE', `tasks/${id}`)).status, 200);
+  assert.match((await start(ownerKey, resume)).text, /has no checkpoint/);
+});
+
 test('retained files are only for the owner and operators, and are deleted with the task', async () => {
   const worker = new TestWorker(cluster, await cluster.join('nas'));
   const submitted = await client.call('POST', '/api/v1/tasks', {
@@ -136,8 +160,8 @@ test('retained files are only for the owner and operators, and are deleted with 
   });
   const { id }: TaskView = submitted.json.data;
   const path = `tasks/${id}/retained-files`;
-  const running = await worker.run();
   assert.match((await call('GET', path)).text, /no node has retained files for this task/);
+  const running = await worker.run();
   worker.end(running, { lacks_outputs: true, reason: 'nothing matches modle.pt' }, 'failed');
   await call('GET', `tasks/${id}/wait`);
   const viewer = await cluster.key('viewer');

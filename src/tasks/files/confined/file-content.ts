@@ -11,13 +11,13 @@ import { writeWithHoles } from '../sparse-files.ts';
 /**
  * The read size. Bun's HTTP client sends larger chunks one at a time, which is five times slower.
  */
-const chunkBytes = 64 << 10;
+export const chunkBytes = 64 << 10;
 
 /**
  * Whether a path, after decoding its `\xNN` escapes, is relative and has no `..` or NUL. Links are
  * not checked.
  */
-function isInside(path: string): boolean {
+export function isInside(path: string): boolean {
   return !/^\/|(^|\/)\.\.(\/|$)|\0/.test(Buffer.from(bytesOfPath(path)).toString('latin1'));
 }
 
@@ -98,15 +98,23 @@ export async function* plainChunks(
 }
 
 /** Yields the files as a tar archive. */
-export async function* archiveChunks(
+export function archiveChunks(
   root: string,
   files: readonly ProducedFile[],
+): AsyncGenerator<Uint8Array> {
+  return archiveOf(files, (file) => plainChunks(root, [file]));
+}
+
+/** Yields a tar archive. `contentOf` must yield exactly `sizeBytes` of a file. */
+export async function* archiveOf<File extends Omit<ProducedFile, 'source'>>(
+  files: readonly File[],
+  contentOf: (file: File) => AsyncIterable<Uint8Array>,
 ): AsyncGenerator<Uint8Array> {
   for (const file of files) {
     const { path, sizeBytes, mode } = file;
     yield tarHeader({ name: bytesOfPath(path), sizeBytes, mode });
     if (sizeBytes === 0) continue;
-    yield* plainChunks(root, [file]);
+    yield* contentOf(file);
     yield new Uint8Array(paddedBytes(sizeBytes) - sizeBytes);
   }
   yield tarEnd;

@@ -12,6 +12,7 @@ import { collectFiles, missingOutputs } from './collect-files.ts';
 import { extractArchive } from './extract-archive.ts';
 import { archiveChunks, placeFile, plainChunks, readHead } from './file-content.ts';
 import { listPaths, packEnvironment } from './pack-environment.ts';
+import { placeLayout } from './place-layout.ts';
 
 /**
  * Gives the task's files to the user that this process is about to become. Files of other users, which
@@ -29,6 +30,7 @@ await Promise.all([takeOwnership(confinement), loadTarParser()]);
 serveConfined((root) =>
   dispatchTo(workProtocol, {
     place: ({ path, mode, body }) => placeFile(root, path, body, mode),
+    placeLayout: (layout) => placeLayout(root, layout),
     extract: ({ body, ...options }) => extractArchive(root, body, options),
     list: () => ({ body: Readable.from(listPaths(root), { objectMode: false }) }),
     async packSetup({ body }) {

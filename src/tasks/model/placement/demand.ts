@@ -105,6 +105,7 @@ export const features = [
   'verify',
   'preemptible',
   'nodes',
+  'checkpoint',
   // Not a field: the `protocol` and `publish_address` of a port.
   'port_options',
   // Not a field: `health.from_image`.

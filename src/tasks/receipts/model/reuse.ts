@@ -15,6 +15,7 @@ const unrepeatable = {
   secrets: 'secrets',
   caches: 'caches',
   setup: 'a setup command',
+  checkpoint: 'a checkpoint',
   memory_inputs: 'remote memory',
   memory_outputs: 'remote memory',
   terminal: 'a terminal',

@@ -1,0 +1,247 @@
+/** Tests saving checkpoints from real directories into a real blob store, without a network. */
+import assert from 'node:assert/strict';
+import { createHash } from 'node:crypto';
+import { chown, link, mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { Readable } from 'node:stream';
+import { buffer, text } from 'node:stream/consumers';
+import { type TestContext, test } from 'node:test';
+import type { AttemptKey, DriverExit } from '../../drivers/ports.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { Uploads } from '../controller/uploads.ts';
+import { FileAttemptDirectories } from '../files/attempt-directories.ts';
+import { FileBlobs } from '../files/blob-store.ts';
+import { checkSpec } from '../model/check-spec.ts';
+import type { TaskSpec } from '../model/spec.ts';
+import type { WorkerDeps } from '../node/worker-deps.ts';
+import { TestCluster } from '../testing/cluster.ts';
+import { Checkpoints } from './controller.ts';
+import { CheckpointSaver } from './node.ts';
+
+const hashOf = (content: string | Buffer) => createHash('sha256').update(content).digest('hex');
+const refOf = ({ taskId, attempt }: AttemptKey) => ({ task_id: taskId, attempt });
+const spec = { command: ['true'], checkpoint: { path: 'ckpt' } };
+
+/** One attempt of a task on node `a`, whose owner has a quota of 1 MiB. */
+async function setup(t: TestContext) {
+  const root = await mkdtemp(join(tmpdir(), 'checkpoints-'));
+  const clock = createSystemClock();
+  const store = createMemoryStore();
+  const blobs = new FileBlobs(join(root, 'blobs'), clock);
+  const directories = new FileAttemptDirectories({ root: join(root, 'attempts'), clock });
+  await Promise.all([store.open(), blobs.start(), directories.start()]);
+  t.after(async () => {
+    directories.stop();
+    await store.close();
+    await rm(root, { recursive: true, force: true });
+  });
+  const cluster = new TestCluster();
+  cluster.join('a', { features: ['checkpoint'] });
+  const assignment = { taskId: cluster.add(spec), attempt: 1, spec, leaseMs: 1 };
+  const uploads = new Uploads({
+    blobs,
+    clock,
+    accountBytesMax: 1 << 20,
+    neededFiles: () => new Set(),
+  });
+  const [released, sent]: [string[], string[]] = [[], []];
+  const deps = { store, clock, uploads, dispatcher: cluster.dispatcher };
+  const checkpoints = new Checkpoints({
+    ...deps,
+    releaseFiles: (hashes) => released.push(...hashes),
+  });
+  const directory = await directories.create(assignment);
+  const ckpt = join(directory, 'work', 'ckpt');
+  await mkdir(ckpt);
+  const storeFile: WorkerDeps['files']['storeFile'] = async (read) => {
+    const content = await buffer(await read());
+    sent.push(content.toString().slice(0, 20));
+    await uploads.store(
+      { account: 'ann', isQuotaEnforced: true },
+      hashOf(content),
+      Readable.from([content, Buffer.alloc(0)]),
+    );
+    return hashOf(content);
+  };
+  const silent = () => {};
+  /** A test can advance the clock, so that no file is too recent for its hash to be cached. */
+  const aheadMs = { value: 0 };
+  const saver = new CheckpointSaver(
+    {
+      directories,
+      // The saver uses no other method.
+      files: { storeFile } as WorkerDeps['files'],
+      checkpoints: {
+        fetch: (key) => checkpoints.fetch(refOf(key), 'a'),
+        save: (key, report) => checkpoints.save({ ...refOf(key), ...report }, 'a'),
+      },
+      clock: { ...clock, wallNow: () => clock.wallNow() + aheadMs.value },
+      log: { debug: silent, info: silent, warn: silent, error: silent },
+      send: () => true,
+    },
+    assignment,
+    directory,
+    0,
+  );
+  const save = (exit: Partial<DriverExit> = {}) => {
+    const ended = {
+      exitCode: 0,
+      interrupted: false,
+      startedAt: 0,
+      endedAt: Date.now(),
+      usage: {},
+      isolationLevel: 0,
+    };
+    return saver.saveFinal({ ...ended, ...exit }, AbortSignal.abort());
+  };
+  const stored = () => checkpoints.find(assignment.taskId)?.files.map(({ sha256 }) => sha256);
+  return {
+    root,
+    ckpt,
+    directory,
+    directories,
+    cluster,
+    checkpoints,
+    deps,
+    assignment,
+    aheadMs,
+    released,
+    sent,
+    save,
+    stored,
+  };
+}
+
+test('unchanged files are not sent again, and replaced files are released', async (t) => {
+  const { ckpt, save, sent, released, stored, aheadMs } = await setup(t);
+  aheadMs.value = 60_000;
+  await writeFile(join(ckpt, 'base'), 'base');
+  await writeFile(join(ckpt, 'step'), '1');
+  assert.equal(await save(), undefined);
+  await writeFile(join(ckpt, 'step'), '22');
+  assert.equal(await save(), undefined);
+  assert.deepEqual([sent, released], [['base', '1', '22'], [hashOf('1')]]);
+  await Promise.all(['base', 'step'].map((name) => rm(join(ckpt, name))));
+  await save();
+  assert.deepEqual(stored(), [hashOf('base'), hashOf('22')]);
+});
+
+test('only the current attempt can read or replace a checkpoint', async (t) => {
+  const { ckpt, save, stored, cluster, checkpoints, assignment } = await setup(t);
+  await writeFile(join(ckpt, 'step'), '1');
+  await save();
+  const empty = { ...refOf(assignment), content: { files: [], links: [] }, abandoned: [] };
+  cluster.join('b');
+  await assert.rejects(checkpoints.save(empty, 'b'), /no longer current/);
+  await assert.rejects(checkpoints.fetch(empty, 'b'), /no longer current/);
+  const inProgress = checkpoints.save(empty, 'a');
+  cluster.end(assignment.taskId, 'returned');
+  await assert.rejects(inProgress, /no longer current/);
+  await writeFile(join(ckpt, 'step'), '2');
+  await save();
+  assert.deepEqual(stored(), [hashOf('1')]);
+  const { files } = await checkpoints.fetch({ ...empty, attempt: 2 }, 'a');
+  assert.equal(files[0]?.path, 'step');
+});
+
+test('a checkpoint above the quota is reported, and the previous one is kept', async (t) => {
+  const { ckpt, save, stored, released, checkpoints, cluster, assignment } = await setup(t);
+  await writeFile(join(ckpt, 'a'), 'good');
+  await save();
+  await writeFile(join(ckpt, 'b'), 'new');
+  await writeFile(join(ckpt, 'c'), Buffer.alloc(3 << 20, 1));
+  const problem = await save();
+  assert.match(
+    problem ?? '',
+    /^the checkpoint was not saved: your files exceed the storage quota.*files\.account_max/,
+  );
+  assert.equal(checkpoints.view(cluster.task(assignment.taskId))?.problem, problem);
+  assert.deepEqual([stored(), released], [[hashOf('good')], [hashOf('new')]]);
+});
+
+test('a file that a killed process was overwriting does not replace the checkpoint', async (t) => {
+  const { ckpt, save, stored } = await setup(t);
+  await writeFile(join(ckpt, 'model'), 'complete');
+  await save();
+  await writeFile(join(ckpt, 'model'), 'comp');
+  for (const signal of ['SIGKILL', 'SIGTERM'])
+    assert.match((await save({ exitCode: null, signal })) ?? '', /model may be incomplete/);
+  assert.deepEqual(stored(), [hashOf('complete')]);
+  await writeFile(join(ckpt, 'model.tmp'), 'next');
+  await rename(join(ckpt, 'model.tmp'), join(ckpt, 'model'));
+  assert.equal(await save({ exitCode: null, signal: 'SIGKILL' }), undefined);
+  assert.deepEqual(stored(), [hashOf('next')]);
+});
+
+test('a snapshot keeps a file that is replaced, and rejects one that is overwritten', async (t) => {
+  const { ckpt, directory, directories } = await setup(t);
+  for (const name of ['a', 'b']) await writeFile(join(ckpt, name), 'old');
+  const { id } = await directories.openSnapshot(directory, { pattern: 'ckpt', isCheckpoint: true });
+  await writeFile(join(ckpt, 'a.tmp'), 'new');
+  await rename(join(ckpt, 'a.tmp'), join(ckpt, 'a'));
+  await writeFile(join(ckpt, 'b'), 'newer');
+  assert.equal(await text((await directories.readSnapshot(id, 0)).body), 'old');
+  await assert.rejects(text((await directories.readSnapshot(id, 1)).body), /ckpt\/b changed/);
+});
+
+test('links in a checkpoint never lead to a file outside it', async (t) => {
+  const { root, ckpt, directory, directories, save, sent } = await setup(t);
+  await writeFile(join(root, 'secret'), 'secret');
+  await symlink(root, join(ckpt, 'out'));
+  assert.match((await save()) ?? '', /out points outside/);
+  await rm(ckpt, { recursive: true });
+  await symlink(root, ckpt);
+  assert.match((await save()) ?? '', /ckpt is no longer a directory/);
+  await rm(ckpt);
+  await mkdir(ckpt);
+  if (process.getuid?.() === 0) {
+    await chown(join(directory, 'work'), 1234, 1234);
+    await link(join(root, 'secret'), join(ckpt, 'hard'));
+    assert.match((await save()) ?? '', /belongs to another user/);
+  }
+  assert.deepEqual(sent, []);
+  const layout = { path: 'new', isReplaced: true, directories: ['a'], mode: 0o755 };
+  for (const links of [
+    [{ path: 'a/up', target: '../..' }],
+    [{ path: 'up', target: 'a/../..' }],
+    [{ path: 'root', target: '/' }],
+    [
+      { path: 'a/up', target: '..' },
+      { path: 'a/up/further', target: '../..' },
+    ],
+  ])
+    await assert.rejects(directories.placeLayout(directory, { ...layout, links }), /stay inside/);
+});
+
+test('a checkpoint survives a restart of the controller, and is pruned after its task', async (t) => {
+  const { ckpt, save, deps, cluster, assignment } = await setup(t);
+  await writeFile(join(ckpt, 'step'), '1');
+  await save();
+  const released: string[] = [];
+  const restarted = new Checkpoints({
+    ...deps,
+    releaseFiles: (hashes) => released.push(...hashes),
+  });
+  await restarted.start();
+  await restarted.prune();
+  assert.deepEqual(restarted.neededFiles(), [hashOf('1')]);
+  // The task is not in this store, as if it had been pruned from the history.
+  cluster.end(assignment.taskId);
+  await restarted.prune();
+  assert.deepEqual([restarted.referencedFiles(), released], [[], [hashOf('1')]]);
+});
+
+test('settings that a checkpoint cannot honour are rejected', () => {
+  const cases: readonly Partial<TaskSpec>[] = [
+    { verify: 2 },
+    { reuse: true },
+    { allow_untrusted: true },
+    { lifetime: 'service' },
+    { checkpoint: { path: '.' } },
+    { checkpoint: { path: 'ckpt-{}' } },
+    { checkpoint: { path: '.cache' }, caches: ['pip'] },
+  ];
+  for (const fields of cases) assert.ok(checkSpec({ ...spec, ...fields }), JSON.stringify(fields));
+});

@@ -1,0 +1,52 @@
+/** Downloads checkpoints for `muster fetch`, and reports them at the end of `muster run`. */
+import { isDeepStrictEqual } from 'node:util';
+import { type Cli, commandName } from '../../cli/cli.ts';
+import type { MusterClient } from '../../client/muster-client.ts';
+import { matchesPatterns } from '../../lib/glob.ts';
+import { printable } from '../../lib/printable.ts';
+import { printStatus } from '../cli/notices.ts';
+import { fetchHint, fetchOutputs } from '../cli/outputs.ts';
+import type { FileRef } from '../model/spec.ts';
+
+/** How often a download starts again because a save has replaced the checkpoint. */
+const restartsMax = 5;
+
+/** Downloads the matching files of the stored checkpoint, all from the same save, and returns them. */
+export async function fetchCheckpoint(
+  cli: Cli,
+  client: MusterClient,
+  id: string,
+  { globs, directory }: { readonly globs: readonly string[]; readonly directory: string },
+): Promise<readonly FileRef[]> {
+  const list = () => client.request('GET /tasks/:id/checkpoint', { id });
+  const isWanted = ({ path }: { readonly path: string }) => matchesPatterns(globs, path);
+  const read = (path: string) => client.readCheckpointFile(id, path);
+  for (let restarts = 0; ; restarts++) {
+    const content = await list();
+    const files = content.files.filter(isWanted);
+    try {
+      await fetchOutputs(cli, client, id, { files, directory, globs, read });
+    } catch (error) {
+      if (restarts === restartsMax || isDeepStrictEqual(content, await list())) throw error;
+      continue;
+    }
+    for (const { path, target } of content.links.filter(isWanted))
+      await cli.note(printable(`muster: skipped the symbolic link ${path} -> ${target}`));
+    return files;
+  }
+}
+
+/** Prints how to use the checkpoint of a task that has ended, and why its last save failed. */
+export async function printCheckpointNotice(
+  cli: Cli,
+  client: MusterClient,
+  id: string,
+): Promise<void> {
+  const { checkpoint, state, reason } = await client.request('GET /tasks/:id', { id });
+  if (checkpoint?.problem && !reason?.includes(checkpoint.problem))
+    await cli.note(`muster: ${printable(checkpoint.problem)}`);
+  if (!checkpoint?.saved_at) return;
+  const resume =
+    state === 'completed' ? '' : `, or resume with: ${commandName()} tasks retry ${id}`;
+  printStatus(cli, `muster: download the checkpoint with: ${fetchHint(id)}${resume}`);
+}

@@ -1,0 +1,328 @@
+/**
+ * Restores an attempt's checkpoint before its launch, and saves it periodically and after its exit.
+ *
+ * Invariants: one save of an attempt runs at a time. A save replaces the stored checkpoint completely or not
+ * at all. A save that fails or is skipped is reported to the controller.
+ */
+import { posix } from 'node:path';
+import { isDeepStrictEqual } from 'node:util';
+import type { DriverExit } from '../../drivers/ports.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { exactPattern } from '../../lib/glob.ts';
+import { formatSize } from '../../lib/size.ts';
+import { taskLimits } from '../limits.ts';
+import type { Assignment } from '../model/assignment.ts';
+import type { FileRef } from '../model/spec.ts';
+import { isUnreachableError, pauseBeforeRetry } from '../node/feed-stdin.ts';
+import type { WorkerDeps } from '../node/worker-deps.ts';
+import type { Snapshot } from '../ports/attempt-directories.ts';
+import {
+  type CheckpointContent,
+  contentProblem,
+  defaultIntervalMs,
+  directoriesOf,
+  findTornFile,
+  type Link,
+} from './model/checkpoint.ts';
+
+type Deps = Pick<WorkerDeps, 'directories' | 'files' | 'checkpoints' | 'clock' | 'log' | 'send'>;
+
+/** A periodic save prefers a directory that has been unchanged for this long. */
+const quietMs = 1000;
+/** After this many tries, a save stops waiting for a quiet moment, or reports why it cannot run. */
+const triesMax = 5;
+/** Bounds of the backoff between the tries of a periodic save. */
+const retryMsMin = 1000;
+const retryMsMax = 30_000;
+
+/** Creates the checkpoint directory, and returns the stored files that belong in the working directory. */
+export async function restoreLayout(
+  { checkpoints, directories }: Deps,
+  assignment: Assignment,
+  directory: string,
+): Promise<readonly FileRef[]> {
+  const { checkpoint, image } = assignment.spec;
+  if (checkpoint === undefined) return [];
+  const { path } = checkpoint;
+  const content = await checkpoints.fetch(assignment);
+  // Root owns the working directory of a container, whichever user the image runs as.
+  const sharedBits = image === undefined ? 0 : 0o666;
+  await directories.placeLayout(directory, {
+    path,
+    isReplaced: !isEmpty(content),
+    directories: directoriesOf(content),
+    links: content.links,
+    mode: 0o755 | sharedBits,
+  });
+  return content.files.map((file) => ({
+    ...file,
+    path: `${path}/${file.path}`,
+    mode: (file.mode ?? 0o644) | sharedBits,
+  }));
+}
+
+/** The task is writing to the directory, so a later try may succeed. */
+class BusyError extends MusterError {
+  constructor(activity: string) {
+    super('CONFLICT', activity, {
+      suggestion:
+        'write to NAME.tmp and then rename it, and keep logs outside the checkpoint directory',
+    });
+  }
+}
+
+/** Saves the checkpoint directory of one running attempt. */
+export class CheckpointSaver {
+  readonly #deps: Deps;
+  readonly #assignment: Assignment;
+  readonly #directory: string;
+  readonly #path: string;
+  readonly #intervalMs: number;
+  /** The hashes of the files of the last save, by `SnapshotFile.version`. */
+  #hashes = new Map<string, string>();
+  /** Files that have been uploaded since the last report to the controller. */
+  readonly #uploaded = new Set<string>();
+  /** When the stored checkpoint was read or restored, in wall-clock ms. */
+  #storedAt: number;
+  /** The problem that the controller has, null for none, or undefined before the first report. */
+  #problem: string | null | undefined;
+  /** Consecutive tries that have failed, and consecutive tries that found a recent write. */
+  #failures = 0;
+  #postponements = 0;
+  #snapshotId: number | undefined;
+  #saving: Promise<void> = Promise.resolve();
+  #cancelTimer = () => {};
+  #isStarted = false;
+  #isStopped = false;
+
+  /** @param startedAt When the process started, in wall-clock ms. */
+  constructor(deps: Deps, assignment: Assignment, directory: string, startedAt: number) {
+    this.#deps = deps;
+    this.#assignment = assignment;
+    this.#directory = directory;
+    this.#path = assignment.spec.checkpoint?.path ?? '';
+    this.#intervalMs = assignment.spec.checkpoint?.interval_ms ?? defaultIntervalMs;
+    this.#storedAt = startedAt;
+  }
+
+  /** Starts the periodic saves. Idempotent. */
+  start(): void {
+    if (!this.#isStarted) this.#schedule(this.#intervalMs);
+    this.#isStarted = true;
+  }
+
+  /** Ends the periodic saves, including one that is in progress. */
+  stop(): void {
+    this.#isStopped = true;
+    this.#cancelTimer();
+    void this.#closeSnapshot();
+  }
+
+  /**
+   * Saves the directory after the process has exited, and waits for an unreachable controller until
+   * `stopping` aborts. Resolves with the reason why it was not saved, or with undefined. Never rejects.
+   */
+  async saveFinal(exit: DriverExit, stopping: AbortSignal): Promise<string | undefined> {
+    this.stop();
+    await this.#saving;
+    for (;;) {
+      try {
+        await this.#save(exit);
+        return undefined;
+      } catch (error) {
+        const problem = toMusterError(error);
+        // The controller has replaced this attempt, so its files are obsolete.
+        if (problem.code === 'NOT_FOUND') return undefined;
+        if (!isUnreachableError(problem) || stopping.aborted)
+          return await this.#reportFailure(problem);
+        await pauseBeforeRetry(this.#deps.clock, stopping);
+      }
+    }
+  }
+
+  #schedule(delayMs: number): void {
+    if (this.#isStopped) return;
+    this.#cancelTimer = this.#deps.clock.after(delayMs, () => {
+      this.#saving = this.#savePeriodically();
+    });
+  }
+
+  async #savePeriodically(): Promise<void> {
+    try {
+      const isSaved = await this.#save(null);
+      this.#failures = 0;
+      this.#postponements = isSaved ? 0 : this.#postponements + 1;
+      this.#schedule(isSaved ? this.#intervalMs : retryMsMin);
+    } catch (error) {
+      if (this.#isStopped) return;
+      const problem = toMusterError(error);
+      const isTransient = problem.code === 'CONFLICT' || isUnreachableError(problem);
+      this.#failures += 1;
+      this.#postponements = 0;
+      if (!isTransient || this.#failures >= triesMax) await this.#reportFailure(problem);
+      const backoffMs = Math.min(retryMsMax, retryMsMin * 2 ** (this.#failures - 1));
+      this.#schedule(isTransient ? Math.min(backoffMs, this.#intervalMs) : this.#intervalMs);
+    }
+  }
+
+  /**
+   * Resolves with false if the save is postponed because of a recent write.
+   * @param exit Null while the process runs.
+   */
+  async #save(exit: DriverExit | null): Promise<boolean> {
+    const { checkpoints, directories, clock } = this.#deps;
+    const stored = await checkpoints.fetch(this.#assignment);
+    const readAt = clock.wallNow();
+    const query = { pattern: exactPattern(this.#path), isCheckpoint: true };
+    const snapshot = await directories.openSnapshot(this.#directory, query);
+    this.#snapshotId = snapshot.id;
+    try {
+      if (exit === null && this.#isStopped) return true;
+      if ((this.#assignment.rendezvous?.rank ?? 0) > 0) {
+        const written = snapshot.files.find(({ modifiedAt }) => modifiedAt >= this.#storedAt);
+        if (written === undefined) return true;
+        throw new MusterError(
+          'INVALID_ARGUMENT',
+          `only rank 0 can save, but this rank wrote ${written.path}`,
+          {
+            suggestion:
+              'write the checkpoint on rank 0, or write shards to a shared directory with --mount',
+          },
+        );
+      }
+      if (snapshot.activity !== undefined) throw new BusyError(snapshot.activity);
+      const found = this.#relative(snapshot);
+      // A program that deletes its checkpoint before it writes the next one must not lose both.
+      if (isEmpty(found)) return true;
+      // Between two files of one checkpoint, no file is open.
+      const isRecent = found.files.some(
+        ({ modifiedAt }) => Math.abs(readAt - modifiedAt) < quietMs,
+      );
+      if (exit === null && isRecent && this.#postponements + 1 < triesMax) return false;
+      const torn = exit && findTornFile(found.files, stored, this.#storedAt, exit);
+      if (torn)
+        throw new BusyError(
+          `${torn.path} may be incomplete, because the process ended while writing it`,
+        );
+      const content = await this.#upload(found, stored, readAt);
+      const isChanged = !isDeepStrictEqual(content, stored);
+      if (isChanged || this.#problem !== null) await this.#report(isChanged ? { content } : {});
+      this.#storedAt = readAt;
+      return true;
+    } finally {
+      await this.#closeSnapshot();
+    }
+  }
+
+  /** Makes the paths relative to the checkpoint directory. */
+  #relative({ id, files, links }: Snapshot): Snapshot {
+    const path = this.#path;
+    if ([...files, ...links].some((entry) => entry.path === path))
+      throw new MusterError('INVALID_ARGUMENT', `${path} is no longer a directory`);
+    const inside = <Entry extends { readonly path: string }>(entry: Entry) => ({
+      ...entry,
+      path: entry.path.slice(path.length + 1),
+    });
+    const roots = [`/work/${path}`, `${this.#directory}/work/${path}`];
+    return {
+      id,
+      files: files.map(inside),
+      links: links.map((link) => relativeLink(inside(link), roots)),
+    };
+  }
+
+  /** Uploads the files that the controller lacks. A file that has not changed is not even read. */
+  async #upload(
+    found: Snapshot,
+    stored: CheckpointContent,
+    readAt: number,
+  ): Promise<CheckpointContent> {
+    const { directories, files } = this.#deps;
+    const contentWith = (hashes: readonly string[]) => ({
+      files: found.files.map(({ path, sizeBytes, mode }, at) => {
+        return { path, sha256: hashes[at] ?? '0'.repeat(64), size_bytes: sizeBytes, mode };
+      }),
+      links: [...found.links],
+    });
+    const problem = contentProblem(contentWith([]));
+    if (problem !== undefined) throw new MusterError('INVALID_ARGUMENT', problem);
+    const storedHashes = new Set(stored.files.map(({ sha256 }) => sha256));
+    const hashes: string[] = [];
+    const known = new Map<string, string>();
+    for (const [index, { path, version, sizeBytes, modifiedAt }] of found.files.entries()) {
+      if (sizeBytes > taskLimits.blobBytesMax)
+        throw new MusterError(
+          'PAYLOAD_TOO_LARGE',
+          `${path} is larger than ${formatSize(taskLimits.blobBytesMax)}`,
+        );
+      let sha256 = this.#hashes.get(version);
+      if (sha256 === undefined || !storedHashes.has(sha256)) {
+        const read = async () => (await directories.readSnapshot(found.id, index)).body;
+        sha256 = await files.storeFile(read, sizeBytes, this.#assignment.taskId);
+        this.#uploaded.add(sha256);
+      }
+      hashes.push(sha256);
+      // Timestamps are coarse, so a recent file can be written again without getting a new version.
+      if (modifiedAt < readAt - quietMs) known.set(version, sha256);
+    }
+    this.#hashes = known;
+    return contentWith(hashes);
+  }
+
+  async #report(report: {
+    readonly content?: CheckpointContent;
+    readonly problem?: string;
+  }): Promise<void> {
+    const { taskId, attempt } = this.#assignment;
+    const kept = new Set(report.content?.files.map(({ sha256 }) => sha256));
+    const abandoned = [...this.#uploaded.difference(kept)].slice(0, taskLimits.snapshotFilesMax);
+    await this.#deps.checkpoints
+      .save(this.#assignment, { ...report, abandoned })
+      .catch((error: unknown) => {
+        // The controller may lack a file, so check all of them in the next save.
+        this.#hashes.clear();
+        throw error;
+      });
+    this.#uploaded.clear();
+    const { problem = null } = report;
+    const message = problem ?? (this.#problem ? 'the checkpoint is being saved again' : null);
+    if (message !== null && problem !== this.#problem && !this.#isStopped)
+      this.#deps.send({
+        message_type: 'task_progress',
+        data: { task_id: taskId, attempt, message },
+      });
+    this.#problem = problem;
+  }
+
+  /** Resolves with the text of the report. Never rejects. */
+  async #reportFailure({ message, details, suggestion }: MusterError): Promise<string> {
+    const { taskId, attempt } = this.#assignment;
+    const cause = `${message}${details ? ` (${details})` : ''}${suggestion ? `; ${suggestion}` : ''}`;
+    const problem = `the checkpoint was not saved: ${cause}`.slice(0, 3000);
+    if (problem !== this.#problem)
+      this.#deps.log.warn('a checkpoint was not saved', { taskId, attempt, cause });
+    await this.#report({ problem }).catch(() => {});
+    return problem;
+  }
+
+  /** Never rejects. */
+  async #closeSnapshot(): Promise<void> {
+    const id = this.#snapshotId;
+    this.#snapshotId = undefined;
+    if (id !== undefined) await this.#deps.directories.closeSnapshot(id).catch(() => {});
+  }
+}
+
+/**
+ * Rewrites a link's target as the shortest relative path.
+ * @param roots The absolute paths at which the task sees the checkpoint directory.
+ */
+function relativeLink({ path, target }: Link, roots: readonly string[]): Link {
+  const root = roots.find((one) => `${target}/`.startsWith(`${one}/`)) ?? roots[0] ?? '/';
+  const parent = posix.dirname(posix.join(root, path));
+  return { path, target: posix.relative(parent, posix.resolve(parent, target)) || '.' };
+}
+
+function isEmpty({ files, links }: Record<'files' | 'links', readonly unknown[]>): boolean {
+  return files.length + links.length === 0;
+}
