@@ -53,8 +53,8 @@ const honest = new TestWorker(cluster, await cluster.join('honest'));
 const hostile = await cluster.join('liar');
 after(() => honest.http.close());
 
-/** Endpoints that stream or block, or that only relay the response of the node in their path. */
-const endless = /stream|attach|wait|logs|upgrade/;
+/** Endpoints that stream or block, or that only relay the response of a node. */
+const endless = /stream|attach|wait|logs|upgrade|retained-files/;
 
 /**
  * Opens a link for the hostile node. It responds to half of the access log requests and to nothing
