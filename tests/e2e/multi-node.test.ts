@@ -98,6 +98,26 @@ describe('multi-node jobs', () => {
     assert.equal(await readFile(join(directory, 'model'), 'utf8'), '2\n');
   });
 
+  test('every rank resumes from the checkpoint of rank 0 after a retry and in a new job', async () => {
+    // The exchange over TCP keeps either rank from failing before the other has written.
+    const script = `model=$(cat ckpt/model); echo "found $model"; echo "\${model}m" >ckpt/model
+      python3 -c "$0" >/dev/null; exit 3`;
+    const run = (...flags: string[]) =>
+      one.muster([...job, '--checkpoint', 'ckpt', ...flags, ...shell(script), tcpSum]);
+    const assertFound = (output: string, model: string) =>
+      assert.deepEqual(
+        sortedLines(output).filter((line) => line.endsWith(` ${model}`)),
+        [`[0] found ${model}`, `[1] found ${model}`],
+      );
+    const { stdout, stderr } = await run('--retries', '1', '--retry-delay', '1ms');
+    assertFound(stdout, 'm');
+    assert.match(stderr, /rank 1: the checkpoint was not saved: only rank 0 can save/);
+    const [, id = ''] = /tasks retry (g\d+)/.exec(stderr) ?? [];
+    await one.expect('tasks', 'retry', id);
+    assertFound(await one.expect('logs', '--follow', id), 'mmm');
+    assertFound((await run('--resume', `${id}.0`)).stdout, 'mmmm');
+  });
+
   test('a job waits until all its nodes are available, and cancelling one rank cancels it', async () => {
     assert.deepEqual(sortedLines(await one.expect('plan', '--nodes', '2', '-q')), ['one', 'two']);
     await one.expect('nodes', 'drain', 'two');

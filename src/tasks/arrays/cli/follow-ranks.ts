@@ -97,6 +97,7 @@ export async function followRanks(
     for await (const event of client.followLog(task.id, { signal, onDisconnect })) {
       if (event.type === 'end') {
         await flush();
+        await reportCheckpoint(cli, client, event.task);
         return event.task;
       }
       if (event.attempt > attempt) {
@@ -118,6 +119,13 @@ export async function followRanks(
     clearTimeout(timer);
     finished.abort();
   }
+}
+
+/** Prints why the last save of a rank's checkpoint failed, if it did. */
+async function reportCheckpoint(cli: Cli, client: MusterClient, { id, index }: TaskView) {
+  const { checkpoint } = await client.request('GET /tasks/:id', { id });
+  if (checkpoint?.problem)
+    await cli.note(`muster: rank ${index}: ${printable(checkpoint.problem)}`);
 }
 
 /** Prints why the job is still waiting. Never rejects. */
