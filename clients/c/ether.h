@@ -16,6 +16,12 @@
 #define _DEFAULT_SOURCE
 #endif
 
+/* The version of Ether whose API this header provides. */
+#define ETHER_VERSION_MAJOR 0
+#define ETHER_VERSION_MINOR 1
+#define ETHER_VERSION_PATCH 0
+#define ETHER_VERSION "0.1.0"
+
 /* Unless the program uses muster.h itself, give each source file a private copy of its functions. */
 #ifndef MUSTER_H
 #define MUSTER_API static __attribute__((unused))
@@ -139,7 +145,8 @@ static inline muster_conn_t *ether_dial(const char *host, int port) {
 #endif
 }
 
-/* Connects to one node, which holds the regions from ether_rmalloc. Returns NULL and sets errno on failure. */
+/* Connects to one node. ether_rmalloc uses that node while it has room, and then the others.
+ * Returns NULL and sets errno on failure. */
 static inline ether_conn_t *ether_connect(const char *host, int port) {
   muster_conn_t *muster = ether_dial(host, port);
   ether_conn_t *conn = muster == NULL ? NULL : (ether_conn_t *)calloc(1, sizeof *conn);
@@ -173,7 +180,12 @@ static inline int ether_ping(ether_conn_t *conn) { return conn != NULL && muster
 /* Allocates a zero-filled region, or returns NULL. The pointer is the region's handle: never dereference it. */
 static inline void *ether_rmalloc(ether_conn_t *conn, size_t size) {
   if (conn == NULL) return NULL;
-  return (void *)(uintptr_t)(conn->is_cluster ? muster_rmalloc_on(conn->muster, size, "", NULL) : muster_rmalloc(conn->muster, size));
+  if (!conn->is_cluster) {
+    uint64_t handle = muster_rmalloc(conn->muster, size);
+    int code = muster_errno(conn->muster);
+    if (handle != 0 || (code != MUSTER_ERR_NOMEM && code != MUSTER_ERR_QUOTA)) return (void *)(uintptr_t)handle;
+  }
+  return (void *)(uintptr_t)muster_rmalloc_on(conn->muster, size, "", NULL);
 }
 
 /* Allocates on the node with the most free memory among those that offer this much memory and this many CPUs

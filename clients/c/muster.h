@@ -196,6 +196,29 @@ MUSTER_API uint64_t muster_gpu_malloc(muster_conn_t *conn, int index, uint64_t s
 #include <openssl/ssl.h>
 #endif
 
+/* With -std=c11, the C library hides POSIX declarations. Defining a feature macro here would have no
+ * effect if the program has already included a system header, so declare what the Linux ABI specifies. */
+#if defined(__linux__) && !defined(AI_PASSIVE)
+struct addrinfo {
+  int ai_flags, ai_family, ai_socktype, ai_protocol;
+  socklen_t ai_addrlen;
+  struct sockaddr *ai_addr;
+  char *ai_canonname;
+  struct addrinfo *ai_next;
+};
+int getaddrinfo(const char *host, const char *service, const struct addrinfo *options, struct addrinfo **found);
+void freeaddrinfo(struct addrinfo *found);
+#endif
+#if defined(__linux__) && !defined(__cplusplus)
+char *(strdup)(const char *text);
+#endif
+#if defined(__linux__) && !defined(CLOCK_MONOTONIC)
+#include <pthread.h> /* defines struct timespec, also in C99 */
+#define CLOCK_MONOTONIC 1
+int clock_gettime(int clock, struct timespec *now);
+int nanosleep(const struct timespec *duration, struct timespec *remaining);
+#endif
+
 enum {
   MUSTER_HEADER_BYTES = 24,
   MUSTER_PAYLOAD_MAX = 16 << 20,

@@ -146,6 +146,29 @@ print([socket.socket().connect_ex((host, 9999)) == 0 for host in ("127.0.0.1", "
     assert.match(remote.stderr, /another machine requires TLS; compile with -DMUSTER_TLS/);
   });
 
+  test('ether_connect and ether.connect use another node when their own has no room', async () => {
+    const file = join(small.machine.directory, 'full.c');
+    // In strict ISO C, a system header before ether.h hides the POSIX declarations that it needs.
+    const code = `#include <stdio.h>
+#include <time.h>
+#include "ether/client.h"
+int main(void) {
+  printf("%s %d\\n", ETHER_VERSION, ether_rmalloc(ether_connect("localhost", 9999), 4 << 20) != NULL);
+}`;
+    await writeFile(file, code);
+    const flags = ['-std=c11', '-pedantic', '-Wall', '-Werror', '-I', join(source, 'clients/c')];
+    await small.machine.expect('gcc', ...flags, '-o', `${file}.out`, file);
+    assert.equal(await small.machine.expect(`${file}.out`), '0.1.0 1\n');
+    const program =
+      'import ether; c = ether.connect(); print(ether.rsize(c, ether.rmalloc(c, 4 << 20)))';
+    const env = { PYTHONPATH: join(source, 'clients/python') };
+    const { stdout, stderr } = await small.machine.execute('python3', ['-B', '-c', program], {
+      env,
+    });
+    assert.equal(stdout, `${4 << 20}\n`, stderr);
+    await untilAllAreFreed();
+  });
+
   test('the Python module connects to another machine only with a key and the CA', async () => {
     const program = `import ether, os, sys
 conn, data = ether.connect(sys.argv[1], 9999), os.urandom(3 << 20)

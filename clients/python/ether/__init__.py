@@ -87,7 +87,7 @@ def _dial(host: str, port: int, key: str | None) -> socket.socket:
 
 
 def connect(host: str = "localhost", port: int = 9999) -> Connection:
-    """Connects to one node, which holds the regions from ``rmalloc``."""
+    """Connects to one node. ``rmalloc`` uses that node while it has room, and then the others."""
     return Connection(host, port, False)
 
 
@@ -108,8 +108,14 @@ def ping(conn: Connection) -> None:
 
 def rmalloc(conn: Connection, size: int) -> int:
     """Allocates a zero-filled region of ``size`` bytes and returns its handle."""
-    placement = _ANY_NODE if conn._is_cluster else b"\x00"
-    return conn._request(_memory._ALLOC, 0, _memory._pack(">Q7x", size), placement)[0]
+    request = _memory._pack(">Q7x", size)
+    if not conn._is_cluster:
+        try:
+            return conn._request(_memory._ALLOC, 0, request, b"\x00")[0]
+        except RemoteMemoryError as error:
+            if error.code not in ("NOMEM", "QUOTA"):
+                raise
+    return conn._request(_memory._ALLOC, 0, request, _ANY_NODE)[0]
 
 
 def rfree(conn: Connection, ptr: int) -> None:
