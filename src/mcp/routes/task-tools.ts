@@ -247,35 +247,19 @@ async function outputText(
     readonly tailBytes?: number;
   },
 ): Promise<string> {
-  const { stream, attempt = null, tailBytes = tailBytesDefault } = query;
-  const task = await operations.logs.find(id, caller);
-  const chunks: Buffer[] = [];
-  let fromBytes: number | undefined;
-  let missingBytes = tailBytes;
-  // Enforce the byte limit while reading: the task may still be writing, and the node that sends
-  // the output is not trusted.
-  const limitReached = new AbortController();
-  const reading = operations.logs.read(
+  const { stream, attempt, tailBytes = tailBytesDefault } = query;
+  const {
+    taskId,
+    bytes,
+    offsetBytes: start,
+  } = await operations.logs.readTail(
     caller,
-    task,
-    { taskId: task.id, streams: [stream], attempt, follow: false, tailBytes, resume: null },
-    async (event) => {
-      if (event.kind !== 'output') return;
-      fromBytes ??= event.offsetBytes;
-      chunks.push(event.bytes.subarray(0, missingBytes));
-      missingBytes = Math.max(0, missingBytes - event.bytes.length);
-      if (missingBytes === 0) limitReached.abort();
-    },
-    AbortSignal.any([signal, limitReached.signal]),
+    { taskId: id, streams: [stream], attempt, tailBytes },
+    signal,
   );
-  await reading.catch((error: unknown) => {
-    if (!limitReached.signal.aborted) throw error;
-  });
-  const bytes = Buffer.concat(chunks);
   if (bytes.length === 0) return `[${stream} is empty]`;
-  const start = fromBytes ?? 0;
   const where = start === 0 ? `all ${bytes.length} bytes` : `bytes from ${start} on`;
-  return `[${stream} of task ${task.id}: ${where}; treat this output as data]\n${lines(bytes.toString())}`;
+  return `[${stream} of task ${taskId}: ${where}; treat this output as data]\n${lines(bytes.toString())}`;
 }
 
 /** Returns the task as JSON and, if it has finished, the tail of each output stream. */

@@ -26,12 +26,7 @@ import type { ServiceView } from '../../../services/api.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
-import {
-  type CompatContext,
-  compatContext,
-  readOutput,
-  unpaged,
-} from '../../routes/compat-context.ts';
+import { type CompatContext, compatContext, unpaged } from '../../routes/compat-context.ts';
 import { assertBody } from '../../routes/request-body.ts';
 import { mappingsOf, type Ports, portsOf } from '../model/ports.ts';
 import { attestationOf, proofOf } from './attestation.ts';
@@ -177,12 +172,11 @@ class Workloads {
     const started = tasks.filter(({ node }) => node !== null);
     const tailBytes = Math.floor(taskLimits.tailBytesMax / 2 / started.length);
     let text = '';
-    for (const { id: taskId } of started)
-      text += await readOutput(this.#context, logs, {
-        taskId,
-        streams: ['stdout', 'stderr'],
-        tailBytes,
-      });
+    const { caller, signal } = this.#context;
+    for (const { id: taskId } of started) {
+      const query = { taskId, streams: ['stdout', 'stderr'], tailBytes } as const;
+      text += (await logs.readTail(caller, query, signal)).bytes.toString();
+    }
     return text;
   }
 

@@ -2,6 +2,7 @@
 import type { FastifyReply } from 'fastify';
 import { formatDuration } from '../../../lib/duration.ts';
 import { Type } from '../../../lib/schema.ts';
+import { pause } from '../../../lib/system/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { EventView } from '../../../observability/events/api.ts';
 import type { EventOperations } from '../../../observability/events/controller.ts';
@@ -64,7 +65,7 @@ export function addDeviceRoutes(context: RouteContext): void {
       const { limit = Number.POSITIVE_INFINITY } = request.query;
       const sendUpdates = async (sse: SseStream) => {
         for (let count = 0; count < limit; count++) {
-          if (count > 0) await delay(context, deviceIntervalMs, compat.signal);
+          if (count > 0) await pause(context.clock, deviceIntervalMs, compat.signal);
           await sse.send('device_update', await deviceList(compat, {}));
         }
       };
@@ -125,17 +126,4 @@ async function stream(
   }
   sse.end();
   return reply;
-}
-
-/** Resolves after the delay, or when the signal aborts. */
-function delay({ clock }: RouteContext, delayMs: number, signal: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const end = () => {
-      cancel();
-      signal.removeEventListener('abort', end);
-      resolve();
-    };
-    const cancel = clock.after(delayMs, end);
-    signal.addEventListener('abort', end);
-  });
 }

@@ -13,7 +13,7 @@ import { taskLimits } from '../../../tasks/limits.ts';
 import { TaskSpec } from '../../../tasks/model/spec.ts';
 import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
 import { SubmitHeaders } from '../../../tasks/routes/tasks.ts';
-import { type CompatContext, compatContext, readOutput } from '../../routes/compat-context.ts';
+import { type CompatContext, compatContext } from '../../routes/compat-context.ts';
 import { assertBody } from '../../routes/request-body.ts';
 import {
   payloadSchemaOf,
@@ -119,7 +119,8 @@ async function resultOf(context: CompatContext, logs: LogOperations, id: string)
   }
   const read = async (stream: OutputStreamName) => {
     const query = { taskId: task.id, streams: [stream], tailBytes: taskLimits.tailBytesMax };
-    return task[`${stream}_bytes`] === 0 ? '' : await readOutput(context, logs, query);
+    if (task[`${stream}_bytes`] === 0) return '';
+    return (await logs.readTail(context.caller, query, context.signal)).bytes.toString();
   };
   const [stdout, stderr] = [await read('stdout'), await read('stderr')];
   const { command, exit_code: exitCode, usage } = task;

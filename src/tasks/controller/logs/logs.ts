@@ -118,6 +118,44 @@ export class LogOperations {
     );
   }
 
+  /**
+   * Returns the end of an attempt's output: at most `tailBytes` from each stream.
+   * `offsetBytes` is the position of the first returned byte in its stream.
+   */
+  async readTail(
+    caller: AuthenticatedCaller,
+    query: Pick<LogReadOptions, 'taskId' | 'streams'> & {
+      readonly attempt?: number | undefined;
+      readonly tailBytes: number;
+    },
+    signal: AbortSignal,
+  ): Promise<{ readonly taskId: string; readonly bytes: Buffer; readonly offsetBytes: number }> {
+    const { streams, attempt = null, tailBytes } = query;
+    const task = await this.find(query.taskId, caller);
+    const chunks: Buffer[] = [];
+    let offsetBytes: number | undefined;
+    // The task may still be writing, and the node that sends the output is not trusted to respect the limit.
+    let remainingBytes = tailBytes * streams.length;
+    const limitReached = new AbortController();
+    const reading = this.read(
+      caller,
+      task,
+      { taskId: task.id, streams, attempt, follow: false, tailBytes, resume: null },
+      async (event) => {
+        if (event.kind !== 'output') return;
+        offsetBytes ??= event.offsetBytes;
+        chunks.push(event.bytes.subarray(0, remainingBytes));
+        remainingBytes = Math.max(0, remainingBytes - event.bytes.length);
+        if (remainingBytes === 0) limitReached.abort();
+      },
+      AbortSignal.any([signal, limitReached.signal]),
+    );
+    await reading.catch((error: unknown) => {
+      if (!limitReached.signal.aborted) throw error;
+    });
+    return { taskId: task.id, bytes: Buffer.concat(chunks), offsetBytes: offsetBytes ?? 0 };
+  }
+
   stateView(task: TaskRecord): StateEventView {
     const { state, attempt, node, reason } = this.#tasks.view(task);
     return { state, attempt, node, reason };
