@@ -4,13 +4,14 @@ import type { ServiceView } from '../../src/client/client.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { type Parsed, parseField } from './task-form.ts';
 
-type Settings = Pick<ServiceView, 'auth' | 'domains' | 'idle_ms' | 'sticky'>;
+type Settings = Pick<ServiceView, 'auth' | 'domains' | 'models' | 'idle_ms' | 'sticky'>;
 
 export interface GatewayForm {
   /** `open`, `signed-in`, `named`, or the lowest role that is admitted. Empty if not set. */
   readonly access: string;
   readonly users: string;
   readonly domains: string;
+  readonly models: string;
   readonly idle: string;
   /** `least-requests` or `sticky`. Empty if not set. */
   readonly balancing: string;
@@ -21,11 +22,18 @@ export const unsetGatewayForm: GatewayForm = {
   access: '',
   users: '',
   domains: '',
+  models: '',
   idle: '',
   balancing: '',
 };
 
-export function gatewayFormOf({ auth, domains, idle_ms: idleMs, sticky }: Settings): GatewayForm {
+export function gatewayFormOf({
+  auth,
+  domains,
+  models,
+  idle_ms: idleMs,
+  sticky,
+}: Settings): GatewayForm {
   const unnamed = auth?.role === 'viewer' || (auth?.role ?? auth?.users) === undefined;
   const seconds = (idleMs ?? 0) / 1000;
   const idle = seconds % 60 === 0 ? `${seconds / 60}m` : `${seconds}s`;
@@ -33,6 +41,7 @@ export function gatewayFormOf({ auth, domains, idle_ms: idleMs, sticky }: Settin
     access: auth === null ? 'open' : unnamed ? 'signed-in' : (auth.role ?? 'named'),
     users: auth?.users?.join(', ') ?? '',
     domains: domains.join(', '),
+    models: models.join(', '),
     idle: idleMs === null ? '' : idle,
     balancing: sticky ? 'sticky' : 'least-requests',
   };
@@ -43,6 +52,7 @@ export function gatewaySettingsOf({
   access,
   users,
   domains,
+  models,
   idle,
   balancing,
 }: GatewayForm): Parsed<Settings> {
@@ -54,6 +64,7 @@ export function gatewaySettingsOf({
   return parseField('idle_ms', () => ({
     auth: isOpen ? null : { ...(role && { role }), ...(hasNames && { users: names }) },
     domains: wordsOf(domains),
+    models: wordsOf(models),
     idle_ms: idle.trim() === '' ? null : parseDuration(idle.trim()),
     sticky: balancing === 'sticky',
   }));
@@ -63,10 +74,11 @@ export function gatewaySettingsOf({
 export function changedSettings(form: GatewayForm): Parsed<Partial<Settings>> {
   const all = gatewaySettingsOf(form);
   if (!all.ok) return all;
-  const { auth, domains, idle_ms: idleMs, sticky } = all.value;
+  const { auth, domains, models, idle_ms: idleMs, sticky } = all.value;
   const value = {
     ...(form.access !== '' && { auth }),
     ...(domains.length > 0 && { domains }),
+    ...(models.length > 0 && { models }),
     ...(idleMs !== null && { idle_ms: idleMs }),
     ...(form.balancing !== '' && { sticky }),
   };

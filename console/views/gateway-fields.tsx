@@ -47,6 +47,13 @@ export function GatewayFields({
         hint="e.g. app.example.org. Muster obtains the certificate."
       />
       <TextField
+        label="Models"
+        name="models"
+        value={bindField(draft, 'models')}
+        required={false}
+        hint="e.g. llama3.2:1b. Served at the OpenAI-compatible endpoint. Requires sign-in."
+      />
+      <TextField
         label="Idle timeout"
         name="idle_ms"
         value={bindField(draft, 'idle')}

@@ -79,6 +79,12 @@ export function ServicePanel({ name }: { readonly name: string }) {
                     : 'everyone, without sign-in',
                 ] as const,
               ]),
+          ...(service.models_url === undefined
+            ? []
+            : ([
+                ['Models', service.models.join(', ')],
+                ['OpenAI base URL', service.models_url],
+              ] as const)),
           ...(service.idle_ms === null
             ? []
             : [['Idle timeout', duration(service.idle_ms)] as const]),

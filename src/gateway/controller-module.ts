@@ -18,6 +18,7 @@ import { Certificates } from './controller/certificates.ts';
 import { ServiceHosts } from './controller/hosts.ts';
 import { Gateways } from './controller/reports.ts';
 import { ServiceCertificates } from './controller/service-certificates.ts';
+import { modelEndpointName } from './model/model-routing.ts';
 import type { AcmeIssuer } from './ports.ts';
 
 export interface GatewayAdapters {
@@ -47,7 +48,10 @@ export function gatewayModule(
 ) {
   const { store, clock, log, secretBox, lanProbe, baseDomain, consoleOrigin } = context;
   const { links } = queue;
-  const isService = (name: string) => services.find(name) !== undefined;
+  const modelEndpoint = () =>
+    services.hasModels ? [{ name: modelEndpointName, domains: [] }] : [];
+  const isService = (name: string) =>
+    services.find(name) !== undefined || (name === modelEndpointName && services.hasModels);
   const gatewayPorts = () =>
     [...queue.dispatcher.nodes()]
       .filter(({ isUntrusted }) => !isUntrusted)
@@ -65,7 +69,7 @@ export function gatewayModule(
     baseDomain,
     consoleOrigin,
     gatewayPorts,
-    services: () => services.routed,
+    services: () => [...services.routed, ...modelEndpoint()],
     lanDomain: () => lanProbe.domain(),
     hasCustomCertificate: (host) => certificates.covers(host),
   });

@@ -30,8 +30,9 @@ export const gatewayLimits = {
    */
   gatewayHeadBytesMax: 32 << 10,
   /**
-   * Estimated memory of a gateway's requests that have over 4 KiB of headers, or that have a body and wait
-   * for a sleeping service. At the limit, the oldest one from the address that uses the most is aborted.
+   * Estimated memory of a gateway's requests that have over 4 KiB of headers, that have a body and wait
+   * for a sleeping service, or that go to the model endpoint. At the limit, the oldest one from the address
+   * that uses the most is aborted.
    */
   gatewayRequestBytesMax: 128 << 20,
   /** Timeout for receiving request headers at a gateway, which then returns HTTP 408. */
@@ -40,6 +41,10 @@ export const gatewayLimits = {
   gatewayIdleMsMax: 120_000,
   /** Time for which a gateway holds a client while a sleeping service starts. It then returns HTTP 503. */
   gatewayHoldMsMax: 5 * 60_000,
+  /** Model names that one service declares with `--model`. */
+  modelsPerServiceMax: 16,
+  /** Size of a request body at the model endpoint, which returns HTTP 413 for a larger one. */
+  modelRequestBytesMax: 32 << 20,
   /** Users and API keys that one service admits by name (`--auth-user`). */
   admittedUsersMax: 16,
   /**

@@ -32,6 +32,9 @@ export const Service = namedObject('Service', {
   ...GatewaySettings.properties,
   ready: Type.Integer({ minimum: 0, description: 'number of ready replicas' }),
   url: nullable(Type.String({ description: 'null if the service has no public port' })),
+  models_url: Type.Optional(
+    Type.String({ description: 'the base URL for OpenAI clients, if the service has models' }),
+  ),
   private_ports: Type.Array(Type.String(), {
     description: 'ports that are reachable only through a link, by number or else by name',
   }),

@@ -1,4 +1,4 @@
-/** Runs the commands in docs/guides/recipes.md with the real JupyterLab and llama.cpp. */
+/** Runs the commands in docs/guides/recipes.md and models.md with the real JupyterLab and llama.cpp. */
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
@@ -7,6 +7,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
+import { openAiClient } from '../../src/gateway/testing/openai-client.ts';
 import { type MusterHome, startMuster } from '../browser/muster-home.ts';
 import { condaPrefix } from '../setup/system-packages.js';
 import { tinyModel } from '../support/tiny-model.ts';
@@ -14,7 +15,9 @@ import { until } from '../support/until.ts';
 
 const host = '127.0.6.31';
 const execute = promisify(execFile);
-const guide = await readFile(new URL('../../docs/guides/recipes.md', import.meta.url), 'utf8');
+const readGuide = (name: string) =>
+  readFile(new URL(`../../docs/guides/${name}`, import.meta.url), 'utf8');
+const guide = (await readGuide('recipes.md')) + (await readGuide('models.md'));
 const skip =
   !['jupyter-lab', 'llama-server'].every((name) => existsSync(join(condaPrefix, 'bin', name))) &&
   'JupyterLab and llama.cpp are not installed';
@@ -114,20 +117,24 @@ describe('the application recipes', { skip }, () => {
   });
 
   test('the LLM server streams a reply, also after it has scaled to zero', async () => {
-    await follow('LLM server');
-    const { url } = await json('services', 'show', 'llm');
-    const body = {
-      messages: [{ role: 'user', content: 'Hello' }],
-      stream: true,
-      max_tokens: 8,
-      temperature: 0,
-    };
-    const chat = (key: string) =>
-      curl(`${url}/v1/chat/completions`, key, '-d', JSON.stringify(body));
-    const reply = /"content":"[a-z ]+".*data: \[DONE\]/s;
+    await follow('Deploy a model');
+    const { models_url: url } = await json('services', 'show', 'llm');
+    const caPem = await node.muster('ca', 'show', '--pem');
     const key = await keyFor('viewer');
+    const chat = async (apiKey: string) => {
+      const stream = await openAiClient(url, apiKey, host, caPem).chat.completions.create({
+        model: 'small',
+        messages: [{ role: 'user', content: 'Hello' }],
+        stream: true,
+        max_tokens: 8,
+        temperature: 0,
+      });
+      const chunks = await Array.fromAsync(stream);
+      return chunks.map(({ choices }) => choices[0]?.delta.content ?? '').join('');
+    };
+    const reply = /[a-z]/;
     assert.match(await until('the server replies', () => chat(key)), reply);
-    await assert.rejects(chat('wrong'), /error: 401/);
+    await assert.rejects(chat('wrong'), { status: 401 });
 
     await node.muster('services', 'update', 'llm', '--idle', '5s');
     await until(

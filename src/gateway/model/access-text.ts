@@ -17,10 +17,11 @@ export function describeAccess({
 
 /** Summarises the settings in one line, for example in the plan of a Compose project. */
 export function describeGatewaySettings(settings: Wire<typeof GatewaySettings>): string {
-  const { auth, domains, idle_ms: idleMs, sticky } = settings;
+  const { auth, domains, models, idle_ms: idleMs, sticky } = settings;
   return [
     auth === null ? 'no sign-in' : `sign-in admits ${describeAccess(auth)}`,
     ...(domains.length > 1 ? [`domains ${domains.join(', ')}`] : []),
+    ...(models.length > 0 ? [`models ${models.join(', ')}`] : []),
     ...(idleMs === null ? [] : [`scales to zero after ${formatDuration(idleMs)}`]),
     ...(sticky ? ['sticky sessions'] : []),
   ].join('; ');

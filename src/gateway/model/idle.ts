@@ -4,7 +4,7 @@
 export const idleMsMin = 5000;
 export const idleMsMax = 30 * 24 * 3600_000;
 
-/** How often a gateway reports a service that is in continuous use. */
+/** How often a gateway reports a service that is in continuous use. It delays the eviction of a service. */
 export function activityIntervalMs(idleMs: number): number {
-  return Math.min(10_000, idleMs / 4);
+  return Math.min(2500, idleMs / 4);
 }

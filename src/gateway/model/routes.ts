@@ -8,6 +8,7 @@ import { taskLimits } from '../../tasks/limits.ts';
 import { gatewayLimits } from '../limits.ts';
 import { AccessRule } from './access.ts';
 import { hostLengthMax } from './custom-certificates.ts';
+import { ModelNames } from './model-routing.ts';
 
 /**
  * A replica in the routing table. Only ready replicas are listed. A service without any keeps its
@@ -52,6 +53,9 @@ export const ServiceRoute = Type.Object({
   domains: Type.Optional(
     Type.Array(Type.String({ maxLength: hostLengthMax }), { maxItems: gatewayLimits.domainsMax }),
   ),
+  models: Type.Optional(ModelNames),
+  /** True for the route of the model endpoint, which has no replicas of its own. */
+  is_model_endpoint: Type.Optional(Type.Boolean()),
 });
 export type ServiceRoute = Static<typeof ServiceRoute>;
 
@@ -72,7 +76,7 @@ export type LinkRoute = Static<typeof LinkRoute>;
 
 export const ServiceRoutes = Type.Object({
   services: Type.Array(ServiceRoute, {
-    maxItems: gatewayLimits.servicesMax + gatewayLimits.publishedPortsMax,
+    maxItems: gatewayLimits.servicesMax + gatewayLimits.publishedPortsMax + 1,
   }),
   /**
    * The routes for `--link` connections. A connection that matches none of them uses the service's

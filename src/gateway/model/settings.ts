@@ -4,6 +4,7 @@ import { gatewayLimits } from '../limits.ts';
 import { AccessRule } from './access.ts';
 import { hostLengthMax } from './custom-certificates.ts';
 import { idleMsMax, idleMsMin } from './idle.ts';
+import { ModelNames } from './model-routing.ts';
 
 export const GatewaySettings = Type.Object({
   sticky: Type.Boolean({ description: 'whether a cookie keeps each client on one replica' }),
@@ -15,6 +16,7 @@ export const GatewaySettings = Type.Object({
     maxItems: gatewayLimits.domainsMax,
     description: 'public host names, for which certificates are obtained by ACME',
   }),
+  models: ModelNames,
   idle_ms: nullable(
     Type.Integer({
       minimum: idleMsMin,
@@ -29,5 +31,6 @@ export const defaultGatewaySettings: GatewaySettings = {
   sticky: false,
   auth: null,
   domains: [],
+  models: [],
   idle_ms: null,
 };

@@ -73,6 +73,15 @@ export class AccessControl {
     return admits(protection.rule, found) ? found : notAdmitted(found);
   }
 
+  /** Like `check`, but accepts only an API key, and leaves the access rule to the caller. */
+  checkKey(request: RequestHead, address: string): Credential | ProxyError {
+    const key = apiKeyOf(fieldsOf(request.lines));
+    if (key === undefined) return keyRequired;
+    const found = this.#byKey(key);
+    if (found === undefined) this.#deps.keyRejected(address);
+    return found ?? keyRejected;
+  }
+
   #unexpired(credential: Credential | undefined): Credential | undefined {
     const expiresAt = credential?.expires_at ?? Number.POSITIVE_INFINITY;
     return this.#deps.clock.wallNow() < expiresAt ? credential : undefined;
@@ -174,6 +183,14 @@ const signinRequired: ProxyError = {
   message: 'This service requires sign-in',
   suggestion:
     'Open it in a browser, or send a Muster API key in the header "Authorization: Bearer" or "X-API-Key".',
+  headers: bearerChallenge,
+};
+
+const keyRequired: ProxyError = {
+  status: 401,
+  message: 'This endpoint requires a Muster API key',
+  suggestion:
+    'Send it in the header "Authorization: Bearer". An admin can create one with: muster keys create --role viewer --scope gateway',
   headers: bearerChallenge,
 };
 

@@ -12,8 +12,8 @@ import {
 
 /** A request and its outcome. The record is updated while the request is in flight. */
 export interface AccessRecord {
-  /** Null if the request's host matches no service. */
-  readonly service: string | null;
+  /** Null if the request's host matches no service. The model endpoint sets it after reading the body. */
+  service: string | null;
   readonly method: string;
   readonly target: string;
   readonly address: string;

@@ -1,9 +1,11 @@
 /** The types that client connections share with the gateway. */
 
+import type { Credential } from '../model/access.ts';
 import type { RequestHead } from '../model/http1.ts';
 import type { ClientInfo } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
 import type { ProxyError } from './error-response.ts';
+import type { Downstream, Upstream } from './exchange.ts';
 import type { LoadBalancer } from './load-balancer.ts';
 
 /** A request that may be forwarded to its service. */
@@ -12,6 +14,8 @@ export interface AdmittedRequest {
   readonly request: RequestHead;
   readonly accessRecord: AccessRecord;
   readonly client: ClientInfo;
+  /** The client's API key, if the request is for the model endpoint and its body selects the service. */
+  readonly modelKey?: Credential;
 }
 
 /** A request to which the gateway responds itself. */
@@ -29,6 +33,7 @@ export interface ConnectionContext {
     address: string,
     isSecure: boolean,
   ): AdmittedRequest | AnsweredRequest;
+  upstreamFor(admitted: AdmittedRequest, downstream: Downstream): Upstream;
   finishAccessRecord(record: AccessRecord): void;
   removeClient(client: object): void;
 }

@@ -7,6 +7,10 @@ export interface ProxyError {
   readonly status: number;
   readonly message: string;
   readonly suggestion?: string;
+  /** A machine-readable reason, for clients that accept JSON. */
+  readonly code?: string;
+  /** A document to send instead of the message. */
+  readonly json?: object;
   /** Value of the Retry-After header, in seconds. */
   readonly retryAfter?: number;
   /** Target of a redirect. */
@@ -45,6 +49,7 @@ const reasons: Readonly<Record<number, string>> = {
   404: 'Not Found',
   405: 'Method Not Allowed',
   408: 'Request Timeout',
+  413: 'Content Too Large',
   421: 'Misdirected Request',
   431: 'Request Header Fields Too Large',
   501: 'Not Implemented',
@@ -55,13 +60,16 @@ const reasons: Readonly<Record<number, string>> = {
 };
 
 /**
- * Renders an error as an HTML page for browsers, or as plain text for other clients.
+ * Renders an error as an HTML page for browsers, in the JSON format of the OpenAI API for clients that
+ * accept JSON, and otherwise as plain text.
  * @param accept The request's Accept header.
  */
 export function renderProxyError(error: ProxyError, accept: string): ProxyErrorResponse {
   const { status, message, suggestion = '', retryAfter, location, headers } = error;
   const isPage = status !== 200 && accept.includes('text/html');
-  const body = isPage
+  const isJsonError = status >= 400 && !isPage && accept.includes('application/json');
+  const json = isJsonError ? jsonError(error) : error.json;
+  const text = isPage
     ? html`<!doctype html>
 <html lang="en">
 <meta charset="utf-8">
@@ -75,18 +83,31 @@ export function renderProxyError(error: ProxyError, accept: string): ProxyErrorR
 </html>
 `.text
     : `${message}${suggestion === '' ? '' : `\n${suggestion}`}\n`;
+  const body = json === undefined ? text : `${JSON.stringify(json)}\n`;
+  const type = json === undefined ? `text/${isPage ? 'html' : 'plain'}` : 'application/json';
   return {
     status,
     reason: reasons[status] ?? '',
     body,
     fields: {
-      'content-type': `text/${isPage ? 'html' : 'plain'}; charset=utf-8`,
+      'content-type': `${type}; charset=utf-8`,
       'content-length': String(Buffer.byteLength(body)),
       'cache-control': 'no-store',
       'x-content-type-options': 'nosniff',
       ...headers,
       ...(location !== undefined && { location }),
       ...(retryAfter !== undefined && { 'retry-after': String(retryAfter) }),
+    },
+  };
+}
+
+function jsonError({ status, message, suggestion, code }: ProxyError): object {
+  return {
+    error: {
+      message: suggestion === undefined ? message : `${message}. ${suggestion}`,
+      type: status < 500 ? 'invalid_request_error' : 'server_error',
+      param: null,
+      code: code ?? null,
     },
   };
 }

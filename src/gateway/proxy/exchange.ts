@@ -36,10 +36,12 @@ const tlsAlert = 0x15;
 /** Occurs in the 400 response with which nginx, Apache, Go and Tomcat reject plain HTTP on a TLS port. */
 const tlsHint = /HTTPS|SSL|TLS/;
 
+export type InterimResponse = Pick<ResponseHead, 'status' | 'reason' | 'lines'>;
+
 /** The client side of an exchange, which receives the response. */
 export interface Downstream {
   /** Called for a 1xx response, such as 100 Continue or 103 Early Hints. */
-  onInterimResponse(head: ResponseHead): void;
+  onInterimResponse(head: InterimResponse): void;
   /**
    * Called with the final response head. Returns what `onResponseData` should receive: the unchanged head
    * and body (`whole`), the body with its framing (`framed`), or only the payload (`plain`).
@@ -70,8 +72,18 @@ export interface Downstream {
   abortResponse(): void;
 }
 
+/** The side of a request that a client connection drives. `Exchange` documents the methods. */
+export interface Upstream {
+  readonly hasResponse: boolean;
+  start(): void;
+  write(chunk: Uint8Array): boolean;
+  complete(): void;
+  resume(): void;
+  abort(): void;
+}
+
 /** One proxied request and its response. */
-export class Exchange implements StreamHandlers {
+export class Exchange implements StreamHandlers, Upstream {
   readonly #replicas: LoadBalancer;
   readonly #service: string;
   readonly #address: string;
@@ -138,6 +150,7 @@ export class Exchange implements StreamHandlers {
   }
 
   start(): void {
+    if (this.#isFinished) return;
     this.#replicas.requestMemory.addHead(this, this.#address, this.#request);
     if (!this.#isFinished) this.#dispatch();
   }

@@ -30,15 +30,18 @@ import { consoleLocation } from '../model/console-location.ts';
 import { type CustomCertificates, coversHost } from '../model/custom-certificates.ts';
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
+import { upstreamRequestHead } from '../model/upstream-request.ts';
 import type { GatewayListener, ServiceCertificate } from '../ports.ts';
 import { AccessControl } from './access-control.ts';
 import { AccessLog, type AccessRecord } from './access-log.ts';
 import type { AdmittedRequest, AnsweredRequest } from './connection-context.ts';
 import { ReplicaConnections } from './connection-pool.ts';
 import type { ProxyError } from './error-response.ts';
+import { type Downstream, Exchange, type Upstream } from './exchange.ts';
 import { Http1Connection } from './http1-connection.ts';
 import type { Http2Connections } from './http2-connections.ts';
 import { LoadBalancer } from './load-balancer.ts';
+import { ModelCatalogue, ModelRequest } from './model-endpoint.ts';
 import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
 import { Tunnels, tunnelProtocol } from './tunnels.ts';
@@ -119,6 +122,7 @@ export class Gateway {
   readonly #projects: ProjectProxy;
   #cancelSweep: (() => void) | null = null;
   #onDrained: (() => void) | null = null;
+  #modelRoutes: ServiceRoutes['services'] = [];
   #isTunnelOnly = false;
   #consolePort = 0;
   #acmeThumbprint: string | undefined;
@@ -226,6 +230,7 @@ export class Gateway {
       for (const client of this.#clients.values()) client.retire();
     }
     this.replicas.setRoutes(routes);
+    this.#modelRoutes = routes.services.filter(({ models }) => models !== undefined);
     this.#published.setPorts(
       routes.services.flatMap(({ port, ...more }) => (port === undefined ? [] : { port, ...more })),
     );
@@ -336,10 +341,32 @@ export class Gateway {
       };
     if (!isSecure) return { accessRecord, response: this.#plainResponse(request) };
     const { name: service, auth } = route;
+    if (route.is_model_endpoint) {
+      const key = this.accessControl.checkKey(request, address);
+      if ('status' in key) return { accessRecord, response: key };
+      const response = new ModelCatalogue(this.#modelRoutes, key).respond(request);
+      if (response !== null) return { accessRecord, response };
+      return { service, request, accessRecord, client: { address, user: key }, modelKey: key };
+    }
     if (auth === undefined) return { service, request, accessRecord, client: { address } };
     const result = this.accessControl.check(request, auth, address);
     if ('status' in result) return { accessRecord, response: result };
     return { service, request, accessRecord, client: { address, user: result } };
+  }
+
+  /** Creates the upstream side of an admitted request. The caller starts it. */
+  upstreamFor(admitted: AdmittedRequest, downstream: Downstream): Upstream {
+    const { service, request, client, modelKey } = admitted;
+    if (modelKey !== undefined) {
+      const catalogue = () => new ModelCatalogue(this.#modelRoutes, modelKey);
+      return new ModelRequest(this.replicas, admitted, catalogue, downstream);
+    }
+    const text = upstreamRequestHead(request, client);
+    return new Exchange(
+      this.replicas,
+      { service, request, text, address: client.address },
+      downstream,
+    );
   }
 
   #beginAccessRecord(

@@ -20,12 +20,11 @@ import {
   readRequest,
   tooLarge,
 } from '../model/http1.ts';
-import { upstreamRequestHead } from '../model/upstream-request.ts';
 import type { AccessRecord } from './access-log.ts';
 import { closeOnError } from './close-on-error.ts';
 import type { ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
-import { type Downstream, Exchange } from './exchange.ts';
+import type { Downstream, InterimResponse, Upstream } from './exchange.ts';
 import { splice } from './splice.ts';
 
 /** A body chunk up to this size is sent in one write with the response head. */
@@ -51,7 +50,7 @@ export class Http1Connection implements Downstream {
   #unread: Buffer | null = null;
   #request: RequestHead | null = null;
   #body: BodyReader | null = null;
-  #exchange: Exchange | null = null;
+  #exchange: Upstream | null = null;
   #accessRecord: AccessRecord | null = null;
   /** The response head, held back so that it is written together with the first body chunk. */
   #head = '';
@@ -153,9 +152,7 @@ export class Http1Connection implements Downstream {
     const result = this.#gateway.admit(request, this.#address, this.#isSecure);
     this.#accessRecord = result.accessRecord;
     if ('response' in result) return this.sendError(result.response);
-    const text = upstreamRequestHead(request, result.client);
-    const target = { service: result.service, request, text, address: result.client.address };
-    this.#exchange = new Exchange(this.#gateway.replicas, target, this);
+    this.#exchange = this.#gateway.upstreamFor(result, this);
     this.#exchange.start();
   }
 
@@ -184,7 +181,7 @@ export class Http1Connection implements Downstream {
     if (this.#unread === null) this.#socket.resume();
   }
 
-  onInterimResponse({ status, reason, lines }: ResponseHead): void {
+  onInterimResponse({ status, reason, lines }: InterimResponse): void {
     if (this.#request?.supportsChunked === false) return;
     this.#socket.write(headText(status, reason, lines), 'latin1');
   }

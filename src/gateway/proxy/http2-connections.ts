@@ -18,11 +18,11 @@ import { platformLimits } from '../../platform/limits.ts';
 import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
-import { headersOf, lastChunkWith, upstreamRequestHead } from '../model/upstream-request.ts';
+import { headersOf, lastChunkWith } from '../model/upstream-request.ts';
 import { closeOnError } from './close-on-error.ts';
 import type { AdmittedRequest, ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
-import { type Downstream, Exchange } from './exchange.ts';
+import type { Downstream, InterimResponse, Upstream } from './exchange.ts';
 import { Grpc } from './grpc.ts';
 
 /**
@@ -99,7 +99,7 @@ export class Http2Connections {
 class Http2Exchange implements Downstream {
   readonly #stream: ServerHttp2Stream;
   readonly #target: AdmittedRequest;
-  readonly #exchange: Exchange;
+  readonly #exchange: Upstream;
   #responseTrailers = '';
   /** The bytes of the response body that are still to come, or Infinity if its length is unknown. */
   #remainingBytes = Number.POSITIVE_INFINITY;
@@ -107,13 +107,7 @@ class Http2Exchange implements Downstream {
   constructor(gateway: ConnectionContext, stream: ServerHttp2Stream, target: AdmittedRequest) {
     this.#stream = stream;
     this.#target = target;
-    const { service, request, client } = target;
-    const text = upstreamRequestHead(request, client);
-    this.#exchange = new Exchange(
-      gateway.replicas,
-      { service, request, text, address: client.address },
-      this,
-    );
+    this.#exchange = gateway.upstreamFor(target, this);
     stream.on('drain', () => this.#exchange.resume());
     stream.once('close', () => this.#exchange.abort());
   }
@@ -158,7 +152,7 @@ class Http2Exchange implements Downstream {
     this.#stream.resume();
   }
 
-  onInterimResponse({ status, lines }: ResponseHead): void {
+  onInterimResponse({ status, lines }: InterimResponse): void {
     if (!this.#stream.destroyed && !this.#stream.headersSent) {
       this.#stream.additionalHeaders({ ':status': status, ...headersOf(lines) });
     }

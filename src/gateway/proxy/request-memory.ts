@@ -28,6 +28,11 @@ export class RequestMemory {
     if (framing.kind !== 'none') this.#add(request, address, unreadBodyBytes);
   }
 
+  /** Like `addHead`, for more bytes of a body that the gateway buffers. */
+  addBody(request: EvictableRequest, address: string, bytes: number): void {
+    this.#add(request, address, bytes);
+  }
+
   release(request: EvictableRequest): void {
     this.#used.release(request);
   }

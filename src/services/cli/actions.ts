@@ -300,6 +300,8 @@ const serviceView = viewOf<ServiceView>('name', {
   ready,
   url: {},
   domains: { value: (it) => it.domains.join(', ') || null },
+  models: { value: (it) => it.models.join(', ') || null },
+  models_url: { title: 'OpenAI base URL' },
   auth: { title: 'admits', value: (it) => it.auth && describeAccess(it.auth) },
   idle_ms: { title: 'idle timeout', value: (it) => it.idle_ms && formatDuration(it.idle_ms) },
   private_ports: { title: 'private ports', value: (it) => it.private_ports.join(', ') || null },

@@ -193,6 +193,11 @@ function defineGatewayFlags(command: MusterCommand): void {
     .option('--no-auth', 'admit everyone again')
     .repeated('--domain <host>', 'a public host name; its certificate is obtained by ACME')
     .option('--no-domain', 'remove all public host names')
+    .repeated(
+      '--model <name>',
+      'serve this model at the OpenAI-compatible endpoint; implies --auth',
+    )
+    .option('--no-model', 'remove all models')
     .addOption(
       durationOption('--idle <duration>', 'scale to zero after this long without a client', {
         minMs: idleMsMin,

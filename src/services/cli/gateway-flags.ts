@@ -10,12 +10,13 @@ export interface GatewayFlags {
   readonly authRole?: ApiRole;
   readonly authUser?: readonly string[];
   readonly domain?: readonly string[] | false;
+  readonly model?: readonly string[] | false;
   readonly idle?: number | false;
 }
 
 /** Returns only the settings that a flag names. Throws INVALID_ARGUMENT. */
 export function gatewayFields(flags: GatewayFlags): Partial<GatewaySettings> {
-  const { sticky, auth, authRole: role, authUser: users, domain, idle } = flags;
+  const { sticky, auth, authRole: role, authUser: users, domain, model, idle } = flags;
   const isRestricted = role !== undefined || users !== undefined;
   if (auth === false && isRestricted) {
     throw new MusterError(
@@ -31,6 +32,7 @@ export function gatewayFields(flags: GatewayFlags): Partial<GatewaySettings> {
     ...(sticky !== undefined && { sticky }),
     ...((auth !== undefined || isRestricted) && { auth: auth === false ? null : rule }),
     ...(domain !== undefined && { domains: domain === false ? [] : [...domain] }),
+    ...(model !== undefined && { models: model === false ? [] : [...model] }),
     ...(idle !== undefined && { idle_ms: idle === false ? null : idle }),
   };
 }

@@ -182,7 +182,7 @@ const source = {
     gateway: Type.Object(optional(GatewaySettings.properties), {
       ...closed,
       description:
-        'settings for the services that serve HTTP, which take precedence over `x-muster`; `domains` needs exactly one such service',
+        'settings for the services that serve HTTP, which take precedence over `x-muster`; `domains` and `models` need exactly one such service',
     }),
     allow_privileged: Type.Boolean({
       description: 'allow builds and the keys that give power over the host',

@@ -1,10 +1,12 @@
 /**
- * Applies and validates the gateway settings of a service: sign-in, domains, idle timeout, sticky sessions.
+ * Applies and validates the gateway settings of a service: sign-in, domains, models, idle timeout and
+ * sticky sessions.
  */
 
 import { hasRole, isUserName } from '../../accounts/model/roles.ts';
 import { isPrivateDomain, isWithin } from '../../cluster/pki/model/certificates.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
+import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import type { GatewaySettings } from '../../gateway/model/settings.ts';
 import { isDomainName } from '../../lib/domain-name.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -17,15 +19,18 @@ import { gatewaySettingsOf, type ServiceRecord } from '../model/service.ts';
 /** Returns the service with the settings that the request names. The others keep their values. */
 export function withGatewaySettings(
   service: ServiceRecord,
-  { sticky, auth, domains, idle_ms: idleMs }: Partial<Wire<typeof GatewaySettings>>,
+  { sticky, auth, domains, models, idle_ms: idleMs }: Partial<Wire<typeof GatewaySettings>>,
 ): ServiceRecord {
   const current = gatewaySettingsOf(service);
   const rule = auth && { ...auth, ...(auth.users && { users: [...auth.users] }) };
+  // Without sign-in, anyone could use the model, and wake it, at the service's own URL.
+  const impliedRule = models?.length ? {} : null;
   const gateway = {
     sticky: sticky ?? current.sticky,
     // The request type is read-only, and `rule` is a deep copy.
-    auth: rule === undefined ? current.auth : (rule as GatewaySettings['auth']),
+    auth: rule === undefined ? (current.auth ?? impliedRule) : (rule as GatewaySettings['auth']),
     domains: domains ? [...new Set(domains.map((one) => one.toLowerCase()))] : current.domains,
+    models: models ? [...new Set(models)] : current.models,
     idle_ms: idleMs === undefined ? current.idle_ms : idleMs,
   };
   return { ...service, gateway };
@@ -42,10 +47,10 @@ export function checkGatewaySettings(
   consoleHost: string,
 ): void {
   const { name, spec } = service;
-  const { auth, domains, idle_ms: idleMs } = gatewaySettingsOf(service);
+  const { auth, domains, models, idle_ms: idleMs } = gatewaySettingsOf(service);
   const [routedPort] = publicPortNames(spec);
   if (routedPort === undefined && (auth !== null || domains.length > 0)) {
-    const flag = auth === null ? 'domain' : 'auth';
+    const flag = models.length > 0 ? 'model' : auth === null ? 'domain' : 'auth';
     throw new MusterError(
       'INVALID_ARGUMENT',
       `--${flag} needs an HTTP port, but ${name} has none`,
@@ -74,6 +79,49 @@ export function checkGatewaySettings(
     );
   }
   checkDomains(caller, service, stored, consoleHost);
+}
+
+/**
+ * Throws if the service's models cannot be served. A model name belongs to one owner, because another
+ * owner's service would receive the prompts that are meant for it.
+ * @param isHostTaken Whether a node or the console has the host name of the model endpoint.
+ */
+export function checkModels(
+  service: ServiceRecord,
+  others: readonly ServiceRecord[],
+  isHostTaken: boolean,
+): void {
+  const { auth, models } = gatewaySettingsOf(service);
+  if (models.length === 0) return;
+  if (auth === null) {
+    throw new MusterError(
+      'INVALID_ARGUMENT',
+      `${service.name} serves models, so it requires sign-in`,
+      {
+        suggestion: 'use --auth, or remove its models with --no-model',
+      },
+    );
+  }
+  if (isHostTaken || [service, ...others].some(({ name }) => name === modelEndpointName)) {
+    throw new MusterError(
+      'CONFLICT',
+      `the model endpoint needs the host name ${modelEndpointName}`,
+      {
+        suggestion: 'rename the node, service or console that has this name',
+      },
+    );
+  }
+  for (const other of others.filter(({ owner }) => owner !== service.owner)) {
+    const taken = gatewaySettingsOf(other).models.find((model) => models.includes(model));
+    if (taken === undefined || other.name === service.name) continue;
+    throw new MusterError(
+      'CONFLICT',
+      `the service ${other.name} of ${other.owner} already serves ${taken}`,
+      {
+        suggestion: 'choose another model name',
+      },
+    );
+  }
 }
 
 /**

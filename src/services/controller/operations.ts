@@ -8,6 +8,7 @@ import type { AcmeCertificates } from '../../gateway/controller/acme-certificate
 import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
+import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -52,6 +53,7 @@ import type { Volumes } from '../volumes/controller.ts';
 import {
   checkAdmittedUsers,
   checkGatewaySettings,
+  checkModels,
   withGatewaySettings,
 } from './gateway-settings.ts';
 import { checkProjectAddress } from './project-routes.ts';
@@ -432,6 +434,11 @@ export class ServiceOperations {
     this.#checkPublishedPorts(service, others);
     const stored = this.#deps.services.find(service.name);
     checkAdmittedUsers(service, stored, (name) => this.#deps.identities.hasUser(name));
+    const isModelHostTaken =
+      this.#deps.hosts.isConsoleName(modelEndpointName) ||
+      this.#deps.stableName() === modelEndpointName ||
+      this.#deps.queue.nodes().some(({ name }) => name === modelEndpointName);
+    checkModels(service, others, isModelHostTaken);
     checkGatewaySettings(
       caller,
       service,
@@ -501,6 +508,9 @@ export class ServiceOperations {
       each_node: service.isEach ?? false,
       ...settings,
       url: named && hosts.urlOf(named),
+      ...(settings.models.length > 0 && {
+        models_url: `${hosts.expectedUrlOf({ name: modelEndpointName, domains: [] })}/v1`,
+      }),
       private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
         port.private ? String(port.number ?? name) : [],
       ),
@@ -634,6 +644,7 @@ const autoDiscoveryReason =
   'hosts on the network use this name to discover their proxy or IPv6 router';
 /** Reserved service names, each with the reason. */
 const reservedNames = new Map([
+  [modelEndpointName, 'this is the host name of the OpenAI-compatible model endpoint'],
   ['wpad', autoDiscoveryReason],
   ['isatap', autoDiscoveryReason],
   // A service with this name could sign users in to the local console as someone else.

@@ -4,6 +4,7 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
+import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import {
   type LinkRoute,
   replicaId,
@@ -54,6 +55,7 @@ import {
 } from '../compose/model/coordination.ts';
 import type { ProjectRecord } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
+import { chooseEvictions, type Evictable } from '../model/gpu-eviction.ts';
 import { IdleTimers } from '../model/idle-timers.ts';
 import { isRoutedPort, publishedPortsOf } from '../model/published-ports.ts';
 import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
@@ -77,6 +79,8 @@ import { projectRoutesOf, replicaEquivalents } from './project-routes.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */
 const queueFullRetryMs = 10_000;
+/** How often a replica that waits for a GPU looks for idle services to evict. */
+const evictionRetryMs = 1000;
 
 export interface ServicesDeps {
   readonly store: Store;
@@ -134,6 +138,11 @@ export class Services implements Reconciler {
     return this.all
       .filter(({ spec }) => publicPortNames(spec).length > 0)
       .map((service) => ({ id: service.id, name: service.name, ...gatewaySettingsOf(service) }));
+  }
+
+  /** Whether gateways serve the model endpoint. */
+  get hasModels(): boolean {
+    return this.all.some(({ gateway }) => gateway?.models?.length);
   }
 
   /** Restarts the idle timeout of a service, and wakes it if it sleeps. */
@@ -266,11 +275,46 @@ export class Services implements Reconciler {
       if (service) this.#reconcileOne(at, tasks, service, places, result);
       else this.#stopReplicas(tasks, id, result);
     }
+    this.#evictForGpus(at, tasks);
     for (const [id, atMs] of this.#again)
       this.#due.set(id, Math.min(atMs, this.#due.get(id) ?? atMs));
     this.#again.clear();
     this.#route(at, tasks);
     return result;
+  }
+
+  /** Puts idle services to sleep early if replicas of other services are waiting for their GPUs. */
+  #evictForGpus({ nowMs }: Moment, tasks: Dispatcher): void {
+    const withGpus = this.all.flatMap((service) => {
+      const replicas = tasks.membersOf(service.id).filter(({ demand }) => demand.gpus !== null);
+      return replicas.map((replica) => ({ service, replica }));
+    });
+    const holders = withGpus.filter(({ replica }) => replica.isPlaced);
+    if (!holders.some(({ service }) => gatewaySettingsOf(service).idle_ms !== null)) return;
+    let evictable = holders.flatMap(({ service, replica: { record, demand } }): Evictable[] => {
+      const usedAtMs =
+        record.cancelReason === null ? this.#idleTimers.unusedSince(service, nowMs) : -Infinity;
+      if (usedAtMs === undefined || record.nodeId === null) return [];
+      return [
+        { taskId: record.id, serviceId: service.id, nodeId: record.nodeId, demand, usedAtMs },
+      ];
+    });
+    for (const { service, replica } of withGpus) {
+      if (replica.record.state !== 'queued') continue;
+      this.#again.set(
+        service.id,
+        Math.min(nowMs + evictionRetryMs, this.#again.get(service.id) ?? Infinity),
+      );
+      const others = evictable.filter(({ serviceId }) => serviceId !== service.id);
+      const victims = chooseEvictions(replica.demand, [...tasks.nodes()], others);
+      // Each waiting replica needs capacity of its own.
+      evictable = evictable.filter((one) => !victims.includes(one));
+      for (const { serviceId, usedAtMs } of victims) {
+        if (usedAtMs === -Infinity) continue;
+        this.#idleTimers.expire(serviceId);
+        this.#again.set(serviceId, 0);
+      }
+    }
   }
 
   /** Moves a project to another node if its own node is unavailable and holds none of its data. */
@@ -510,7 +554,7 @@ export class Services implements Reconciler {
     const links: LinkRoute[] = [];
     for (const service of services) {
       const { id, name, spec, isStopped, replicas: wanted } = service;
-      const { sticky, auth, domains, idle_ms: idleMs } = gatewaySettingsOf(service);
+      const { sticky, auth, domains, models, idle_ms: idleMs } = gatewaySettingsOf(service);
       const serving = routableReplicas(tasks, id);
       // Look up the port name in each replica's own spec. During a rolling update, that spec can
       // differ from the current spec of the service.
@@ -532,6 +576,7 @@ export class Services implements Reconciler {
           ...(sticky && { is_sticky: true }),
           ...(auth && { auth: { service_id: id, rule: auth } }),
           ...(domains.length > 0 && { domains }),
+          ...(models.length > 0 && { models }),
         });
       }
       for (const { name: portName, ...published } of publishedPortsOf(spec)) {
@@ -562,6 +607,8 @@ export class Services implements Reconciler {
         links.push({ name, port, replicas: replicasAt((it) => linkedPortName(it, port)) });
       }
     }
+    if (this.hasModels)
+      routes.push({ name: modelEndpointName, replicas: [], is_model_endpoint: true });
     const next = {
       services: routes,
       ...(links.length > 0 && { links }),

@@ -7,6 +7,9 @@
 import { activityIntervalMs } from '../../gateway/model/idle.ts';
 import { gatewaySettingsOf, type ServiceRecord } from './service.ts';
 
+/** Allows for a gateway's check of open connections, once per second, and for the delivery of its report. */
+const reportDelayMs = 2500;
+
 interface Decision {
   readonly isAsleep: boolean;
   /** When to decide again even if nothing changes, or Infinity. */
@@ -19,6 +22,19 @@ export class IdleTimers {
 
   markUsed(serviceId: string, nowMs: number): void {
     this.#usedAtMs.set(serviceId, nowMs);
+  }
+
+  /** Makes the next decision put the service to sleep, unless a client uses it first. */
+  expire(serviceId: string): void {
+    this.#usedAtMs.set(serviceId, -Infinity);
+  }
+
+  /** When the service was last used. Undefined if it cannot sleep, or if a request may be in progress. */
+  unusedSince(service: ServiceRecord, nowMs: number): number | undefined {
+    const { idle_ms: idleMs } = gatewaySettingsOf(service);
+    const usedAtMs = this.#usedAtMs.get(service.id);
+    if (idleMs === null || usedAtMs === undefined || service.isAsleep) return undefined;
+    return nowMs - usedAtMs > activityIntervalMs(idleMs) + reportDelayMs ? usedAtMs : undefined;
   }
 
   forget(serviceId: string): void {

@@ -100,7 +100,8 @@ export interface ServiceRecord extends ServiceVersion {
 }
 
 export function gatewaySettingsOf({ gateway }: ServiceRecord): GatewaySettings {
-  return gateway ?? defaultGatewaySettings;
+  // A stored record can lack the settings that were added later.
+  return { ...defaultGatewaySettings, ...gateway };
 }
 
 /**

@@ -39,7 +39,7 @@ const acceptedOptions = new Set([
     'allowPrivileged',
     'allowUntrusted',
   ],
-  ...['auth', 'authRole', 'authUser', 'domain', 'idle', 'sticky'],
+  ...['auth', 'authRole', 'authUser', 'domain', 'model', 'idle', 'sticky'],
   ...['format', 'json', 'quiet', 'color', 'cluster'],
 ]);
 

@@ -79,6 +79,7 @@ const service: ServiceView = {
   sticky: false,
   auth: null,
   domains: [],
+  models: [],
   idle_ms: null,
   ready: 2,
   url: null,

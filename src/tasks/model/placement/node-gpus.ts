@@ -150,6 +150,31 @@ export class NodeGpus {
   }
 
   /**
+   * Predicts the state of the GPUs after these tasks have ended. Memory that the last measurement attributes
+   * to tasks that have already ended also counts as free.
+   */
+  without(taskIds: ReadonlySet<string>): NodeGpus {
+    const next = new NodeGpus();
+    for (const [taskId, reservation] of this.reservations.all)
+      if (!taskIds.has(taskId)) next.reservations.reserve(taskId, reservation);
+    next.#gpus = this.#gpus.map((gpu) => {
+      const ended = [...gpu.usedByTask].filter(
+        ([taskId]) => next.reservations.of(taskId).length === 0,
+      );
+      // A node cannot attribute every process to its task. Assume that such a task uses its reservation.
+      const unattributed = this.reservations
+        .holdersOf(gpu.uuid)
+        .filter(({ taskId }) => taskIds.has(taskId) && !gpu.usedByTask.has(taskId));
+      const freedBytes = [
+        ...ended.map(([, bytes]) => bytes),
+        ...unattributed.map(({ memoryBytes }) => memoryBytes ?? gpu.memoryBytes),
+      ].reduce((sum, bytes) => sum + bytes, 0);
+      return { ...gpu, freeBytes: Math.min(gpu.memoryBytes, gpu.freeBytes + freedBytes) };
+    });
+    return next;
+  }
+
+  /**
    * Returns the GPU memory available for new tasks: the measured free memory, minus memory that
    * tasks have reserved but do not use yet. The measurement already reflects what tasks and other
    * programs use.

@@ -3,6 +3,7 @@ import { apiRoles } from '../../../../accounts/model/roles.ts';
 import { gatewayLimits } from '../../../../gateway/limits.ts';
 import { AccessRule } from '../../../../gateway/model/access.ts';
 import { idleMsMax, idleMsMin } from '../../../../gateway/model/idle.ts';
+import { ModelName } from '../../../../gateway/model/model-routing.ts';
 import { defaultGatewaySettings } from '../../../../gateway/model/settings.ts';
 import { isDomainName } from '../../../../lib/domain-name.ts';
 import { findViolation } from '../../../../lib/validate.ts';
@@ -11,10 +12,11 @@ import type { Value } from '../loader/value.ts';
 import { assign, type Draft, type Scope, type ServiceOptions } from './draft.ts';
 import { isOtherProtocol } from './network.ts';
 
-/** Each setting with its key in `x-muster`, which is also its flag, except for `--domain`. */
+/** Each setting with its key in `x-muster`, which is also its flag, except for the singular ones. */
 const settings = [
   { field: 'auth', key: 'auth', flag: '--auth' },
   { field: 'domains', key: 'domains', flag: '--domain' },
+  { field: 'models', key: 'models', flag: '--model' },
   { field: 'idle_ms', key: 'idle', flag: '--idle' },
   { field: 'sticky', key: 'sticky', flag: '--sticky' },
 ] as const;
@@ -23,11 +25,18 @@ export const gatewayKeys = settings.map(({ key }) => key);
 
 /** Reads the gateway keys of `x-muster`. */
 export function readGatewayKeys(
-  { auth, domains, idle, sticky }: { readonly [Key in (typeof gatewayKeys)[number]]?: Value },
+  {
+    auth,
+    domains,
+    models,
+    idle,
+    sticky,
+  }: { readonly [Key in (typeof gatewayKeys)[number]]?: Value },
   { options }: Draft,
 ): void {
   assign(options, 'auth', auth && readAuth(auth));
   assign(options, 'domains', domains && readDomains(domains));
+  assign(options, 'models', models && readModels(models));
   assign(options, 'idle_ms', idle && readIdle(idle));
   assign(options, 'sticky', sticky?.boolean());
 }
@@ -55,6 +64,14 @@ function readDomains(value: Value): string[] {
     const domain = item.text()?.toLowerCase();
     if (domain === undefined || isDomainName(domain)) return domain ?? [];
     return item.recover([], 'expected a host name such as app.example.org');
+  });
+}
+
+function readModels(value: Value): string[] {
+  return (value.isList ? value.items() : [value]).flatMap((item) => {
+    const model = item.text();
+    if (model === undefined || !findViolation(ModelName, model)) return model ?? [];
+    return item.recover([], 'expected a model name such as llama3.2:1b');
   });
 }
 
@@ -108,10 +125,10 @@ export function applyGatewayOptions({ drafts, project }: Scope, requested: Servi
     if (value === undefined) continue;
     if (isOn(value) && web.length === 0) {
       at.problem(`${flag} needs a service with a URL, but there is none: ${choosePort}`);
-    } else if (isOn(value) && field === 'domains' && web.length > 1) {
+    } else if (isOn(value) && Array.isArray(value) && web.length > 1) {
       const keys = web.map((draft) => draft.key).join(', ');
       at.problem(
-        `${flag} is ambiguous, because several services have a URL (${keys}): set x-muster.domains on one of them`,
+        `${flag} is ambiguous, because several services have a URL (${keys}): set x-muster.${key} on one of them`,
       );
     } else {
       for (const draft of isOn(value) ? web : all) {
@@ -145,6 +162,10 @@ export function reportGatewayGaps(
     const dependant = all.find(({ dependsOn }) => dependsOn.some(({ name }) => name === key));
     if (dependant && effective(draft).idle_ms !== null)
       at.note(`connections from ${dependant.key} do not wake ${key} after its idle timeout`);
+    if (effective(draft).models.length > 0 && effective(draft).auth === null)
+      at.problem(
+        'a service with models requires sign-in: set x-muster.auth, or deploy with --auth',
+      );
     if (!hasSignIn) continue;
     if (spec.host_network) {
       at.get('network_mode')?.note(

@@ -1,0 +1,89 @@
+/** Tests of the choice of idle services to evict, on nodes of a real dispatcher with 8 GiB per GPU. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { newRecord, TestCluster } from '../../tasks/testing/cluster.ts';
+import { chooseEvictions } from './gpu-eviction.ts';
+
+/** 0 GiB requests a whole GPU. */
+const specOf = (gibibytes: number): TaskSpec => ({
+  command: ['true'],
+  resources: { gpus: 1, ...(gibibytes > 0 && { gpu_memory_bytes: gibibytes * 2 ** 30 }) },
+});
+
+/** Starts the replicas in order, each as `[name, GiB, time of last use]`, and returns the victims' names. */
+function evicted(
+  gpus: readonly number[],
+  replicas: readonly [string, number, number | null][],
+  gibibytes: number,
+) {
+  const cluster = new TestCluster();
+  for (const [index, count] of gpus.entries())
+    cluster.join(`node${index}`, { gpus: count, cpus: 16 });
+  const { dispatcher } = cluster;
+  const evictable = replicas.flatMap(([taskId, size, usedAtMs]) => {
+    cluster.handle({ type: 'submit', tasks: [newRecord(taskId, specOf(size))] });
+    cluster.commit();
+    const nodeId = dispatcher.task(taskId)?.nodeId;
+    assert.ok(nodeId, `${taskId} is placed`);
+    const demand = dispatcher.demandFor(specOf(size), 'local');
+    return usedAtMs === null ? [] : { taskId, serviceId: taskId, nodeId, demand, usedAtMs };
+  });
+  const demand = dispatcher.demandFor(specOf(gibibytes), 'local');
+  return chooseEvictions(demand, [...dispatcher.nodes()], evictable).map(({ taskId }) => taskId);
+}
+
+test('the least recently used replicas go first, and no more than necessary', () => {
+  const replicas: [string, number, number][] = [
+    ['a', 3, 20],
+    ['b', 3, 10],
+    ['c', 2, 30],
+  ];
+  assert.deepEqual(evicted([1], replicas, 3), ['b']);
+  assert.deepEqual(evicted([1], replicas, 5), ['b', 'a']);
+  assert.deepEqual(evicted([1], replicas, 0), ['b', 'a', 'c']);
+});
+
+test('the node with the least recently used replica is chosen', () => {
+  assert.deepEqual(
+    evicted(
+      [1, 1],
+      [
+        ['a', 0, 20],
+        ['b', 0, 10],
+      ],
+      0,
+    ),
+    ['b'],
+  );
+});
+
+test('a replica is spared if a busy one keeps its GPU occupied anyway', () => {
+  assert.deepEqual(
+    evicted(
+      [2],
+      [
+        ['busy', 4, null],
+        ['a', 4, 10],
+        ['b', 8, 20],
+      ],
+      6,
+    ),
+    ['b'],
+  );
+});
+
+test('nothing is evicted if the replica fits already, or would still not fit', () => {
+  assert.deepEqual(evicted([1], [['a', 3, 10]], 5), []);
+  assert.deepEqual(
+    evicted(
+      [1],
+      [
+        ['busy', 4, null],
+        ['a', 4, 10],
+      ],
+      6,
+    ),
+    [],
+  );
+});

@@ -1,0 +1,60 @@
+/** Selects the idle services to stop, so that a waiting replica gets a GPU. */
+import type { Candidate } from '../../tasks/model/placement/candidate.ts';
+import type { Demand } from '../../tasks/model/placement/demand.ts';
+import { rules } from '../../tasks/model/placement/rules.ts';
+
+/** A replica that is stopping, or that could be stopped. */
+export interface Evictable {
+  readonly taskId: string;
+  readonly serviceId: string;
+  readonly nodeId: string;
+  readonly demand: Demand;
+  /** When its service was last used, in monotonic ms. -Infinity if the replica is already stopping. */
+  readonly usedAtMs: number;
+}
+
+/** The placement rules that stopping a replica can satisfy. `fitsWithout` evaluates them. */
+const capacityRules = new Set(['cpus', 'memory', 'gpus']);
+
+/**
+ * Returns the replicas that must stop before the demand fits on one of the nodes. The result is empty if
+ * the demand fits already, or if stopping all of them would not be enough.
+ *
+ * The least recently used replicas go first. A replica is spared if stopping it makes no difference, for
+ * example because it uses another GPU.
+ */
+export function chooseEvictions(
+  demand: Demand,
+  nodes: readonly Candidate[],
+  replicas: readonly Evictable[],
+): readonly Evictable[] {
+  const oldestFirst = replicas.toSorted((a, b) => a.usedAtMs - b.usedAtMs || 0);
+  const plans = nodes
+    .filter((node) =>
+      rules.every((rule) => capacityRules.has(rule.name) || rule.passes(node, demand)),
+    )
+    .flatMap((node) => {
+      let victims = oldestFirst.filter(({ nodeId }) => nodeId === node.id);
+      if (!fitsWithout(node, demand, victims)) return [];
+      for (const spared of victims.toReversed()) {
+        const others = victims.filter((victim) => victim !== spared);
+        if (fitsWithout(node, demand, others)) victims = others;
+      }
+      return [victims];
+    });
+  const lastUseMs = (victims: readonly Evictable[]) => victims.at(-1)?.usedAtMs ?? -Infinity;
+  return plans.toSorted((a, b) => lastUseMs(a) - lastUseMs(b) || a.length - b.length)[0] ?? [];
+}
+
+function fitsWithout(node: Candidate, demand: Demand, victims: readonly Evictable[]): boolean {
+  const { capacity, reserved, memoryFreeBytes, gpus } = node;
+  const freed = (key: 'milliCpus' | 'memoryBytes') =>
+    victims.reduce((sum, victim) => sum + victim.demand.resources[key], 0);
+  const freeBytes = Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes);
+  return (
+    demand.resources.milliCpus <= capacity.milliCpus - reserved.milliCpus + freed('milliCpus') &&
+    demand.resources.memoryBytes <= Math.max(0, freeBytes) + freed('memoryBytes') &&
+    (demand.gpus === null ||
+      gpus.without(new Set(victims.map(({ taskId }) => taskId))).pick(demand.gpus) !== null)
+  );
+}
