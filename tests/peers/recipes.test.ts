@@ -126,7 +126,7 @@ describe('the application recipes', { skip }, () => {
         model: 'small',
         messages: [{ role: 'user', content: 'Hello' }],
         stream: true,
-        max_tokens: 8,
+        max_completion_tokens: 8,
         temperature: 0,
       });
       const chunks = await Array.fromAsync(stream);

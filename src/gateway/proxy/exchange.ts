@@ -140,6 +140,10 @@ export class Exchange implements StreamHandlers, Upstream {
     return this.#replica;
   }
 
+  get isFinished(): boolean {
+    return this.#isFinished;
+  }
+
   get hasResponse(): boolean {
     return this.#response !== null;
   }
@@ -150,7 +154,6 @@ export class Exchange implements StreamHandlers, Upstream {
   }
 
   start(): void {
-    if (this.#isFinished) return;
     this.#replicas.requestMemory.addHead(this, this.#address, this.#request);
     if (!this.#isFinished) this.#dispatch();
   }

@@ -268,6 +268,11 @@ export class LoadBalancer {
     this.release(replicaId);
   }
 
+  /** The number of requests and connections in flight to the replica. */
+  outstandingOf(replicaId: string): number {
+    return this.#replicaLoads.get(replicaId)?.outstanding ?? 0;
+  }
+
   /** Counts one more request or connection in flight to the replica. */
   acquire(replicaId: string): void {
     const use = this.#replicaLoads.get(replicaId);
@@ -300,7 +305,7 @@ export class LoadBalancer {
         this.#probedAt.delete(id);
       }
     }
-    this.#idle.sweep((id) => (this.#replicaLoads.get(id)?.outstanding ?? 0) > 0);
+    this.#idle.sweep((id) => this.outstandingOf(id) > 0);
     const idleCount = this.connections.sweep((id) => this.#ids.has(id));
     return idleCount > 0 || this.#exchanges.length > 0;
   }

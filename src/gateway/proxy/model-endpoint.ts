@@ -50,15 +50,18 @@ export class ModelCatalogue {
     return isTooLarge ? tooLarge : null;
   }
 
-  /** Prefers a service that is running, and then one that can be woken. */
-  serviceFor(model: string): ServiceRoute | undefined {
-    const services = this.#services.get(model) ?? [];
-    const running = services.flatMap((service) => service.replicas.map(() => service));
-    return (
-      running[Math.floor(Math.random() * running.length)] ??
-      services.find(({ is_stopped: isStopped }) => !isStopped) ??
-      services[0]
-    );
+  /** Prefers the running service with the least busy replica, and then one that can be woken. */
+  serviceFor(
+    model: string,
+    outstandingOf: (replicaId: string) => number,
+  ): ServiceRoute | undefined {
+    const loadOf = ({ replicas }: ServiceRoute) =>
+      Math.min(...replicas.map(({ id }) => outstandingOf(id)));
+    const isStopped = (service: ServiceRoute) => Number(service.is_stopped ?? false);
+    // Two services without replicas give NaN, which `||` treats as a tie.
+    return this.#services
+      .get(model)
+      ?.toSorted((a, b) => loadOf(a) - loadOf(b) || isStopped(a) - isStopped(b))[0];
   }
 
   /** The same error covers a model that exists but does not admit the key. */
@@ -164,7 +167,7 @@ export class ModelRequest implements Upstream {
     const model = modelOf(this.#body.bytes, fieldOf(request.lines, 'content-type'));
     if (model === undefined) return this.#fail(noModel);
     const catalogue = this.#catalogue();
-    const service = catalogue.serviceFor(model)?.name;
+    const service = catalogue.serviceFor(model, (id) => this.#replicas.outstandingOf(id))?.name;
     if (service === undefined) return this.#fail(catalogue.notFound(model));
     const body = this.#release();
     accessRecord.service = service;
@@ -182,7 +185,7 @@ export class ModelRequest implements Upstream {
     if (isChunked) exchange.write(Buffer.from('\r\n0\r\n\r\n'));
     exchange.complete();
     this.#replicas.requestMemory.addBody(exchange, address, body.length);
-    exchange.start();
+    if (!exchange.isFinished) exchange.start();
   }
 
   #fail(error: ProxyError): void {

@@ -142,7 +142,7 @@ export class Services implements Reconciler {
 
   /** Whether gateways serve the model endpoint. */
   get hasModels(): boolean {
-    return this.all.some(({ gateway }) => gateway?.models?.length);
+    return this.all.some((service) => gatewaySettingsOf(service).models.length > 0);
   }
 
   /** Restarts the idle timeout of a service, and wakes it if it sleeps. */

@@ -15,10 +15,10 @@ const service: ServiceRecord = {
 
 test('a service sleeps after the timeout plus one reporting interval, and any use wakes it', () => {
   const timers = new IdleTimers();
-  assert.equal(timers.decide(service, true, 0).checkAfterMs, 70_000);
+  assert.equal(timers.decide(service, true, 0).checkAfterMs, 62_500);
   timers.markUsed('id', 30_000);
-  assert.deepEqual(timers.decide(service, true, 70_000), { isAsleep: false, checkAfterMs: 30_000 });
-  assert.equal(timers.decide(service, true, 100_000).isAsleep, true);
+  assert.deepEqual(timers.decide(service, true, 62_500), { isAsleep: false, checkAfterMs: 30_000 });
+  assert.equal(timers.decide(service, true, 92_500).isAsleep, true);
   const asleep = { ...service, isAsleep: true };
   assert.equal(timers.decide(asleep, false, 200_000).isAsleep, true);
   assert.equal(new IdleTimers().decide(asleep, false, 0).isAsleep, true, 'after a failover');
@@ -30,6 +30,6 @@ test('the idle timeout does not count during a start or an update', () => {
   const timers = new IdleTimers();
   timers.markUsed('id', 0);
   assert.equal(timers.decide(service, false, 500_000).isAsleep, false);
-  assert.equal(timers.decide(service, true, 600_000).checkAfterMs, 70_000);
+  assert.equal(timers.decide(service, true, 600_000).checkAfterMs, 62_500);
   assert.equal(timers.decide({ ...service, isProven: false }, true, 900_000).isAsleep, false);
 });
