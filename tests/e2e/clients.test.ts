@@ -234,17 +234,14 @@ with muster.connect() as c:
     assert.equal(done.stdout, "[3145728, 5242880] b'xxx'\n", done.stderr);
   });
 
-  test('TypeScript: the examples in the client guide print the documented output', async () => {
-    const page = await readFile(join(clients, '../docs/guides/clients.md'), 'utf8');
-    const program = [...page.matchAll(/```ts\n(.*?)```/gs)].map(([, text]) => text).join('');
-    const expected = [...program.matchAll(/console\.log\(.*\); \/\/ (.*)|^.*\)\); \/\/ (.*)/gm)];
-    const path = join(nas.machine.directory, 'tour.ts');
-    const library = join(clients, '../src/client/client.ts');
-    await writeFile(path, program.replace("'musterd'", JSON.stringify(library)));
-    const env = { MUSTER_HOME: nas.home };
-    const { stdout, stderr } = await nas.machine.execute(process.execPath, [path], { env });
-    const words = (text: string) => text.split(/\s+/).filter(Boolean);
-    assert.deepEqual(words(stdout), words(expected.map(([, a, b]) => a ?? b).join(' ')), stderr);
+  test('Python: tasks with files, job arrays, services and the executor work', async () => {
+    const key = await first.expect('keys', 'create', '--role', 'submitter', '--name', 'res', '-q');
+    const env = { PYTHONPATH: python, MUSTER_SERVER: server, MUSTER_API_KEY: key.trim() };
+    const cwd = join(nas.machine.directory, 'resources');
+    await mkdir(cwd);
+    const args = ['-B', join(import.meta.dirname, 'clients/resources.py')];
+    const { exitCode, stderr } = await nas.machine.execute('python3', args, { env, cwd });
+    assert.equal(exitCode, 0, stderr);
   });
 
   /**

@@ -10,6 +10,7 @@ import { text } from 'node:stream/consumers';
 import { after, before, describe, test } from 'node:test';
 import { promisify } from 'node:util';
 import { timeoutMs } from '../support/until.ts';
+import { clientExamples, runExample } from './client-examples.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = mkdtempSync(join(tmpdir(), 'muster-package-'));
@@ -67,16 +68,34 @@ describe('the npm package, installed into an empty directory', () => {
     assert.equal(stdout, 'true\n');
   });
 
-  test('starts a node that runs a task and serves the console', async () => {
-    await muster('up', '--detach', '--bind', bind);
-    try {
+  describe('with a node that it has started', () => {
+    let apiKey = '';
+    before(async () => {
+      await muster('up', '--detach', '--bind', bind);
+      apiKey = (
+        await muster('keys', 'create', '--role', 'submitter', '--name', 'examples', '-q')
+      ).trim();
+      writeFileSync(join(directory, 'ca.pem'), await muster('ca', 'show', '--pem'));
+    });
+    after(() => muster('down'));
+
+    for (const example of clientExamples) {
+      test(`the ${example.name} examples print the documented output`, async () => {
+        const { printed, documented } = await runExample(example, {
+          directory,
+          address: bind,
+          env: { ...env, MUSTER_API_KEY: apiKey },
+        });
+        assert.deepEqual(printed, documented);
+      });
+    }
+
+    test('runs a task and serves the console', async () => {
       assert.equal(await muster('run', '--', 'echo', 'hello'), 'hello\n');
       const page = await read(`https://${bind}:7443/`);
       const [script] = /\/console\/[^"]+\.js/.exec(page) ?? [];
       assert.ok(script !== undefined, page);
       assert.match(await read(`https://${bind}:7443${script}`), /fleet/);
-    } finally {
-      await muster('down');
-    }
+    });
   });
 });

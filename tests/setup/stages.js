@@ -178,6 +178,7 @@ export const stages = [
       'python3',
       'python3-cloudpickle',
       'python3-pandas',
+      'python3-sklearn',
       'qemu-system-x86',
       'redis-server',
       'runc',
@@ -259,6 +260,9 @@ export const stages = [
       'nftables',
       'pytorch-cpu',
       'util-linux',
+      // For rust-tls.test.ts.
+      'cargo',
+      'librust-native-tls-dev',
     ],
   },
   {
@@ -266,6 +270,16 @@ export const stages = [
     about: 'the npm package and the single executable, installed and started',
     tests: ['tests/package'],
     startsMuster: true,
+    wants: [
+      'bubblewrap',
+      'cargo',
+      'g++',
+      'golang-go',
+      'python3',
+      'python3-cloudpickle',
+      'python3-pip',
+      'python3-sklearn',
+    ],
   },
   {
     name: 'sim',

@@ -44,6 +44,8 @@ export const systemPackages = /** @type {const} */ ({
   jupyterlab: 'jupyter-lab',
   'libmpich-dev': 'mpicc.mpich',
   'libnss3-tools': 'certutil',
+  // A crate in Debian's registry.
+  'librust-native-tls-dev': 'native-tls',
   // See `testKernel`.
   'linux-image-amd64': 'vmlinuz',
   'llama.cpp=*=cpu*': 'llama-server',
@@ -65,6 +67,8 @@ export const systemPackages = /** @type {const} */ ({
   'python3-pandas': 'pandas',
   'python3-venv': 'ensurepip',
   'pytorch-cpu': 'torchrun',
+  'python3-pip': 'pip',
+  'python3-sklearn': 'sklearn',
   'qemu-system-x86': 'qemu-system-x86_64',
   'redis-server': 'redis-server',
   restic: 'restic',
@@ -85,7 +89,13 @@ export const systemPackages = /** @type {const} */ ({
 /** @typedef {keyof typeof systemPackages} PackageName */
 
 /** The packages that contain no program. Their entry in `systemPackages` is a Python module. */
-const pythonModules = new Set(['python3-cloudpickle', 'python3-pandas', 'python3-venv']);
+const pythonModules = new Set([
+  'python3-cloudpickle',
+  'python3-pandas',
+  'python3-pip',
+  'python3-sklearn',
+  'python3-venv',
+]);
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
 const condaPackages = new Set([
@@ -137,9 +147,16 @@ export function systemPath() {
 export function missingPackages(names) {
   return names.filter((name) => {
     if (name === 'rsyslog-gnutls') return !hasRsyslogTls();
+    if (name === 'librust-native-tls-dev') return !hasCrate(systemPackages[name]);
     if (pythonModules.has(name)) return !hasPythonModule(systemPackages[name]);
     return name === kernelPackage ? testKernel() === undefined : !isOnPath(systemPackages[name]);
   });
+}
+
+/** @param {string} name */
+function hasCrate(name) {
+  const registry = '/usr/share/cargo/registry';
+  return existsSync(registry) && readdirSync(registry).some((it) => it.startsWith(`${name}-`));
 }
 
 /** @param {string} name */

@@ -42,8 +42,8 @@ with muster.connect() as cluster:
     print([node.name for node in nodes if node.free_bytes > 0], f"{p:016x}"[:4] == nodes[1].id[:4], results)
     print(error_code(lambda: cluster.rbatch(p, [("add", 64, 1)])))
 
-    job = cluster.rspawn(["sh", "-c", "echo $WORD; echo no >&2; exit 3"], env={"WORD": "yes"}, memory_mb=64)
-    print(job.wait(), job.stdout(), job.stderr(), cluster.job(job.id).poll())
+    task = cluster.tasks.submit(["sh", "-c", "echo $WORD; echo no >&2; exit 3"], env={"WORD": "yes"}, memory_mb=64)
+    print(task.wait(), task.stdout(), task.stderr(), cluster.tasks.get(task.id).poll())
     sleeper = cluster.rspawn(["sh", "-c", "echo ready; sleep 600"], name="sleeper")
     while sleeper.stdout() != b"ready\n":
         time.sleep(0.1)

@@ -1,23 +1,38 @@
-"""Client for remote memory, processes and function calls in a Muster cluster.
+"""Client for the tasks, job arrays, services, function calls and remote memory of a Muster cluster.
 
     import muster
 
     with muster.connect() as cluster:
-        p = cluster.rmalloc(1024)
-        cluster.rwrite(p, b"hello")
-        assert cluster.rread(p, 5) == b"hello"
-        cluster.rfree(p)
-
-        job = cluster.rspawn(["python3", "-c", "print(6 * 7)"])
-        assert job.wait() == 0 and job.stdout() == b"42\\n"
+        task = cluster.tasks.submit(["python3", "-c", "print(6 * 7)"])
+        assert task.wait() == 0 and task.stdout() == b"42\\n"
 
         assert list(cluster.map(lambda x: x * x, range(4))) == [0, 1, 4, 9]
 """
 
 from ._api import MusterError
+from ._arrays import JobArray
 from ._client import Client, connect
+from ._cluster import Event, Node
+from ._executor import Executor
 from ._functions import RemoteError
-from ._jobs import Job
 from ._memory import MemoryNode, Region, RemoteMemoryError
+from ._options import TaskOptions
+from ._services import Service
+from ._tasks import Task
 
-__all__ = ["Client", "Job", "MemoryNode", "MusterError", "Region", "RemoteError", "RemoteMemoryError", "connect"]
+__all__ = [
+    "Client",
+    "Event",
+    "Executor",
+    "JobArray",
+    "MemoryNode",
+    "MusterError",
+    "Node",
+    "Region",
+    "RemoteError",
+    "RemoteMemoryError",
+    "Service",
+    "Task",
+    "TaskOptions",
+    "connect",
+]

@@ -13,8 +13,10 @@ import socket
 import ssl
 import time
 import uuid
+from contextlib import contextmanager
 from functools import partial
-from typing import Any, Mapping, Optional
+from itertools import count
+from typing import Any, Callable, Iterator, Mapping, Optional
 from urllib.parse import quote, urlencode, urlsplit
 
 from ._stream import Stream, upgrade
@@ -27,6 +29,10 @@ _FAILOVER_SECONDS = 15.0
 _FAILOVER_PAUSE_SECONDS = 0.25
 #: How long a request is repeated while a request rate limit rejects it.
 _RATE_LIMIT_SECONDS = 600.0
+#: How long a client keeps waiting for work while the node or the controller is unreachable.
+UNREACHABLE_SECONDS = 600.0
+#: The longest long-poll timeout that a node accepts.
+_WAIT_MS_MAX = 60_000
 #: After one of these errors, the server may or may not have processed the request.
 _CONNECTION_LOST = (
     ConnectionResetError,
@@ -51,6 +57,11 @@ class MusterError(Exception):
         self.message = message
         self.details = details
         self.suggestion = suggestion
+
+    @property
+    def is_transient(self) -> bool:
+        """Whether the node was unreachable or slow, so that the same request may succeed later."""
+        return self.code in ("UNAVAILABLE", "TIMEOUT")
 
     def __reduce__(self) -> Any:
         return MusterError, (self.code, self.message, self.details, self.suggestion)
@@ -109,16 +120,18 @@ class Api:
         headers: Optional[Mapping[str, str]] = None,
         timeout: Optional[float] = None,
     ) -> bytes:
-        """Makes a request and returns the response body. Raises MusterError unless the status is 2xx."""
-        params = {key: value for key, value in (query or {}).items() if value is not None}
-        target = "/api/v1" + path + ("?" + urlencode(params) if params else "")
+        """Makes a request and returns the response body. Raises MusterError unless the status is 2xx.
+
+        ``body`` is sent as JSON. If ``headers`` has a content type, it is an iterable of bytes instead.
+        """
+        target = _target_of("/api/v1" + path, query)
         sent = {**self._headers, **(headers or {})}
-        content = None
-        if body is not None:
+        content = body
+        if body is not None and "content-type" not in sent:
             content = json.dumps(body).encode()
             sent["content-type"] = "application/json"
         exchange = partial(self._exchange, timeout or self._timeout, method, target, content, sent)
-        is_idempotent = method == "GET" or "idempotency-key" in sent
+        is_idempotent = method in ("GET", "HEAD", "PUT") or "idempotency-key" in sent
         deadline = None
         rate_limit_deadline = time.monotonic() + _RATE_LIMIT_SECONDS
         while True:
@@ -145,6 +158,60 @@ class Api:
             if not (is_idempotent and is_failover) or time.monotonic() > deadline:
                 raise _decode_error(response.status, payload)
             time.sleep(_FAILOVER_PAUSE_SECONDS)
+
+    def pages(self, path: str) -> Iterator[Any]:
+        """Yields the items of a paginated list."""
+        for page in count(1):
+            envelope = json.loads(self.call("GET", path, query={"page": page}, headers={"accept": "application/json"}))
+            yield from envelope["data"]
+            if not envelope["pagination"]["has_next"]:
+                return
+
+    def long_poll(
+        self, path: str, query: Callable[[], dict[str, Any]], timeout: Optional[float], subject: str
+    ) -> Iterator[Any]:
+        """Repeats a long poll and yields each response. Raises TimeoutError after ``timeout`` seconds."""
+        failing_since = None
+        deadline = float("inf") if timeout is None else time.monotonic() + timeout
+        while True:
+            wait_ms = int(min(_WAIT_MS_MAX, max(0, 1000 * (deadline - time.monotonic()))))
+            try:
+                response = self.json("GET", path, query={**query(), "timeout_ms": wait_ms}, timeout=wait_ms / 1000 + 30)
+            except MusterError as error:
+                # Work keeps running while the node or the controller restarts.
+                failing_since = failing_since or time.monotonic()
+                if not error.is_transient or time.monotonic() - failing_since > UNREACHABLE_SECONDS:
+                    raise
+                time.sleep(min(1.0, wait_ms / 1000))
+            else:
+                failing_since = None
+                yield response
+            # The last request has no wait, so a result that was ready in time is not reported as late.
+            if wait_ms == 0:
+                raise TimeoutError(f"{subject} has not ended after {timeout} s")
+
+    @contextmanager
+    def open(
+        self,
+        path: str,
+        query: Optional[Mapping[str, Any]] = None,
+        headers: Optional[Mapping[str, str]] = None,
+        prefix: str = "/api/v1",
+    ) -> Iterator["_Body"]:
+        """Streams the response to a GET request over a connection of its own. Raises MusterError."""
+        connection = self._connect(self._timeout)
+        try:
+            try:
+                sent = {**self._headers, **(headers or {})}
+                connection.request("GET", _target_of(prefix + path, query), headers=sent)
+                response = connection.getresponse()
+                if response.status != 200:
+                    raise _decode_error(response.status, response.read())
+            except (OSError, http.client.HTTPException) as error:
+                raise self._unreachable(error) from error
+            yield _Body(response, self._unreachable)
+        finally:
+            connection.close()
 
     def submit(self, task: Mapping[str, Any]) -> Any:
         """Submits a task with a new idempotency key, so that a retry creates no duplicate."""
@@ -237,6 +304,34 @@ class Api:
             f"{self._address} has a different CA",
             "check MUSTER_SERVER, or create a new key with `muster keys create`",
         )
+
+
+class _Body:
+    """A response body whose network errors are MusterError, unlike those of the files that it is copied to."""
+
+    def __init__(self, response: http.client.HTTPResponse, convert: Callable[[Exception], MusterError]) -> None:
+        self._response, self._convert = response, convert
+
+    def read(self, size: int) -> bytes:
+        return self._guarded(self._response.read, size)
+
+    def __iter__(self) -> Iterator[bytes]:
+        return iter(partial(self._guarded, self._response.readline, -1), b"")
+
+    def _guarded(self, read: Callable[[int], bytes], size: int) -> bytes:
+        try:
+            return read(size)
+        except (OSError, http.client.HTTPException) as error:
+            raise self._convert(error) from error
+
+
+def _target_of(path: str, query: Optional[Mapping[str, Any]]) -> str:
+    params = {
+        key: str(value).lower() if isinstance(value, bool) else value
+        for key, value in (query or {}).items()
+        if value is not None
+    }
+    return path + ("?" + urlencode(params) if params else "")
 
 
 def tls_context_for(pem: str) -> ssl.SSLContext:

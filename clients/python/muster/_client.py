@@ -5,13 +5,34 @@ from __future__ import annotations
 import os
 from functools import partial
 from types import TracebackType
-from typing import Any, Callable, Iterable, Iterator, Mapping, Optional, Sequence, Type, Union
+from typing import (
+    Any,
+    Callable,
+    ContextManager,
+    Iterable,
+    Iterator,
+    Mapping,
+    Optional,
+    Sequence,
+    Sized,
+    Type,
+    TypeVar,
+    Union,
+)
 
-from ._api import Api, MusterError, segment
+from ._api import Api, MusterError
+from ._arrays import JobArrays
+from ._cluster import Events, Nodes
+from ._executor import Executor
 from ._functions import Calls, Functions
-from ._jobs import Job
 from ._memory import Memory, MemoryNode, Region
+from ._options import LocalPath, NamedTaskOptions, Unpack, spec_of
+from ._services import Services
+from ._tasks import Task, Tasks
 
+_Result = TypeVar("_Result")
+#: Limit on the default number of function workers.
+_WORKERS_MAX = 64
 _RIGHTS = {"": 0, "r": 1, "w": 2, "rw": 3}
 
 
@@ -38,6 +59,11 @@ class Client:
         self._api = api
         self._memory = Memory(api, timeout)
         self._functions = Functions(api)
+        self.tasks = Tasks(api)
+        self.arrays = JobArrays(api)
+        self.services = Services(api)
+        self.nodes = Nodes(api)
+        self.events = Events(api)
 
     def __enter__(self) -> "Client":
         return self
@@ -129,43 +155,29 @@ class Client:
         """Returns a region's size, lease, rights, label, persistence and replication state."""
         return self._memory.region(handle)
 
-    def rspawn(
-        self,
-        command: Sequence[str],
-        *,
-        memory_mb: Optional[int] = None,
-        cpus: Optional[float] = None,
-        gpu_count: Optional[int] = None,
-        gpu_memory_mb: Optional[int] = None,
-        env: Optional[Mapping[str, str]] = None,
-        node: Optional[str] = None,
-        **spec: Any,
-    ) -> Job:
-        """Starts a process on a node with enough free resources.
+    def rspawn(self, command: Sequence[LocalPath], **options: Unpack[NamedTaskOptions]) -> Task:
+        """The name of ``tasks.submit`` in Ether's API."""
+        return self.tasks.submit(command, **options)
 
-        ``spec`` holds additional task fields, such as ``allow_untrusted=True``; see docs/guides/tasks.md.
-        """
-        if isinstance(command, str):
-            suggestion = 'pass the program and its arguments separately: ["uname", "-a"], or ["sh", "-c", "…"]'
-            raise MusterError("INVALID_ARGUMENT", "the command must be a list", repr(command), suggestion)
-        body = _spec(memory_mb, cpus, gpu_count, gpu_memory_mb, env, node, spec)
-        return Job(self._api, self._api.submit({**body, "command": list(command)}))
+    def job(self, id: str) -> Task:
+        """Finds a task that ``rspawn`` has started, as ``tasks.get`` does."""
+        return self.tasks.get(id)
+
+    def request(
+        self, method: str, path: str, body: Any = None, query: Optional[Mapping[str, Any]] = None
+    ) -> Any:
+        """Calls any JSON endpoint, such as ``request("GET", "/volumes")``, and returns the ``data`` of its response."""
+        return self._api.json(method, path, body, query)
 
     def map(
         self,
-        function: Callable[..., Any],
+        function: Callable[..., _Result],
         *items: Iterable[Any],
         workers: Optional[int] = None,
         return_exceptions: bool = False,
         progress: Optional[Callable[[int], Any]] = None,
-        memory_mb: Optional[int] = None,
-        cpus: Optional[float] = None,
-        gpu_count: Optional[int] = None,
-        gpu_memory_mb: Optional[int] = None,
-        env: Optional[Mapping[str, str]] = None,
-        node: Optional[str] = None,
-        **spec: Any,
-    ) -> Iterator[Any]:
+        **options: Unpack[NamedTaskOptions],
+    ) -> Iterator[_Result]:
         """Like the built-in ``map``, but runs the calls on the cluster.
 
         Yields each result exactly once and in order, even if nodes fail. Leaving the loop cancels the remaining
@@ -173,55 +185,43 @@ class Client:
 
         ``workers`` defaults to the cluster's CPU count, limited to 64 and to the number of items. ``progress``
         receives the number of finished calls. An exception from ``function`` is raised when iteration reaches
-        that call, or is yielded as its result with ``return_exceptions``. The remaining arguments apply to each
-        worker, as in ``rspawn``. With ``allow_untrusted=True``, results from untrusted nodes must be plain data.
+        that call, or is yielded as its result with ``return_exceptions``. The options apply to each worker. With
+        ``allow_untrusted=True``, results from untrusted nodes must be plain data.
         """
-        worker_spec = _spec(memory_mb, cpus, gpu_count, gpu_memory_mb, env, node, spec)
         if workers is None:
-            workers = min(64, int(self._api.json("GET", "/status")["resources"]["cpus_total"]))
-            workers = min([workers, *(len(each) for each in items if hasattr(each, "__len__"))])
+            workers = min([self._default_workers(), *(len(each) for each in items if isinstance(each, Sized))])
         calls = Calls(
             self._functions,
             function,
             zip(*items),
-            worker_spec,
+            spec_of(self._api, options),
             workers=max(1, workers),
             returns_exceptions=return_exceptions,
             progress=progress,
         )
         return calls.results()
 
-    def run(self, function: Callable[..., Any], /, *arguments: Any, **named: Any) -> Any:
-        """Calls a function on a cluster node and returns its result. Use ``map`` for more options."""
+    def run(self, function: Callable[..., _Result], /, *arguments: Any, **named: Any) -> _Result:
+        """Calls a function on a cluster node and returns its result. Use ``map`` or ``executor`` for options."""
         call = partial(function, *arguments, **named)
         return Calls(self._functions, call, [()], {}, workers=1).result()
 
-    def job(self, id: str) -> Job:
-        """Looks up an existing job by ID or name."""
-        return Job(self._api, self._api.json("GET", "/tasks/" + segment(id)))
+    def executor(self, max_workers: Optional[int] = None, **options: Unpack[NamedTaskOptions]) -> Executor:
+        """Returns a ``concurrent.futures.Executor``. It starts workers as it needs them, each with the options."""
+        count = self._default_workers() if max_workers is None else max_workers
+        return Executor(self._functions, spec_of(self._api, options), count)
 
+    def joblib_backend(self, **options: Unpack[NamedTaskOptions]) -> ContextManager[Any]:
+        """Returns a context manager in which joblib, and therefore scikit-learn's ``n_jobs``, uses the cluster.
 
-def _non_empty(**fields: Any) -> dict[str, Any]:
-    return {name: value for name, value in fields.items() if value is not None and value != {}}
+        ``n_jobs`` is the number of workers, each with the options. Its default becomes -1, the cluster's CPU count.
+        """
+        import joblib
 
+        from ._joblib import Backend
 
-def _spec(
-    memory_mb: Optional[int],
-    cpus: Optional[float],
-    gpu_count: Optional[int],
-    gpu_memory_mb: Optional[int],
-    env: Optional[Mapping[str, str]],
-    node: Optional[str],
-    others: dict[str, Any],
-) -> dict[str, Any]:
-    """Builds a task specification without the command."""
-    resources = {
-        "cpus": cpus,
-        "memory_bytes": memory_mb and memory_mb << 20,
-        "gpus": gpu_count,
-        "gpu_memory_bytes": gpu_memory_mb and gpu_memory_mb << 20,
-    }
-    spec = {**others, **_non_empty(env=env and dict(env), resources=_non_empty(**resources))}
-    if node is not None:
-        spec["requirements"] = {**spec.get("requirements", {}), "node": node}
-    return spec
+        create = partial(Executor, self._functions, spec_of(self._api, options))
+        return joblib.parallel_backend(Backend(create, self._default_workers()))
+
+    def _default_workers(self) -> int:
+        return max(1, min(_WORKERS_MAX, int(self._api.json("GET", "/status")["resources"]["cpus_total"])))

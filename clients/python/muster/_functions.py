@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+import abc
+import os
 import secrets
 import struct
 import sys
@@ -13,9 +15,10 @@ from itertools import islice
 from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional
 
 from . import _worker
-from ._api import Api, MusterError, segment
+from ._api import UNREACHABLE_SECONDS, Api, MusterError, segment
 from ._pickles import Function
 from ._stream import ReadTimeout, Stream
+from ._tasks import ENDED
 
 _LENGTH = struct.Struct(">Q")
 _COUNT = struct.Struct(">I")
@@ -33,14 +36,12 @@ _LIVENESS_CHECK_SECONDS = 5.0
 _CRASHES_MAX = 3
 #: Limit on consecutive workers that exit before the client can connect.
 _START_FAILURES_MAX = 3
-_UNREACHABLE_SECONDS = 600.0
 #: Time allowed for a worker to stop. Abandoned calls notice their cancellation within a second.
 _SHUTDOWN_SECONDS = 3.0
 #: While a worker is idle, the client checks at this interval whether tasks are queued.
 _QUEUE_CHECK_SECONDS = 0.5
 #: How long the client relies on a node's trust before it checks again.
 _TRUST_CHECK_SECONDS = 1.0
-_ENDED = frozenset({"completed", "failed", "cancelled", "timeout"})
 
 
 class RemoteError(Exception):
@@ -101,7 +102,7 @@ class Worker:
             try:
                 task = self._api.json("GET", self._path)
                 last_response = time.monotonic()
-                if task["state"] in _ENDED:
+                if task["state"] in ENDED:
                     raise _WorkerExited(task)
                 if attempt > 0 and (task["state"] != "running" or task["attempt"] != attempt):
                     raise _AttemptLost
@@ -111,7 +112,7 @@ class Worker:
             except (MusterError, OSError, ReadTimeout) as error:
                 if isinstance(error, MusterError) and error.code == "NOT_FOUND":
                     raise _WorkerExited({"state": "deleted"}) from error
-                if time.monotonic() - last_response > _UNREACHABLE_SECONDS:
+                if time.monotonic() - last_response > UNREACHABLE_SECONDS:
                     raise
             if stopped.wait(pause):
                 raise _Stopped
@@ -143,7 +144,9 @@ class Worker:
             # A node whose trust is unknown is treated as untrusted.
             pass
 
-    def call(self, function: Function, calls: bytes, has_code: bool, stopped: threading.Event) -> tuple[bytearray, bool]:
+    def call(
+        self, function: Function, calls: bytes, has_code: bool, stopped: threading.Event
+    ) -> tuple[bytearray, bool]:
         """Sends a batch of calls. Returns the response and whether it is from a trusted node.
 
         ``has_code`` is whether the calls contain bytecode. Raises the same exceptions as ``connect``.
@@ -214,7 +217,7 @@ class Worker:
                 if self._stream is None:
                     task = self._api.json("GET", self._path)
                     if task["state"] not in ("assigned", "running"):
-                        return task["state"] in _ENDED
+                        return task["state"] in ENDED
                     self._open_stream(task["attempt"])
                 return self._send_exit()
             except (OSError, ReadTimeout, MusterError):
@@ -260,7 +263,7 @@ def _check_version(version: tuple[int, int]) -> None:
         )
 
 
-class _Response(NamedTuple):
+class Response(NamedTuple):
     count: int
     content: Any = b""
     is_trusted: bool = False
@@ -268,7 +271,7 @@ class _Response(NamedTuple):
     error: Optional[Exception] = None
 
 
-class _Batch(NamedTuple):
+class Batch(NamedTuple):
     #: Index of the first call.
     start: int
     calls: list[tuple[Any, ...]]
@@ -286,6 +289,7 @@ class Functions:
         #: Each thread with the event that stops it.
         self._threads: list[tuple[threading.Thread, threading.Event]] = []
         self._released_at = 0.0
+        self._pid = os.getpid()
         self._is_watching = False
         self._queue_lock = threading.Lock()
         self._queue_checked_at = float("-inf")
@@ -336,6 +340,9 @@ class Functions:
 
     def _find(self, spec: dict[str, Any]) -> Optional[Worker]:
         with self._lock:
+            if self._pid != os.getpid():
+                # After a fork, the child must not use the connections that it inherited.
+                self._idle, self._is_watching, self._pid = [], False, os.getpid()
             for index, (known, worker) in enumerate(self._idle):
                 if known == repr(spec):
                     del self._idle[index]
@@ -343,7 +350,6 @@ class Functions:
         return None
 
     def release(self, spec: dict[str, Any], worker: Worker) -> None:
-        worker.disconnect()
         with self._lock:
             self._idle.append((repr(spec), worker))
             self._released_at = time.monotonic()
@@ -372,105 +378,40 @@ class Functions:
         self._stop_idle()
 
 
-class Calls:
-    """Many calls of one function. The thread that consumes the results also reads the input items."""
+class Dispatcher(abc.ABC):
+    """Sends batches of calls to workers, with one thread for each worker. Subclasses supply and receive the batches."""
 
-    def __init__(
-        self,
-        pool: Functions,
-        function: Callable[..., Any],
-        calls: Iterable[tuple[Any, ...]],
-        spec: dict[str, Any],
-        *,
-        workers: int,
-        returns_exceptions: bool = False,
-        progress: Optional[Callable[[int], Any]] = None,
-    ) -> None:
+    def __init__(self, pool: Functions, spec: dict[str, Any]) -> None:
         self._pool = pool
-        self._function = Function(function, bool(spec.get("allow_untrusted")))
-        self._source = iter(calls)
         self._spec = spec
-        self._workers = workers
-        self._returns_exceptions = returns_exceptions
-        self._progress = progress
         self._changed = threading.Condition()
         self._stopped = threading.Event()
-        self._waiting: deque[_Batch] = deque()
-        #: Undecoded responses, keyed by the index of the batch's first call.
-        self._responses: dict[int, _Response] = {}
-        self._buffered_bytes = 0
-        self._batch_calls = 1
-        self._input_count = 0
-        self._input_exhausted = False
-        self._finished = 0
-        self._live_threads = workers
+        self._waiting: deque[Batch] = deque()
+        self._live_threads = 0
+        #: The last error that ended a thread.
         self._error: Optional[BaseException] = None
 
-    def results(self) -> Iterator[Any]:
-        with closing(self._batches()) as batches:
-            for batch in batches:
-                for ok, value in batch:
-                    if not ok and not self._returns_exceptions:
-                        raise value
-                    yield value
+    def stop(self) -> None:
+        """Returns the idle workers to the pool, and stops those that are running calls."""
+        self._stopped.set()
+        with self._changed:
+            self._changed.notify_all()
 
-    def result(self) -> Any:
-        """Returns the result of the only call. Unlike a generator, this method can raise StopIteration."""
-        (((ok, value),),) = self._batches()
-        if not ok:
-            raise value
-        return value
+    @abc.abstractmethod
+    def _call(self, worker: Worker, batch: Batch) -> None:
+        """Runs a batch, by calling ``_send``."""
 
-    def _batches(self) -> Generator[list[tuple[bool, Any]], None, None]:
-        """Yields batches in order. Each call is ``(True, result)`` or ``(False, exception)``."""
-        self._pool.start(self._work, self._workers, self._stopped)
-        next_index, reported = 0, 0
-        try:
-            while True:
-                self._feed()
-                with self._changed:
-                    while next_index not in self._responses and not self._needs_input:
-                        if self._live_threads == 0 and self._error is not None:
-                            raise self._error
-                        if self._input_exhausted and next_index == self._input_count:
-                            return
-                        self._changed.wait()
-                    response = self._responses.pop(next_index, _Response(0))
-                    self._buffered_bytes -= len(response.content)
-                    finished = self._finished
-                if self._progress is not None and finished != reported:
-                    reported = finished
-                    self._progress(finished)
-                next_index += response.count
-                if response.count > 0:
-                    yield self._decode(response)
-        finally:
-            self._stopped.set()
-            with self._changed:
-                self._changed.notify_all()
+    @abc.abstractmethod
+    def _store(self, start: int, response: Response) -> None:
+        """Receives the results of the calls from index ``start`` on."""
 
-    @property
-    def _needs_input(self) -> bool:
-        is_full = self._buffered_bytes > _BUFFERED_BYTES_MAX or len(self._responses) > _BUFFERED_BATCHES_MAX
-        return not self._input_exhausted and not is_full and len(self._waiting) < 2 * self._workers
+    def _on_thread_exit(self) -> None:
+        pass
 
-    def _feed(self) -> None:
-        while self._needs_input:
-            deadline = time.monotonic() + _GATHER_SECONDS
-            calls: list[tuple[Any, ...]] = []
-            # Worker threads change the batch size at any time.
-            size = self._batch_calls
-            for call in islice(self._source, size):
-                calls.append(call)
-                if time.monotonic() > deadline:
-                    break
-            else:
-                self._input_exhausted = len(calls) < size
-            with self._changed:
-                if calls:
-                    self._waiting.append(_Batch(self._input_count, calls))
-                self._input_count += len(calls)
-                self._changed.notify_all()
+    def _start_threads(self, count: int) -> None:
+        with self._changed:
+            self._live_threads += count
+        self._pool.start(self._work, count, self._stopped)
 
     def _work(self) -> None:
         """Thread body: sends batches to one worker, and replaces the worker when it exits."""
@@ -492,7 +433,9 @@ class Calls:
                         worker.stop()
                         worker = None
                         with self._changed:
-                            self._changed.wait_for(self._has_batch_or_stopped)
+                            # `Functions.close` stops the calls without a notification.
+                            while not self._changed.wait_for(self._has_batch_or_stopped, _QUEUE_CHECK_SECONDS):
+                                pass
                         if self._stopped.is_set():
                             return
                 except _AttemptLost:
@@ -517,57 +460,48 @@ class Calls:
             with self._changed:
                 self._live_threads -= 1
                 self._changed.notify_all()
+            self._on_thread_exit()
 
     def _has_batch_or_stopped(self) -> bool:
         return bool(self._waiting) or self._stopped.is_set()
 
-    def _next_batch(self) -> Optional[_Batch]:
+    def _next_batch(self) -> Optional[Batch]:
         """Returns None if the calls have stopped, or if no batch arrives before the next check of the queue."""
         with self._changed:
             self._changed.wait_for(self._has_batch_or_stopped, _QUEUE_CHECK_SECONDS)
             return self._waiting.popleft() if self._waiting and not self._stopped.is_set() else None
 
-    def _call(self, worker: Worker, batch: _Batch) -> None:
-        started = time.monotonic()
+    def _send(self, worker: Worker, function: Function, batch: Batch) -> int:
+        """Returns the number of calls that the worker has finished."""
+        start, items, _ = batch
         try:
-            calls, has_code = self._function.dump_calls(batch.calls)
+            calls, has_code = function.dump_calls(items)
         except MusterError as error:
             self._handle_failure(batch, error)
-            return
+            return 0
         try:
-            response, is_trusted = worker.call(self._function, calls, has_code, self._stopped)
+            response, is_trusted = worker.call(function, calls, has_code, self._stopped)
+            done: int = _COUNT.unpack_from(response)[0] or len(items)
+            if done > len(items):
+                raise MusterError("INTERNAL", "malformed response from a worker")
         except _WorkerExited as exited:
             self._handle_crash(batch, exited)
             raise
         except BaseException:
             self._requeue([batch])
             raise
-        seconds = time.monotonic() - started
-        start, items, _ = batch
-        done = _COUNT.unpack_from(response)[0] or len(items)
-        if done > len(items):
-            raise MusterError("INTERNAL", "malformed response from a worker")
-        with self._changed:
-            if done >= self._batch_calls or done < len(items):
-                target = int(done * min(4.0, _BATCH_SECONDS / max(seconds, 1e-6)))
-                self._batch_calls = max(1, min(_BATCH_CALLS_MAX, target))
-            if done < len(items):
-                # The batch ran longer than expected. Requeue the rest so that other workers can take it.
-                self._waiting.appendleft(_Batch(start + done, items[done:]))
-            self._store(start, _Response(done, memoryview(response)[_COUNT.size :], is_trusted))
+        if done < len(items):
+            # The batch ran longer than expected. Requeue the rest so that other workers can take it.
+            self._requeue([Batch(start + done, items[done:])])
+        self._store(start, Response(done, memoryview(response)[_COUNT.size :], is_trusted))
+        return done
 
-    def _store(self, start: int, response: _Response) -> None:
-        self._responses[start] = response
-        self._buffered_bytes += len(response.content)
-        self._finished += response.count
-        self._changed.notify_all()
-
-    def _requeue(self, batches: list[_Batch]) -> None:
+    def _requeue(self, batches: list[Batch]) -> None:
         with self._changed:
             self._waiting.extendleft(reversed(batches))
             self._changed.notify_all()
 
-    def _handle_crash(self, batch: _Batch, exited: _WorkerExited) -> None:
+    def _handle_crash(self, batch: Batch, exited: _WorkerExited) -> None:
         crashes = batch.crashes + exited.is_fault
         if len(batch.calls) == 1 and crashes < _CRASHES_MAX:
             self._requeue([batch._replace(crashes=crashes)])
@@ -575,41 +509,150 @@ class Calls:
             text = f"call {batch.start} crashed its worker {_CRASHES_MAX} times: {exited}"
             self._handle_failure(batch, RemoteError(text))
 
-    def _handle_failure(self, batch: _Batch, error: Exception) -> None:
+    def _handle_failure(self, batch: Batch, error: Exception) -> None:
         """Splits a failed batch and retries the parts to isolate the cause. A single call records the error."""
         start, calls, _ = batch
         if len(calls) > 1:
             size = -(-len(calls) // 8)
-            self._requeue([_Batch(start + at, calls[at : at + size]) for at in range(0, len(calls), size)])
+            self._requeue([Batch(start + at, calls[at : at + size]) for at in range(0, len(calls), size)])
             return
+        self._store(start, Response(1, error=error))
+
+
+class Calls(Dispatcher):
+    """Many calls of one function. The thread that consumes the results also reads the input items."""
+
+    def __init__(
+        self,
+        pool: Functions,
+        function: Callable[..., Any],
+        calls: Iterable[tuple[Any, ...]],
+        spec: dict[str, Any],
+        *,
+        workers: int,
+        returns_exceptions: bool = False,
+        progress: Optional[Callable[[int], Any]] = None,
+    ) -> None:
+        super().__init__(pool, spec)
+        self._function = Function(function, bool(spec.get("allow_untrusted")))
+        self._source = iter(calls)
+        self._workers = workers
+        self._returns_exceptions = returns_exceptions
+        self._progress = progress
+        #: Undecoded responses, keyed by the index of the batch's first call.
+        self._responses: dict[int, Response] = {}
+        self._buffered_bytes = 0
+        self._batch_calls = 1
+        self._input_count = 0
+        self._input_exhausted = False
+        self._finished = 0
+
+    def results(self) -> Iterator[Any]:
+        with closing(self._batches()) as batches:
+            for batch in batches:
+                for ok, value in batch:
+                    if not ok and not self._returns_exceptions:
+                        raise value
+                    yield value
+
+    def result(self) -> Any:
+        """Returns the result of the only call. Unlike a generator, this method can raise StopIteration."""
+        (((ok, value),),) = self._batches()
+        if not ok:
+            raise value
+        return value
+
+    def _batches(self) -> Generator[list[tuple[bool, Any]], None, None]:
+        """Yields batches in order. Each call is ``(True, result)`` or ``(False, exception)``."""
+        self._start_threads(self._workers)
+        next_index, reported = 0, 0
+        try:
+            while True:
+                self._feed()
+                with self._changed:
+                    while next_index not in self._responses and not self._needs_input:
+                        if self._live_threads == 0:
+                            raise self._error or MusterError("CANCELLED", "the client was closed")
+                        if self._input_exhausted and next_index == self._input_count:
+                            return
+                        self._changed.wait()
+                    response = self._responses.pop(next_index, Response(0))
+                    self._buffered_bytes -= len(response.content)
+                    finished = self._finished
+                if self._progress is not None and finished != reported:
+                    reported = finished
+                    self._progress(finished)
+                next_index += response.count
+                if response.count > 0:
+                    yield decode(self._function, response)
+        finally:
+            self.stop()
+
+    @property
+    def _needs_input(self) -> bool:
+        is_full = self._buffered_bytes > _BUFFERED_BYTES_MAX or len(self._responses) > _BUFFERED_BATCHES_MAX
+        return not self._input_exhausted and not is_full and len(self._waiting) < 2 * self._workers
+
+    def _feed(self) -> None:
+        while self._needs_input:
+            deadline = time.monotonic() + _GATHER_SECONDS
+            calls: list[tuple[Any, ...]] = []
+            # Worker threads change the batch size at any time.
+            size = self._batch_calls
+            for call in islice(self._source, size):
+                calls.append(call)
+                if time.monotonic() > deadline:
+                    break
+            else:
+                self._input_exhausted = len(calls) < size
+            with self._changed:
+                if calls:
+                    self._waiting.append(Batch(self._input_count, calls))
+                self._input_count += len(calls)
+                self._changed.notify_all()
+
+    def _call(self, worker: Worker, batch: Batch) -> None:
+        started = time.monotonic()
+        done = self._send(worker, self._function, batch)
+        if done > 0 and (done >= self._batch_calls or done < len(batch.calls)):
+            target = int(done * min(4.0, _BATCH_SECONDS / max(time.monotonic() - started, 1e-6)))
+            self._batch_calls = max(1, min(_BATCH_CALLS_MAX, target))
+
+    def _store(self, start: int, response: Response) -> None:
         with self._changed:
-            self._store(start, _Response(1, error=error))
+            self._responses[start] = response
+            self._buffered_bytes += len(response.content)
+            self._finished += response.count
+            self._changed.notify_all()
 
-    def _decode(self, response: _Response) -> list[tuple[bool, Any]]:
-        if response.error is not None:
-            return [(False, response.error)]
-        results, batch_error = self._function.load(response.content, response.is_trusted)
-        if batch_error is not None:
-            raise self._exception(batch_error, response.is_trusted)
-        if len(results) != response.count:
-            raise MusterError("INTERNAL", "malformed response from a worker")
-        return [each if each[0] else (False, self._exception(each[1], response.is_trusted)) for each in results]
 
-    def _exception(self, encoded: tuple[list[bytes], str, str], is_trusted: bool) -> BaseException:
-        """Rebuilds an exception and its causes. The last cause carries the remote traceback."""
-        parts, text, stack = encoded
-        chain: list[BaseException] = []
-        for part in parts:
-            try:
-                error = self._function.load(part, is_trusted)
-            except Exception:
-                break
-            if not isinstance(error, BaseException):
-                break
-            chain.append(error)
-        if not chain:
-            return RemoteError(f"{text}\n{stack}".rstrip())
-        for error, cause in zip(chain, [*chain[1:], RemoteError(f"\n{stack}")]):
-            # The class of an exception can be a frozen dataclass.
-            object.__setattr__(error, "__cause__", cause)
-        return chain[0]
+def decode(function: Function, response: Response) -> list[tuple[bool, Any]]:
+    """Returns ``(True, result)`` or ``(False, exception)`` for each call."""
+    if response.error is not None:
+        return [(False, response.error)]
+    results, batch_error = function.load(response.content, response.is_trusted)
+    if batch_error is not None:
+        raise _exception(function, batch_error, response.is_trusted)
+    if len(results) != response.count:
+        raise MusterError("INTERNAL", "malformed response from a worker")
+    return [each if each[0] else (False, _exception(function, each[1], response.is_trusted)) for each in results]
+
+
+def _exception(function: Function, encoded: tuple[list[bytes], str, str], is_trusted: bool) -> BaseException:
+    """Rebuilds an exception and its causes. The last cause carries the remote traceback."""
+    parts, text, stack = encoded
+    chain: list[BaseException] = []
+    for part in parts:
+        try:
+            error = function.load(part, is_trusted)
+        except Exception:
+            break
+        if not isinstance(error, BaseException):
+            break
+        chain.append(error)
+    if not chain:
+        return RemoteError(f"{text}\n{stack}".rstrip())
+    for error, cause in zip(chain, [*chain[1:], RemoteError(f"\n{stack}")]):
+        # The class of an exception can be a frozen dataclass.
+        object.__setattr__(error, "__cause__", cause)
+    return chain[0]

@@ -1,101 +1,167 @@
-"""Remote processes, which run as ordinary cluster tasks."""
+"""Tasks: submitting, finding and waiting for them, and reading their output."""
 
 from __future__ import annotations
 
-import time
-from typing import Any, Optional
+import signal
+from pathlib import Path
+from typing import Any, Iterator, Literal, Optional, Sequence
 
+from . import _files
 from ._api import Api, MusterError, segment
+from ._options import LocalPath, NamedTaskOptions, Unpack, command_of, list_of, spec_of
 
-#: The longest long-poll timeout that a node accepts.
-_WAIT_MS_MAX = 60_000
-_ENDED = frozenset({"completed", "failed", "cancelled", "timeout"})
+TaskState = Literal["pending", "queued", "assigned", "running", "completed", "failed", "cancelled", "timeout"]
+ENDED = frozenset({"completed", "failed", "cancelled", "timeout"})
+#: The exit code of ``muster run`` for a task that has timed out.
 _TIMED_OUT = 8
-_TRANSIENT = ("UNAVAILABLE", "TIMEOUT")
-_UNREACHABLE_SECONDS = 600.0
 
 
-class Job:
-    """A remote process. It keeps running after this program exits, until it finishes or is killed."""
+class Task:
+    """A task. It keeps running after this program exits, until it finishes or is cancelled.
 
-    def __init__(self, api: Api, task: dict[str, Any]) -> None:
+    The properties describe the task as of the last call of ``poll`` or ``wait``.
+    """
+
+    def __init__(self, api: Api, info: dict[str, Any]) -> None:
         self._api = api
-        self.id: str = task["id"]
-        self._task = task
+        self.id: str = info["id"]
+        #: All fields that the API returns for the task.
+        self.info = info
 
     def __repr__(self) -> str:
-        return f"<muster.Job {self.id} {self._task['state']}>"
+        return f"<muster.Task {self.id} {self.state}>"
 
-    def poll(self) -> Optional[int]:
-        """Returns the exit code, or None if the job is queued or running."""
-        self._task = self._api.json("GET", self._path())
-        return self._exit_code()
-
-    def wait(self, timeout: Optional[float] = None) -> int:
-        """Waits for the job and returns its exit code, or the negated signal number if a signal killed it.
-
-        Raises TimeoutError after ``timeout`` seconds. Raises MusterError if the job has neither an exit code nor a
-        signal, because it was cancelled before it started or its node was lost.
-        """
-        last_response = time.monotonic()
-        deadline = None if timeout is None else last_response + timeout
-        while self._task["state"] not in _ENDED:
-            remaining_ms = _WAIT_MS_MAX
-            if deadline is not None:
-                remaining_ms = min(remaining_ms, max(0, int(1000 * (deadline - time.monotonic()))))
-            query = {"timeout_ms": remaining_ms}
-            try:
-                self._task = self._api.json("GET", self._path("wait"), query=query, timeout=remaining_ms / 1000 + 30)
-                last_response = time.monotonic()
-            except MusterError as error:
-                # The job keeps running while the node or the controller restarts.
-                if error.code not in _TRANSIENT or time.monotonic() - last_response > _UNREACHABLE_SECONDS:
-                    raise
-                time.sleep(min(1.0, remaining_ms / 1000))
-            if deadline is not None and time.monotonic() >= deadline and self._task["state"] not in _ENDED:
-                raise TimeoutError(f"job {self.id} is still {self._task['state']} after {timeout} s")
-        code = self._exit_code()
-        if code is None:
-            message = f"job {self.id} has no exit code; its state is {self._task['state']}"
-            raise MusterError("FAILED", message, self._task.get("reason"))
-        return code
-
-    def stdout(self) -> bytes:
-        """Returns everything written to standard output so far."""
-        return self._output("stdout")
-
-    def stderr(self) -> bytes:
-        """Returns everything written to standard error so far."""
-        return self._output("stderr")
-
-    def kill(self, signal: str = "SIGTERM") -> None:
-        """Sends ``signal`` to the job, followed by SIGKILL if it does not exit."""
-        self._api.json("POST", self._path("cancel"), {"signal": signal})
+    @property
+    def state(self) -> TaskState:
+        return self.info["state"]
 
     @property
     def node(self) -> Optional[str]:
-        """The node that the job runs on, or last ran on."""
-        return self._task.get("node")
+        """The node that the task runs on, or last ran on."""
+        return self.info["node"]
 
     @property
     def reason(self) -> Optional[str]:
-        """Why the job could not start or was stopped, as of the last ``poll`` or ``wait``."""
-        return self._task.get("reason")
+        """Why the task could not start or was stopped."""
+        return self.info["reason"]
 
-    def _output(self, stream: str) -> bytes:
+    @property
+    def index(self) -> Optional[int]:
+        """The task's index in its job array."""
+        return self.info["index"]
+
+    @property
+    def exit_code(self) -> Optional[int]:
+        """The exit code, or the negated signal number if a signal killed the task. None if it has neither."""
+        if self.state not in ENDED:
+            return None
+        if self.info["exit_code"] is not None:
+            return int(self.info["exit_code"])
+        if self.info["signal"]:
+            return -int(getattr(signal, self.info["signal"], 0)) or None
+        return _TIMED_OUT if self.state == "timeout" else None
+
+    def poll(self) -> Optional[int]:
+        """Updates the properties and returns ``exit_code``."""
+        self.info = self._api.json("GET", self._path())
+        return self.exit_code
+
+    def wait(self, timeout: Optional[float] = None) -> int:
+        """Waits for the task to end and returns ``exit_code``.
+
+        Raises TimeoutError after ``timeout`` seconds. Raises MusterError if the task has neither an exit code nor a
+        signal, because it was cancelled before it started or its node was lost.
+        """
+        if self.state not in ENDED:
+            for self.info in self._api.long_poll(self._path("wait"), dict, timeout, f"task {self.id}"):
+                if self.state in ENDED:
+                    break
+        if self.exit_code is None:
+            raise MusterError("FAILED", f"task {self.id} has no exit code; its state is {self.state}", self.reason)
+        return self.exit_code
+
+    def why(self) -> str:
+        """Explains in one sentence why the task is waiting."""
+        return str(self._api.json("GET", self._path("why"))["summary"])
+
+    def stdout(self) -> bytes:
+        """Returns everything written to standard output so far."""
+        return self._log("stdout")
+
+    def stderr(self) -> bytes:
+        """Returns everything written to standard error so far."""
+        return self._log("stderr")
+
+    def read_output(self, path: str) -> bytes:
+        """Waits for the task to end, and returns the content of one output file."""
+        return _files.read(self._api, self._ended(), path)
+
+    def download(self, directory: LocalPath = ".", patterns: Optional[Sequence[str]] = None) -> list[Path]:
+        """Waits for the task to end, saves its output files in ``directory``, and returns their paths.
+
+        ``patterns`` selects among the outputs. Existing files are replaced. Raises MusterError if the task succeeded
+        without producing a requested output, after saving the others.
+        """
+        task = self._ended()
+        wanted = task["spec"].get("outputs", []) if patterns is None else list_of("patterns", patterns)
+        saved = _files.download(self._api, task, wanted, Path(directory))
+        if task["outputs_missing"] and patterns is None:
+            suggestion = f"its node keeps its files for one day: muster fetch {self.id}"
+            raise MusterError("NOT_FOUND", f"outputs of task {self.id} are missing", self.reason, suggestion)
+        return saved
+
+    def cancel(self, signal: str = "SIGTERM") -> None:
+        """Removes a waiting task from the queue. A running task gets ``signal``, and SIGKILL if it does not exit."""
+        self._api.json("POST", self._path("cancel"), {"signal": signal})
+
+    #: The name in Ether's API.
+    kill = cancel
+
+    def _ended(self) -> dict[str, Any]:
+        if self.state not in ENDED:
+            self.wait()
+        if "spec" not in self.info:
+            self.poll()
+        return self.info
+
+    def _log(self, stream: str) -> bytes:
         accept = {"accept": "application/octet-stream"}
         return self._api.call("GET", self._path("logs"), query={"stream": stream}, headers=accept)
 
     def _path(self, *more: str) -> str:
         return "/".join(("/tasks", segment(self.id), *more))
 
-    def _exit_code(self) -> Optional[int]:
-        if self._task["state"] not in _ENDED:
-            return None
-        if self._task.get("exit_code") is not None:
-            return int(self._task["exit_code"])
-        if self._task.get("signal"):
-            import signal
 
-            return -int(getattr(signal, self._task["signal"], 0)) or None
-        return _TIMED_OUT if self._task["state"] == "timeout" else None
+class Tasks:
+    """The type of ``Client.tasks``."""
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+
+    def submit(self, command: Sequence[LocalPath], **options: Unpack[NamedTaskOptions]) -> Task:
+        """Uploads the inputs and submits a task. Returns when the task is stored. The command runs without a shell."""
+        words = command_of(command)
+        return Task(self._api, self._api.submit({**spec_of(self._api, options), "command": words}))
+
+    def get(self, id: str) -> Task:
+        """Finds a task by its id, a unique prefix of its id, or its name."""
+        return Task(self._api, self._api.json("GET", "/tasks/" + segment(id)))
+
+    def list(
+        self,
+        *,
+        state: Optional[TaskState] = None,
+        name: Optional[str] = None,
+        node: Optional[str] = None,
+        owner: Optional[str] = None,
+    ) -> Iterator[Task]:
+        """Yields the matching tasks, newest first. Further pages are fetched as the loop needs them."""
+        return find_tasks(self._api, {"state": state, "name": name, "node": node, "owner": owner})
+
+
+def find_tasks(api: Api, query: dict[str, Any]) -> Iterator[Task]:
+    # The list changes constantly, so pages continue after an id instead of at a position.
+    after = None
+    while page := api.json("GET", "/tasks", query={**query, "after": after}):
+        yield from (Task(api, info) for info in page)
+        after = page[-1]["id"]

@@ -59,6 +59,11 @@ class Unpickler(pickle.Unpickler):
         return super().find_class(module, name)
 
 
+def call_each(calls: list[tuple[Any, Any, Any]]) -> list[Any]:
+    """Runs a chunk of ``(function, args, kwargs)`` as one call."""
+    return [function(*args, **kwargs) for function, args, kwargs in calls]
+
+
 def make_cached(function: Any, parameters: dict[str, Any]) -> Any:
     return functools.lru_cache(**parameters)(function)
 

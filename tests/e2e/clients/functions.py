@@ -226,7 +226,7 @@ class Functions(unittest.TestCase):
         self.assertEqual(cluster.run(lambda n: lambda x: x + n, 1)(2), 3)
 
     def test_idle_workers_make_room_for_queued_tasks(self):
-        cpus = {node["name"]: node["cpus"] for node in cluster._api.json("GET", "/nodes")}
+        cpus = {node.name: node.cpus for node in cluster.nodes.list()}
         place = lambda _: (os.environ["MUSTER_NODE"], os.environ["MUSTER_TASK"])
         for is_open in (False, True):
             results = cluster.map(place, range(50), workers=1)

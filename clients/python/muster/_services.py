@@ -1,0 +1,152 @@
+"""Services: deploying, changing and removing them."""
+
+from __future__ import annotations
+
+import time
+from typing import Any, Iterator, Literal, Mapping, Optional, Sequence, Union
+
+from ._api import Api, MusterError, segment
+from ._options import LocalPath, TaskOptions, Unpack, command_of, list_of, spec_of
+from ._tasks import Task
+
+ServiceState = Literal["running", "starting", "updating", "failing", "sleeping", "stopped", "completed", "failed"]
+_POLL_SECONDS = 0.3
+
+
+class Service:
+    """A service. The properties describe it as of the last call of one of its methods."""
+
+    def __init__(self, api: Api, info: dict[str, Any]) -> None:
+        self._api = api
+        self.name: str = info["name"]
+        #: All fields that the API returns, such as ``ready``, ``replicas`` and ``reason``.
+        self.info = info
+
+    def __repr__(self) -> str:
+        return f"<muster.Service {self.name} {self.state}>"
+
+    @property
+    def state(self) -> ServiceState:
+        return self.info["state"]
+
+    @property
+    def url(self) -> Optional[str]:
+        """None if the service has no public port, or if no gateway has started yet."""
+        return self.info["url"]
+
+    def poll(self) -> ServiceState:
+        """Updates the properties and returns the state."""
+        self.info = self._api.json("GET", self._path())
+        return self.state
+
+    def wait(self, timeout: Optional[float] = None) -> "Service":
+        """Waits until the last change has been rolled out, and returns this service.
+
+        Raises MusterError if replicas keep failing or the update was rolled back, and TimeoutError after ``timeout``
+        seconds.
+        """
+        version, started = self.info["version"], time.monotonic()
+        while self.poll() in ("starting", "updating") or self._awaits_gateway():
+            if timeout is not None and time.monotonic() - started >= timeout:
+                raise TimeoutError(f"service {self.name} is not ready after {timeout} s: {self.info['reason']}")
+            time.sleep(_POLL_SECONDS)
+        failure, suggestion = self.info["failure"], f"see `muster services logs {self.name}`"
+        if failure and failure["version"] == version:
+            raise MusterError("FAILED", f"the update of {self.name} was rolled back", failure["reason"], suggestion)
+        if self.state in ("failing", "failed"):
+            raise MusterError("FAILED", f"service {self.name} is {self.state}", self.info["reason"], suggestion)
+        return self
+
+    def _awaits_gateway(self) -> bool:
+        """Gateways start only when the cluster has a service, so the first service gets its URL late."""
+        ports = self.info["spec"].get("ports", {}).values()
+        has_route = any(not port.get("private") and port.get("protocol") != "udp" for port in ports)
+        if self.state != "running" or self.url is not None or not has_route:
+            return False
+        return any(node["state"] == "online" and "gateway" in node["roles"] for node in self._api.pages("/nodes"))
+
+    def replicas(self) -> list[Task]:
+        """Returns the current replicas. Each is a task, which has logs."""
+        self.poll()
+        return [Task(self._api, self._api.json("GET", "/tasks/" + segment(each["id"]))) for each in self.info["tasks"]]
+
+    def scale(self, replicas: int) -> "Service":
+        return self._change("scale", {"replicas": replicas})
+
+    def restart(self) -> "Service":
+        """Replaces the replicas one at a time."""
+        return self._change("restart", {})
+
+    def rollback(self, version: Optional[int] = None) -> "Service":
+        """Deploys ``version``, or the latest earlier version that worked."""
+        return self._change("rollback", {} if version is None else {"version": version})
+
+    def stop(self) -> "Service":
+        """Stops the replicas and keeps the definition."""
+        return self._change("stop", {})
+
+    def start(self) -> "Service":
+        return self._change("start", {})
+
+    def remove(self) -> None:
+        """Stops the replicas and deletes the service. Its volumes are kept."""
+        self.info = self._api.json("DELETE", self._path())
+
+    def _change(self, action: str, body: dict[str, Any]) -> "Service":
+        self.info = self._api.json("POST", self._path(action), body)
+        return self
+
+    def _path(self, *more: str) -> str:
+        return "/".join(("/services", segment(self.name), *more))
+
+
+class Services:
+    """The type of ``Client.services``."""
+
+    def __init__(self, api: Api) -> None:
+        self._api = api
+
+    def deploy(
+        self,
+        name: str,
+        command: Sequence[LocalPath] = (),
+        *,
+        port: Union[str, int, None] = None,
+        health: Optional[str] = None,
+        replicas: Optional[int] = None,
+        auth: Union[bool, Mapping[str, Any], None] = None,
+        idle_seconds: Optional[float] = None,
+        models: Optional[Sequence[str]] = None,
+        **options: Unpack[TaskOptions],
+    ) -> Service:
+        """Creates a service, or starts a rolling update of an existing one. Call ``wait`` on the result.
+
+        ``port`` is the number on which the program listens, or a name such as ``"http"`` to get a free port in
+        ``$PORT``. ``health`` is an HTTP path. ``auth`` requires sign-in, and can be a rule such as
+        ``{"role": "operator"}``. ``idle_seconds`` scales the service to zero, and 0 turns that off. ``models`` are
+        served at the OpenAI-compatible endpoint. These three and ``replicas`` keep their values if they are omitted.
+        """
+        words = command_of(command)
+        spec = {**spec_of(self._api, options), "command": words}
+        if port is not None:
+            first = {port: {}} if isinstance(port, str) else {f"port_{port}": {"number": port}}
+            spec["ports"] = {**first, **spec.get("ports", {})}
+        if health is not None:
+            spec["health"] = {**spec.get("health", {}), "http": health}
+        body: dict[str, Any] = {"name": name, "spec": spec}
+        if replicas is not None:
+            body["replicas"] = replicas
+        if auth is not None:
+            body["auth"] = dict(auth) if isinstance(auth, Mapping) else {} if auth else None
+        if idle_seconds is not None:
+            body["idle_ms"] = round(idle_seconds * 1000) or None
+        if models is not None:
+            body["models"] = list_of("models", models)
+        return Service(self._api, self._api.json("POST", "/services", body))
+
+    def get(self, name: str) -> Service:
+        return Service(self._api, self._api.json("GET", "/services/" + segment(name)))
+
+    def list(self) -> Iterator[Service]:
+        """Yields all services, ordered by name."""
+        return (Service(self._api, info) for info in self._api.pages("/services"))

@@ -1,0 +1,107 @@
+"""Checks tasks with files, job arrays, services and the executor. Run by clients.test.ts, in an empty directory."""
+
+import concurrent.futures
+import os
+import threading
+import time
+import unittest
+from pathlib import Path
+
+import joblib
+
+import muster
+
+cluster = muster.connect()
+unittest.addModuleCleanup(cluster.close)
+
+
+class Tasks(unittest.TestCase):
+    def test_directories_modes_and_unusual_names_round_trip(self):
+        names = ["data/a b%.txt", "data/sub/back\\slash", os.fsdecode(b"data/\xff"), "data/empty"]
+        for name in names:
+            Path(name).parent.mkdir(parents=True, exist_ok=True)
+            Path(name).write_bytes(b"" if "empty" in name else os.urandom(1_500_000))
+        Path(names[0]).chmod(0o750)
+        task = cluster.tasks.submit(["cp", "-a", "data", "out"], inputs=[Path("data")], outputs=["out"])
+        self.assertEqual(len(task.download("copy")), len(names))
+        for name in names:
+            self.assertEqual(Path("copy/out", name[5:]).read_bytes(), Path(name).read_bytes())
+        self.assertEqual(Path("copy/out/a b%.txt").stat().st_mode & 0o777, 0o750)
+
+    def test_many_outputs_are_unpacked(self):
+        task = cluster.tasks.submit(["sh", "-c", "mkdir o; for i in $(seq 1200); do echo $i >o/$i; done"], outputs=["o/*"])
+        self.assertEqual(len(task.download("many")), 1200)
+        self.assertEqual(task.read_output("o/7"), b"7\n")
+
+    def test_outputs_do_not_follow_a_link_out_of_the_directory(self):
+        os.makedirs("target")
+        os.symlink("..", "target/up")
+        task = cluster.tasks.submit(["sh", "-c", "mkdir up; echo x >up/escaped"], outputs=["up"])
+        self.assertRaisesRegex(muster.MusterError, "outside target", task.download, "target")
+        self.assertFalse(Path("escaped").exists())
+
+    def test_bad_input_is_reported(self):
+        submit = cluster.tasks.submit
+        self.assertRaises(FileNotFoundError, submit, ["true"], inputs=["missing"])
+        self.assertRaisesRegex(muster.MusterError, "must be a list", submit, ["true"], outputs="out")
+        self.assertRaisesRegex(muster.MusterError, "gpus", submit, ["true"], gpus=1)
+        self.assertRaisesRegex(muster.MusterError, "missing", submit(["true"], outputs=["out"]).download)
+
+    def test_waiting_times_out_and_a_task_can_be_found_and_cancelled(self):
+        task = cluster.tasks.submit(["sleep", "600"], name="python-sleeper")
+        self.assertRaises(TimeoutError, task.wait, 0.1)
+        self.assertEqual([each.id for each in cluster.tasks.list(name="python-sleeper")], [task.id])
+        task.cancel()
+
+    def test_an_array_yields_failed_tasks_too(self):
+        array = cluster.arrays.submit(["sh", "-c", "echo {} >{}.txt; exit {}"], range(3), outputs=["{}.txt"])
+        tasks = list(array.results())
+        self.assertEqual([task.exit_code for task in tasks], [0, 1, 2])
+        self.assertEqual([path.name for path in tasks[0].download("array")], ["0.txt"])
+        self.assertEqual(cluster.arrays.get(array.id).wait(), "failed")
+
+    def test_a_failed_update_raises(self):
+        deploy = cluster.services.deploy
+        service = deploy("python-web", ["python3", "-m", "http.server", "$PORT"], port="http", cpus=0.1).wait()
+        self.addCleanup(service.remove)
+        self.assertRaisesRegex(muster.MusterError, "rolled back", deploy("python-web", ["false"], port="http").wait)
+
+
+class Executor(unittest.TestCase):
+    def test_a_failure_affects_only_its_own_future(self):
+        with cluster.executor(2) as executor:
+            calls = [(int, "x"), (abs, threading.Lock()), (os._exit, 1), (abs, -1)]
+            futures = [executor.submit(*call) for call in calls]
+        kinds = [type(future.exception(0)) for future in futures]
+        self.assertEqual(kinds, [ValueError, muster.MusterError, muster.RemoteError, type(None)])
+        self.assertRaises(RuntimeError, executor.submit, abs, 1)
+
+    def test_more_workers_than_the_cluster_can_run(self):
+        node = next(cluster.nodes.list())
+        with cluster.executor(3, cpus=node.cpus, node=node.name) as executor:
+            self.assertEqual(list(executor.map(pow, range(7), [2] * 7, chunksize=2)), [n * n for n in range(7)])
+
+    def test_waiting_calls_can_be_cancelled_and_running_calls_aborted(self):
+        executor = cluster.executor(1)
+        running, waiting = executor.submit(time.sleep, 600), executor.submit(abs, 1)
+        while not running.running():
+            time.sleep(0.05)
+        self.assertTrue(waiting.cancel())
+        executor.abort()
+        self.assertEqual(running.exception(120).code, "CANCELLED")
+        self.assertFalse(concurrent.futures.wait([running, waiting], 120).not_done)
+
+    def test_futures_fail_if_no_worker_can_start(self):
+        with cluster.executor(2, cpus=4000) as executor:
+            futures = [executor.submit(abs, n) for n in range(4)]
+        self.assertEqual({future.exception(0).code for future in futures}, {"UNSATISFIABLE"})
+
+    def test_joblib_runs_calls_in_workers_and_raises_their_exceptions(self):
+        with cluster.joblib_backend():
+            tasks = joblib.Parallel(n_jobs=2)(joblib.delayed(os.getenv)("MUSTER_TASK") for _ in range(200))
+            self.assertEqual((len(tasks), all(tasks)), (200, True))
+            self.assertRaises(ValueError, joblib.Parallel(n_jobs=2), [joblib.delayed(int)(text) for text in "1x3"])
+
+
+if __name__ == "__main__":
+    unittest.main()
