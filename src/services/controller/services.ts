@@ -295,9 +295,7 @@ export class Services implements Reconciler {
       const usedAtMs =
         record.cancelReason === null ? this.#idleTimers.unusedSince(service, nowMs) : -Infinity;
       if (usedAtMs === undefined || record.nodeId === null) return [];
-      return [
-        { taskId: record.id, serviceId: service.id, nodeId: record.nodeId, demand, usedAtMs },
-      ];
+      return [{ id: record.id, serviceId: service.id, nodeId: record.nodeId, demand, usedAtMs }];
     });
     for (const { service, replica } of withGpus) {
       if (replica.record.state !== 'queued') continue;

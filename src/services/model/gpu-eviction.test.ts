@@ -27,10 +27,10 @@ function evicted(
     const nodeId = dispatcher.task(taskId)?.nodeId;
     assert.ok(nodeId, `${taskId} is placed`);
     const demand = dispatcher.demandFor(specOf(size), 'local');
-    return usedAtMs === null ? [] : { taskId, serviceId: taskId, nodeId, demand, usedAtMs };
+    return usedAtMs === null ? [] : { id: taskId, serviceId: taskId, nodeId, demand, usedAtMs };
   });
   const demand = dispatcher.demandFor(specOf(gibibytes), 'local');
-  return chooseEvictions(demand, [...dispatcher.nodes()], evictable).map(({ taskId }) => taskId);
+  return chooseEvictions(demand, [...dispatcher.nodes()], evictable).map(({ id }) => id);
 }
 
 test('the least recently used replicas go first, and no more than necessary', () => {

@@ -1,11 +1,13 @@
 /** Selects the idle services to stop, so that a waiting replica gets a GPU. */
 import type { Candidate } from '../../tasks/model/placement/candidate.ts';
 import type { Demand } from '../../tasks/model/placement/demand.ts';
+import { fitsWithout } from '../../tasks/model/placement/fits-without.ts';
 import { rules } from '../../tasks/model/placement/rules.ts';
 
 /** A replica that is stopping, or that could be stopped. */
 export interface Evictable {
-  readonly taskId: string;
+  /** The id of the replica's task. */
+  readonly id: string;
   readonly serviceId: string;
   readonly nodeId: string;
   readonly demand: Demand;
@@ -14,7 +16,7 @@ export interface Evictable {
 }
 
 /** The placement rules that stopping a replica can satisfy. `fitsWithout` evaluates them. */
-const capacityRules = new Set(['cpus', 'memory', 'gpus']);
+const capacityRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
 
 /**
  * Returns the replicas that must stop before the demand fits on one of the nodes. The result is empty if
@@ -35,26 +37,13 @@ export function chooseEvictions(
     )
     .flatMap((node) => {
       let victims = oldestFirst.filter(({ nodeId }) => nodeId === node.id);
-      if (!fitsWithout(node, demand, victims)) return [];
+      if (!fitsWithout(node, victims, [demand])) return [];
       for (const spared of victims.toReversed()) {
         const others = victims.filter((victim) => victim !== spared);
-        if (fitsWithout(node, demand, others)) victims = others;
+        if (fitsWithout(node, others, [demand])) victims = others;
       }
       return [victims];
     });
   const lastUseMs = (victims: readonly Evictable[]) => victims.at(-1)?.usedAtMs ?? -Infinity;
   return plans.toSorted((a, b) => lastUseMs(a) - lastUseMs(b) || a.length - b.length)[0] ?? [];
-}
-
-function fitsWithout(node: Candidate, demand: Demand, victims: readonly Evictable[]): boolean {
-  const { capacity, reserved, memoryFreeBytes, gpus } = node;
-  const freed = (key: 'milliCpus' | 'memoryBytes') =>
-    victims.reduce((sum, victim) => sum + victim.demand.resources[key], 0);
-  const freeBytes = Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes);
-  return (
-    demand.resources.milliCpus <= capacity.milliCpus - reserved.milliCpus + freed('milliCpus') &&
-    demand.resources.memoryBytes <= Math.max(0, freeBytes) + freed('memoryBytes') &&
-    (demand.gpus === null ||
-      gpus.without(new Set(victims.map(({ taskId }) => taskId))).pick(demand.gpus) !== null)
-  );
 }

@@ -19,11 +19,6 @@ export interface GpuHolder {
 export class GpuReservations {
   readonly #held = new Map<string, GpuReservation>();
 
-  /** By task id. */
-  get all(): ReadonlyMap<string, GpuReservation> {
-    return this.#held;
-  }
-
   reserve(taskId: string, reservation: GpuReservation): void {
     if (reservation.uuids.length > 0) this.#held.set(taskId, reservation);
   }

@@ -85,21 +85,6 @@ export class NodeGpus {
     return this.#gpus.some(({ uuid, freeBytes }) => freeBytes > (before.get(uuid) ?? -1));
   }
 
-  /**
-   * Returns a copy in which these tasks have ended. It also frees the memory of tasks that have ended
-   * since the last measurement.
-   */
-  without(taskIds: ReadonlySet<string>): NodeGpus {
-    const copy = new NodeGpus();
-    for (const [taskId, reservation] of this.reservations.entries())
-      if (!taskIds.has(taskId)) copy.reservations.reserve(taskId, reservation);
-    copy.#gpus = this.#gpus.map((gpu) => {
-      const freed = [...gpu.usedByTask].filter(([id]) => copy.reservations.of(id).length === 0);
-      return { ...gpu, freeBytes: freed.reduce((sum, [, bytes]) => sum + bytes, gpu.freeBytes) };
-    });
-    return copy;
-  }
-
   /** Whether any GPU passes the test. On a node without GPUs, the test is called once with null. */
   some(test: (gpu: LentGpu | null) => boolean): boolean {
     return this.#gpus.length === 0 ? test(null) : this.#gpus.some(test);
@@ -155,7 +140,7 @@ export class NodeGpus {
    */
   without(taskIds: ReadonlySet<string>): NodeGpus {
     const next = new NodeGpus();
-    for (const [taskId, reservation] of this.reservations.all)
+    for (const [taskId, reservation] of this.reservations.entries())
       if (!taskIds.has(taskId)) next.reservations.reserve(taskId, reservation);
     next.#gpus = this.#gpus.map((gpu) => {
       const ended = [...gpu.usedByTask].filter(

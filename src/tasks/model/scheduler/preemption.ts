@@ -6,8 +6,9 @@
  * is preempted unless the urgent task then fits. No other task is placed on resources that a claim
  * needs. Claims are not stored: a new controller decides again.
  */
-import { taskLimits } from '../../limits.ts';
+
 import type { Demand } from '../placement/demand.ts';
+import { fitsWithout } from '../placement/fits-without.ts';
 import { rules } from '../placement/rules.ts';
 import { priorities } from '../spec.ts';
 import type { ActiveTask } from './active-task.ts';
@@ -102,7 +103,9 @@ export class Preemption {
     const own = keyOf(task);
     const other = this.#claims.entries().find(([key, claim]) => claim.node === node && key !== own);
     if (other === undefined) return null;
-    return fits(node, this.stoppingOn(node), this.#demandsOn(node, task)) ? null : other[1].task;
+    return fitsWithout(node, this.stoppingOn(node), this.#demandsOn(node, task))
+      ? null
+      : other[1].task;
   }
 
   /** The tasks on the node that are being preempted or cancelled. */
@@ -132,7 +135,7 @@ export class Preemption {
     const stopping = this.stoppingOn(node);
     const demands = this.#demandsOn(node, task);
     const suffice = (victims: readonly ActiveTask[]) =>
-      fits(node, [...stopping, ...victims], demands);
+      fitsWithout(node, [...stopping, ...victims], demands);
     if (suffice([])) return { node, victims: [] };
     const candidates = [...(this.#preemptible.get(node) ?? [])].filter((one) => !isStopping(one));
     if (!suffice(candidates)) return null;
@@ -159,28 +162,6 @@ export class Preemption {
 
 function isStopping({ preemptionReason, record }: ActiveTask): boolean {
   return preemptionReason !== null || record.cancelReason !== null;
-}
-
-/** Whether all the demands fit on the node together, once the `ended` tasks have left it. */
-function fits(node: FleetNode, ended: readonly ActiveTask[], demands: readonly Demand[]): boolean {
-  const { capacity, reserved, memoryFreeBytes, attemptCount } = node;
-  const added = (name: keyof Demand['resources']) =>
-    demands.reduce((sum, { resources }) => sum + resources[name], 0) -
-    ended.reduce((sum, { demand }) => sum + demand.resources[name], 0);
-  if (
-    added('milliCpus') > capacity.milliCpus - reserved.milliCpus ||
-    added('memoryBytes') > Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes) ||
-    attemptCount - ended.length + demands.length > taskLimits.attemptsPerNodeMax
-  )
-    return false;
-  const gpuDemands = demands.flatMap(({ gpus }) => gpus ?? []);
-  if (gpuDemands.length === 0) return true;
-  const gpus = node.gpus.without(new Set(ended.map(({ id }) => id)));
-  return gpuDemands.every((demand, at) => {
-    const uuids = gpus.pick(demand);
-    if (uuids) gpus.reservations.reserve(`claim ${at}`, { uuids, memoryBytes: demand.memoryBytes });
-    return uuids !== null;
-  });
 }
 
 /** Orders tasks by lowest priority, then by latest start, because a young task loses the least work. */
