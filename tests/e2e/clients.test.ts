@@ -1,6 +1,6 @@
 /** End-to-end tests of the Python, TypeScript, Go, C and Rust client libraries. */
 import assert from 'node:assert/strict';
-import { mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import { buildFakeCuda } from '../support/cuda-stand-in.ts';
