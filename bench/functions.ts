@@ -1,37 +1,78 @@
-/** Benchmark of remote function calls from the Python client. */
+/** Benchmark of remote function calls from Python, with Ray and Dask in the same run. */
 import { spawnSync } from 'node:child_process';
+import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
+import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
+import { record } from './support/results.ts';
 
-const python = join(import.meta.dirname, '../clients/python');
+/** A conda environment of its own, with the Python and NumPy of Debian 12, which Muster's workers use. */
+const prefix = join(import.meta.dirname, '../node_modules/.cache/python-peers');
+const peerPackages = ['python=3.11', 'ray-core', 'distributed', 'numpy<2'];
 
-/** Python program that prints calls per second. Timing starts after the workers are up. */
-const program = `
-import time, muster
-def f(x): return x + 1
-with muster.connect() as cluster:
-    list(cluster.map(f, range(100), workers=2))
-    start = time.perf_counter()
-    results = list(cluster.map(f, range(200_000), workers=2))
-    assert results == list(range(1, 200_001))
-    print(200_000 / (time.perf_counter() - start))`;
+type Workload = 'call' | 'array' | 'tiny';
+type System = 'muster' | 'ray' | 'dask';
+/** Seconds per call. */
+type Round = Record<Workload, Record<System, number>>;
 
-/** Small Python function calls per second on two workers, which receive the calls in batches. */
+const comparisons = [
+  { workload: 'call', title: 'one call on a warm worker', peer: 'ray', peerName: 'Ray', min: 0.5 },
+  {
+    workload: 'array',
+    title: 'an 8 MiB array there and back',
+    peer: 'dask',
+    peerName: 'Dask',
+    min: 1,
+  },
+  { workload: 'tiny', title: 'tiny functions in batches', peer: 'ray', peerName: 'Ray', min: 0.8 },
+] as const;
+
+/** Python function calls on two workers, compared with Ray and Dask. Requires micromamba. */
 export async function run(): Promise<void> {
-  const missing = missingPackages(['python3', 'python3-cloudpickle']);
-  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (installError !== undefined) throw new Error(installError);
+  await install();
   const node = await startNode('127.0.0.1');
   try {
-    // Debian installs cloudpickle for the system interpreter only.
-    const interpreter = '/usr/bin/python3';
-    const env = { ...process.env, PYTHONPATH: python, MUSTER_HOME: node.home };
-    const { stdout, stderr } = spawnSync(interpreter, ['-c', program], { env, encoding: 'utf8' });
-    const rate = Number(stdout);
-    if (!(rate > 0)) throw new Error(stderr);
-    console.log(`${Math.round(rate).toLocaleString('en')} calls/s`);
+    const env = {
+      ...process.env,
+      PYTHONPATH: join(import.meta.dirname, '../clients/python'),
+      MUSTER_HOME: node.home,
+    };
+    const program = ['-B', join(import.meta.dirname, 'functions.py')];
+    const { status, stdout, stderr } = spawnSync(join(prefix, 'bin/python'), program, {
+      env,
+      encoding: 'utf8',
+    });
+    if (status !== 0) throw new Error(stderr);
+    const rounds = stdout
+      .split('\n')
+      .filter((line) => line.startsWith('{'))
+      .map((line): Round => JSON.parse(line));
+    for (const { workload, title, peer, peerName, min } of comparisons) {
+      const rateOf = (system: System) => median(rounds.map((round) => 1 / round[workload][system]));
+      const rates = (['muster', 'ray', 'dask'] as const).map(
+        (system) => `${system} ${Math.round(rateOf(system)).toLocaleString('en')}/s`,
+      );
+      console.log(`${title}: ${rates.join(', ')}`);
+      record(
+        `Python throughput for ${title}, relative to ${peerName}`,
+        rateOf('muster') / rateOf(peer),
+        '×',
+        { min },
+      );
+    }
   } finally {
     await node.stop();
   }
+}
+
+async function install(): Promise<void> {
+  // pandas brings NumPy for the workers.
+  const missing = missingPackages(['python3', 'python3-pandas']);
+  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
+  if (installError !== undefined) throw new Error(installError);
+  if (existsSync(join(prefix, 'bin/ray'))) return;
+  const args = ['create', '--yes', '--prefix', prefix, '--channel', 'conda-forge', ...peerPackages];
+  if (spawnSync('micromamba', args, { stdio: 'inherit' }).status !== 0)
+    throw new Error('cannot install Ray and Dask: check that micromamba is installed');
 }

@@ -91,8 +91,10 @@ class JobArrays:
         if not encoded:
             raise MusterError("INVALID_ARGUMENT", "a job array needs at least one item")
         key = str(uuid.uuid4())
-        body = {"spec": {**spec_of(self._api, options), "command": words}, "items": encoded, "idempotency_key": key}
-        body.update({"fail_fast": fail_fast}, **({} if max_running is None else {"max_running": max_running}))
+        spec = {**spec_of(self._api, options), "command": words}
+        body: dict[str, Any] = {"spec": spec, "items": encoded, "fail_fast": fail_fast, "idempotency_key": key}
+        if max_running is not None:
+            body["max_running"] = max_running
         return JobArray(self._api, self._api.json("POST", "/groups", body, headers={"idempotency-key": key}))
 
     def get(self, id: str) -> JobArray:

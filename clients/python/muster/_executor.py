@@ -123,7 +123,7 @@ class Executor(concurrent.futures.Executor):
         """Like ``ProcessPoolExecutor.map``. For many short calls, ``Client.map`` is faster."""
         if chunksize < 1:
             raise ValueError("chunksize must be >= 1")
-        calls = [(fn, arguments, {}) for arguments in zip(*iterables)]
+        calls: list[tuple[Any, Any, Any]] = [(fn, arguments, {}) for arguments in zip(*iterables)]
         chunks = [calls[at : at + chunksize] for at in range(0, len(calls), chunksize)]
         results = super().map(call_each, chunks, timeout=timeout)
         return (result for chunk in results for result in chunk)

@@ -14,7 +14,7 @@ from contextlib import closing
 from itertools import islice
 from typing import Any, Callable, Generator, Iterable, Iterator, NamedTuple, Optional
 
-from . import _worker
+from . import _modules, _worker
 from ._api import UNREACHABLE_SECONDS, Api, MusterError, segment
 from ._pickles import Function
 from ._stream import ReadTimeout, Stream
@@ -158,8 +158,10 @@ class Worker:
                     raise ConnectionError
                 if has_code or function.has_code:
                     _check_version(self._version)
+                if self._function is None:
+                    _send(stream, b"p", _modules.pickled_packages())
                 if self._function is not function:
-                    _send(stream, b"f", function.pickled)
+                    _send(stream, b"f", *function.pickles)
                     self._function = function
                 was_trusted = self._is_trusted
                 _send(stream, b"c" if was_trusted else b"d", calls)
@@ -193,7 +195,7 @@ class Worker:
                     raise ConnectionError
 
     def disconnect(self) -> None:
-        """Disconnects until the next use. The worker exits after a minute without a client."""
+        """Disconnects until the next use."""
         stream, self._stream = self._stream, None
         if stream is not None:
             stream.close()
@@ -230,7 +232,7 @@ class Worker:
         """Sends the exit message and waits for the connection to close. Raises ReadTimeout if it stays open."""
         if self._stream is None:
             return False
-        _send(self._stream, b"e", b"")
+        _send(self._stream, b"e")
         try:
             while True:
                 # Discard any response that is still in flight.
@@ -245,12 +247,13 @@ def _worker_source() -> str:
     return spec.loader.get_source(spec.name)  # type: ignore[union-attr]
 
 
-def _send(stream: Stream, kind: bytes, content: bytes) -> None:
-    head = _LENGTH.pack(len(content) + 1) + kind
-    if len(content) < 65536:
-        stream.send(head + content)
+def _send(stream: Stream, kind: bytes, *parts: bytes) -> None:
+    size = sum(map(len, parts))
+    head = _LENGTH.pack(size + 1) + kind
+    if size < 65536:
+        stream.send(b"".join((head, *parts)))
     else:
-        stream.send(head, content)
+        stream.send(head, *parts)
 
 
 def _check_version(version: tuple[int, int]) -> None:
@@ -264,7 +267,7 @@ def _check_version(version: tuple[int, int]) -> None:
 
 
 class Response(NamedTuple):
-    count: int
+    call_count: int
     content: Any = b""
     is_trusted: bool = False
     #: Set instead of the content for a single call that failed outside the function.
@@ -582,8 +585,8 @@ class Calls(Dispatcher):
                 if self._progress is not None and finished != reported:
                     reported = finished
                     self._progress(finished)
-                next_index += response.count
-                if response.count > 0:
+                next_index += response.call_count
+                if response.call_count > 0:
                     yield decode(self._function, response)
         finally:
             self.stop()
@@ -622,7 +625,7 @@ class Calls(Dispatcher):
         with self._changed:
             self._responses[start] = response
             self._buffered_bytes += len(response.content)
-            self._finished += response.count
+            self._finished += response.call_count
             self._changed.notify_all()
 
 
@@ -633,7 +636,7 @@ def decode(function: Function, response: Response) -> list[tuple[bool, Any]]:
     results, batch_error = function.load(response.content, response.is_trusted)
     if batch_error is not None:
         raise _exception(function, batch_error, response.is_trusted)
-    if len(results) != response.count:
+    if len(results) != response.call_count:
         raise MusterError("INTERNAL", "malformed response from a worker")
     return [each if each[0] else (False, _exception(function, each[1], response.is_trusted)) for each in results]
 

@@ -27,16 +27,17 @@ _INSTALLED = tuple(
 )
 #: The source of each loaded module as it was first read. Reloading a module replaces its spec.
 _sources: dict[str, tuple[ModuleSpec, str]] = {}
+#: Modules that are known not to belong to the program. Checking thousands of them would dominate a short call.
+_installed_modules: dict[str, Any] = {}
 
 
 def collect(names: Iterable[str], includes_loaded: bool) -> dict[str, tuple[str, bool, str, dict[str, bytes]]]:
     """Returns ``(path, is_package, source, pickled variables)`` by module name.
 
-    The result has the program's modules among ``names``, those that they import at any level, and the
-    sent packages. ``includes_loaded`` adds the program's other loaded modules.
+    The result has the program's modules among ``names``, and those that they import at any level.
+    ``includes_loaded`` adds the program's other loaded modules.
     """
-    pending = list(names)
-    pending += [name for name in list(sys.modules) if _is_sent(name) or (includes_loaded and is_program_module(name))]
+    pending = [*names, *(_loaded_program_modules() if includes_loaded else ())]
     seen, found = {"", "__main__", "__mp_main__", "muster_worker"}, {}
     while pending:
         name = pending.pop()
@@ -46,20 +47,41 @@ def collect(names: Iterable[str], includes_loaded: bool) -> dict[str, tuple[str,
         parent = name.rpartition(".")[0]
         pending.append(parent)
         spec = _find_spec(name)
-        if spec is None or not (_is_sent(name) or _is_program_spec(spec)):
+        if spec is None or _is_sent(name) or not _is_program_spec(spec):
             continue
         try:
             source = _source_of(name, spec)
             is_package = spec.submodule_search_locations is not None
-            variables = {}
-            if not _is_sent(name):
-                variables = _variables_of(name)
-                pending += _imports_in_source(source, name if is_package else parent)
+            variables = _variables_of(name)
+            pending += _imports_in_source(source, name if is_package else parent)
         except (OSError, ValueError, SyntaxError):
             # If a function needs this module, the worker reports the import error.
             continue
         found[name] = (spec.origin or "", is_package, source, variables)
     return found
+
+
+@functools.lru_cache
+def pickled_packages() -> bytes:
+    """Returns the modules of the sent packages, in the format of ``collect``. Call it after importing them."""
+    specs = {name: _find_spec(name) for name in list(sys.modules) if _is_sent(name)}
+    return pickle.dumps(
+        {
+            name: (spec.origin or "", spec.submodule_search_locations is not None, _source_of(name, spec), {})
+            for name, spec in specs.items()
+            if spec is not None and spec.name == name
+        }
+    )
+
+
+def _loaded_program_modules() -> Iterator[str]:
+    for name, module in list(sys.modules.items()):
+        if _installed_modules.get(name) is module:
+            continue
+        if is_program_module(name):
+            yield name
+        else:
+            _installed_modules[name] = module
 
 
 def is_program_module(name: str) -> bool:

@@ -79,7 +79,8 @@ def _pickler_class() -> Any:
             # Functions among the arguments are not recorded, because there can be a new one for every call.
             if reduced is not NotImplemented and (self._sent is None or isinstance(value, type)):
                 self.definitions.append((id(value), value))
-                for member in value if isinstance(value, enum.EnumMeta) else ():
+                members: Any = value if isinstance(value, enum.EnumMeta) else ()
+                for member in members:
                     own = {name: each for name, each in vars(member).items() if not name.endswith("_")}
                     self.members.append((member, own))
             return reduced
@@ -104,7 +105,7 @@ class Function:
         self.has_code = bool(pickler.code)
         names = pickler.modules.union(*map(_modules.imports_in, pickler.code))
         modules = _modules.collect(names, includes_loaded=not allows_untrusted)
-        self.pickled = pickle.dumps((sys.version_info[:2], modules, content), _worker.PROTOCOL)
+        self.pickles = (pickle.dumps((sys.version_info[:2], modules), _worker.PROTOCOL), content)
 
     def dump_calls(self, calls: list[tuple[Any, ...]]) -> tuple[bytes, bool]:
         """Returns the pickle and whether it contains bytecode. Raises MusterError if pickling fails."""
@@ -137,7 +138,7 @@ class Function:
         if isinstance(reference, int):
             return self._definitions[reference]
         module, name = reference
-        found = sys.modules[module]
+        found: Any = sys.modules[module]
         for part in name.split("."):
             found = vars(found)[part]
         is_own = isinstance(found, type) and _modules.is_program_module(found.__module__)

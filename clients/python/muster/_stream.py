@@ -11,6 +11,8 @@ import struct
 from typing import Optional, Union
 
 _CHUNK_BYTES = 256 << 10
+#: Fits a frame's header together with a small response.
+_HEADER_READ_BYTES = 4096
 _CONTINUATION, _TEXT, _BINARY, _CLOSE, _PING, _PONG = 0, 1, 2, 8, 9, 10
 
 
@@ -26,6 +28,7 @@ class Stream:
         #: Unparsed WebSocket bytes, and the payload bytes decoded from them.
         self._raw = bytearray()
         self._content = bytearray()
+        self._frame_bytes_left = 0
 
     def send(self, *parts: Union[bytes, memoryview]) -> None:
         for part in parts:
@@ -35,11 +38,12 @@ class Stream:
 
     def read(self, length: int, timeout: Optional[float] = None) -> bytearray:
         """Reads exactly ``length`` bytes. Raises ReadTimeout after ``timeout`` idle seconds; retrying is safe."""
+        self._socket.settimeout(timeout)
         while len(self._content) < length:
-            self._socket.settimeout(timeout)
             self._next()
-        taken = self._content[:length]
-        del self._content[:length]
+        # Only the remainder is copied, which is short.
+        taken, self._content = self._content, self._content[length:]
+        del taken[length:]
         return taken
 
     def close(self) -> None:
@@ -62,6 +66,13 @@ class Stream:
             self._socket.sendall(content)
 
     def _next(self) -> None:
+        """Reads more of the current data frame, or else the start of the next frame."""
+        if self._frame_bytes_left > 0:
+            # Bytes that arrived together with the frame's header come first.
+            chunk = self._take(self._frame_bytes_left) or self._receive(min(self._frame_bytes_left, _CHUNK_BYTES))
+            self._content += chunk
+            self._frame_bytes_left -= len(chunk)
+            return
         head = self._peek(2)
         size, start = head[1] & 0x7F, 2
         if size == 126:
@@ -69,25 +80,37 @@ class Stream:
         elif size == 127:
             (size,), start = struct.unpack(">Q", self._peek(10)[2:]), 10
         kind = head[0] & 0x0F
-        content = self._peek(start + size)[start:]
-        del self._raw[: start + size]
         if kind in (_BINARY, _CONTINUATION):
-            self._content += content
-        elif kind == _PING:
-            self._frame(_PONG, content)
+            self._take(start)
+            self._frame_bytes_left = size
+            return
+        content = self._peek(start + size)[start:]
+        self._take(start + size)
+        if kind == _PING:
+            timeout = self._socket.gettimeout()
+            self._frame(_PONG, bytes(content))
+            self._socket.settimeout(timeout)
         elif kind in (_TEXT, _CLOSE):
             raise ConnectionError(content.decode("utf-8", "replace") if kind == _TEXT else "stream closed")
 
+    def _take(self, length: int) -> bytearray:
+        taken = self._raw[:length]
+        del self._raw[:length]
+        return taken
+
     def _peek(self, length: int) -> bytearray:
         while len(self._raw) < length:
-            try:
-                chunk = self._socket.recv(max(65536, min(length - len(self._raw), 1 << 20)))
-            except socket.timeout:
-                raise ReadTimeout from None
-            if not chunk:
-                raise ConnectionError("connection lost")
-            self._raw += chunk
+            self._raw += self._receive(_HEADER_READ_BYTES)
         return self._raw[:length]
+
+    def _receive(self, bytes_max: int) -> bytes:
+        try:
+            chunk = self._socket.recv(bytes_max)
+        except socket.timeout:
+            raise ReadTimeout from None
+        if not chunk:
+            raise ConnectionError("connection lost")
+        return chunk
 
 
 def upgrade(connection: http.client.HTTPConnection, target: str, headers: dict[str, str]) -> tuple[int, bytes]:

@@ -1,8 +1,9 @@
 """The worker program for ``map`` and ``run``. Its source is sent with the task, and it needs only Python.
 
 A client connects to the worker's port and sends its token, and the worker responds with its Python version.
-Each message is a length (u64) followed by its content. The first byte of a request is its type: ``f`` sets the
-function, ``c`` and ``d`` are batches of calls with pickled and data-only results, and ``e`` ends the worker.
+Each message is a length (u64) followed by its content. The first byte of a request is its type: ``p`` holds the
+packages that all functions need, ``f`` sets the function, ``c`` and ``d`` are batches of calls with pickled and
+data-only results, and ``e`` ends the worker.
 """
 
 from __future__ import annotations
@@ -35,7 +36,7 @@ _LENGTH = struct.Struct(">Q")
 #: Number of calls that a response covers. 0 means that the whole batch failed.
 _COUNT = struct.Struct(">I")
 _BATCH_SECONDS_MAX = 0.2
-#: The worker exits after this many seconds without a client.
+#: The worker exits after this many seconds without a request.
 IDLE_SECONDS = 60.0
 #: The worker exits, to be replaced, when it uses this fraction of its memory limit.
 _MEMORY_FRACTION_MAX = 0.8
@@ -50,7 +51,7 @@ def definition(key: int) -> Any:
 
 class Unpickler(pickle.Unpickler):
     def __init__(self, data: Any, definitions: dict[int, Any]) -> None:
-        super().__init__(io.BytesIO(data))
+        super().__init__(data if isinstance(data, io.BytesIO) else io.BytesIO(data))
         self._definitions = definitions
 
     def find_class(self, module: str, name: str) -> Any:
@@ -171,7 +172,7 @@ class _Sources(importlib.abc.MetaPathFinder, importlib.abc.Loader):
 
 def _restore(namespace: dict[str, Any], name: str, value: Any) -> None:
     """Sets a variable. A container is updated in place, because other modules may have imported it by name."""
-    current = namespace.get(name)
+    current: Any = namespace.get(name)
     with contextlib.suppress(Exception):
         # The module search path is specific to the node, even if a module has imported it by name.
         if current is sys.path or (name in namespace and type(current) is type(value) and current == value):
@@ -188,17 +189,18 @@ def _restore(namespace: dict[str, Any], name: str, value: Any) -> None:
 class _Session:
     """One function of the client, with the classes and functions that were sent by value."""
 
-    def __init__(self, message: bytes, sources: _Sources) -> None:
-        version, modules, content = pickle.loads(message)
+    def __init__(self, message: bytes, packages: dict[str, Any], sources: _Sources) -> None:
+        content = io.BytesIO(message)
+        version, modules = pickle.load(content)
         # This also unloads cloudpickle, and with it the classes that it has tracked for the previous function.
-        sources.replace(modules)
+        sources.replace({**packages, **modules})
         self._sources = sources
         self._definitions: dict[int, Any] = {}
         self._keys: dict[int, int] = {}
         self._pickler = _result_pickler(self._keys, version)
         self.function = self.load(content)
 
-    def load(self, content: bytes) -> Any:
+    def load(self, content: bytes | io.BytesIO) -> Any:
         with self._sources.importing():
             value, members, definitions = Unpickler(content, self._definitions).load()
         for member, attributes in members:
@@ -244,21 +246,27 @@ class _Client:
         self.connection = connection
         self.stream = connection.makefile("rb")
         self.is_connected = True
+        #: The requests that have begun to arrive, and those that are finished.
+        self.started_count = self.handled_count = 0
 
-    def send(self, message: bytes) -> None:
+    def send(self, start: bytes, rest: bytes = b"") -> None:
+        head = _LENGTH.pack(len(start) + len(rest)) + start
         try:
-            self.connection.sendall(_LENGTH.pack(len(message)))
-            self.connection.sendall(message)
+            # A small response is one packet, and a large one is not copied.
+            for part in (head + rest,) if len(rest) < 65536 else (head, rest):
+                self.connection.sendall(part)
         except OSError:
             # The client will reconnect and resend the request.
             self.is_connected = False
 
-    def read(self) -> bytes:
+    def read(self) -> tuple[bytes, bytes]:
+        """Returns the type and the content of the next request."""
         size = _LENGTH.unpack(self.stream.read(_LENGTH.size))[0]
-        message = self.stream.read(size)
-        if len(message) < size:
+        self.started_count += 1
+        kind, content = self.stream.read(1), self.stream.read(size - 1)
+        if len(kind) + len(content) < size:
             raise EOFError
-        return message
+        return kind, content
 
 
 class _Worker:
@@ -266,9 +274,10 @@ class _Worker:
         self._token = token
         self._memory_bytes = memory_bytes
         self._sources = _Sources()
-        self._work: queue.SimpleQueue[tuple[_Client, bytes]] = queue.SimpleQueue()
+        self._work: queue.SimpleQueue[tuple[_Client, bytes, bytes]] = queue.SimpleQueue()
         self._clients: set[_Client] = set()
         self._idle_since = time.monotonic()
+        self._packages: dict[str, Any] = {}
         self._function = b""
         self._session: Optional[_Session] = None
         self._initial = (os.getcwd(), dict(os.environ), list(sys.path))
@@ -278,9 +287,11 @@ class _Worker:
         threading.Thread(target=self._accept_loop, args=(listener,), daemon=True).start()
         threading.Thread(target=self._exit_when_idle, daemon=True).start()
         while True:
-            client, message = self._work.get()
+            client, kind, content = self._work.get()
             if client.is_connected:
-                self._handle(client, message)
+                self._handle(client, kind, content)
+            self._idle_since = time.monotonic()
+            client.handled_count += 1
 
     def _accept_loop(self, listener: socket.socket) -> None:
         while True:
@@ -290,8 +301,10 @@ class _Worker:
             threading.Thread(target=self._serve_client, args=(connection,), daemon=True).start()
 
     def _exit_when_idle(self) -> None:
-        """Exits after the idle timeout, even during a call, because no client is waiting for the result."""
-        while self._clients or time.monotonic() - self._idle_since < IDLE_SECONDS:
+        """Exits after the idle timeout, unless a connected client is waiting for a call."""
+        while time.monotonic() - self._idle_since < IDLE_SECONDS or any(
+            client.started_count > client.handled_count for client in list(self._clients)
+        ):
             time.sleep(1)
         os._exit(0)
 
@@ -302,11 +315,11 @@ class _Worker:
             client.send(bytes(sys.version_info[:2]))
             try:
                 while True:
-                    message = client.read()
-                    if message == b"e":
+                    kind, content = client.read()
+                    if kind == b"e":
                         # Exit even during a call, because the client no longer needs the result.
                         os._exit(0)
-                    self._work.put((client, message))
+                    self._work.put((client, kind, content))
             except (OSError, EOFError, struct.error):
                 client.is_connected = False
             self._idle_since = time.monotonic()
@@ -323,20 +336,23 @@ class _Worker:
             return False
         return hmac.compare_digest(token, self._token)
 
-    def _handle(self, client: _Client, message: bytes) -> None:
-        if message[:1] == b"f":
-            self._function, self._session = message[1:], None
+    def _handle(self, client: _Client, kind: bytes, content: bytes) -> None:
+        if kind == b"p":
+            self._packages = pickle.loads(content)
             return
-        is_data_only = message[:1] == b"d"
+        if kind == b"f":
+            self._function, self._session = content, None
+            return
+        is_data_only = kind == b"d"
         try:
             if self._session is None:
                 self._reset()
-                self._session = _Session(self._function, self._sources)
+                self._session = _Session(self._function, self._packages, self._sources)
             session = self._session
-            calls = session.load(message[1:])
+            calls = session.load(content)
         except BaseException as error:
-            dump = functools.partial(_dump_data, keys={}) if is_data_only else pickle.dumps
-            client.send(_COUNT.pack(0) + dump((None, _encode_error(error, dump))))
+            dump: Callable[[Any], bytes] = functools.partial(_dump_data, keys={}) if is_data_only else pickle.dumps
+            client.send(_COUNT.pack(0), dump((None, _encode_error(error, dump))))
             return
         dump = session.dump_data if is_data_only else session.dump_pickle
         started = time.perf_counter()
@@ -353,7 +369,7 @@ class _Worker:
             response = dump((results, None))
         except Exception:
             response = dump(([_sendable(result, dump, is_data_only) for result in results], None))
-        client.send(_COUNT.pack(len(results)) + response)
+        client.send(_COUNT.pack(len(results)), response)
         if self._memory_bytes > 0 and _memory_used() > _MEMORY_FRACTION_MAX * self._memory_bytes:
             os._exit(0)
 
