@@ -7,7 +7,7 @@
  * source, followed by numbered batches of calls. The line `end` makes the worker exit.
  */
 export function functionWorkerText(): string {
-  return `(${serve})(${JSON.stringify(`(${call})()`)})`;
+  return `(${serve})(${JSON.stringify(`(${call})((url) => import(url))`)})`;
 }
 
 type RemoteFunction = (...items: readonly unknown[]) => unknown;
@@ -74,8 +74,11 @@ async function serve(caller: string): Promise<void> {
 /**
  * Runs the calls on a separate thread, because a function may never return. Serialised like
  * `serve`.
+ * @param load Imports a module. The compiler would wrap a computed import in a helper that workers lack.
  */
-async function call(): Promise<void> {
+async function call(
+  load: (url: string) => Promise<{ readonly default: RemoteFunction }>,
+): Promise<void> {
   const { parentPort } = await import('node:worker_threads');
   const { writeFileSync } = await import('node:fs');
   const { resolve } = await import('node:path');
@@ -95,11 +98,7 @@ async function call(): Promise<void> {
         count += 1;
         const path = resolve(`function-${count}.mjs`);
         writeFileSync(path, `export default (${source});\n`);
-        // The module written above exports the client's function.
-        const module = (await import(pathToFileURL(path).href)) as {
-          readonly default: RemoteFunction;
-        };
-        remoteFunction = module.default;
+        remoteFunction = (await load(pathToFileURL(path).href)).default;
       }
       const value = await remoteFunction(...items);
       // A result that cannot be serialised must fail only this call, not the batch.
