@@ -1,5 +1,5 @@
 /** Benchmark of task inputs, outputs and `--sync`. */
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -34,7 +34,8 @@ export async function run(): Promise<void> {
   const source = join(directory, 'source');
   const copy = join(directory, 'copy');
   const entry = import.meta.resolve('../src/main.ts');
-  spawnSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
+  const build = [...subprocessArguments('__program', entry), 'linux-x64', muster];
+  execFileSync(process.execPath, build, { stdio: 'inherit' });
   const node = await startNode('127.0.0.76');
   const env = { PATH: '/usr/bin:/bin', HOME: directory, MUSTER_HOME: node.home };
 

@@ -37,6 +37,7 @@ export async function createWorkerDeps(
   const { attemptsDirectory, taskPath } = host.facts;
   const files = new KernelFiles();
   const cache = new FileBlobs(join(home, 'cache'), clock);
+  const controllerBlobs = new FileBlobs(join(home, 'blobs'), clock);
   const { terminalNames, ...workloads } = await host.workloads(log);
   const transferRate = transferRateOf(context.config);
   const transferCap = transferRate === undefined ? undefined : new TransferCap(transferRate, clock);
@@ -74,6 +75,7 @@ export async function createWorkerDeps(
         credentials,
         target,
         cache,
+        linkOwnBlob: (sha256) => cache.linkFrom(controllerBlobs, sha256),
         cap: transferCap,
         nodeId: identity.nodeId,
         hasSeveralControllers: () => context.membership().controllers.length > 1,

@@ -31,6 +31,14 @@ export class GrowingBuffer {
     this.#length = length;
   }
 
+  /** Allocates space for `capacity` bytes in total, which saves the copies of repeated growth. */
+  reserve(capacity: number): void {
+    if (this.#length === 0 || capacity <= this.#storage.length) return;
+    const larger = Buffer.allocUnsafe(capacity);
+    larger.set(this.bytes);
+    this.#storage = larger;
+  }
+
   /** Returns the content and empties the buffer. */
   take(): Buffer {
     const { bytes } = this;

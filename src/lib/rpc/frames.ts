@@ -8,6 +8,9 @@ const headerBytes = 8;
 /** Size limit for a frame. It is large enough for the longest list of a task's output files. */
 export const frameBytesMax = 64 << 20;
 
+/** Limits the memory that a peer can occupy by announcing a frame. File chunks are smaller. */
+const reservedBytesMax = 2 << 20;
+
 export interface Frame {
   readonly message: unknown;
   readonly bytes: Buffer;
@@ -37,7 +40,10 @@ export class FrameDecoder {
       const jsonEnd = headerBytes + rest.readUInt32BE(0);
       const end = jsonEnd + rest.readUInt32BE(4);
       if (end > frameBytesMax) throw new RangeError(`an RPC frame has ${end} bytes`);
-      if (rest.length < end) break;
+      if (rest.length < end) {
+        if (frames.length === 0) this.#buffer.reserve(Math.min(end, reservedBytesMax));
+        break;
+      }
       const message: unknown = JSON.parse(rest.toString('utf8', headerBytes, jsonEnd));
       frames.push({ message, bytes: rest.subarray(jsonEnd, end) });
       rest = rest.subarray(end);

@@ -33,6 +33,8 @@ interface ControllerFilesOptions {
   readonly target: () => ControllerTarget | null;
   /** The cache of input files, shared by all tasks on this node. */
   readonly cache: Blobs & { pathOf(sha256: string): string };
+  /** Puts a blob in the cache without a copy, if this node stores it as a controller. */
+  readonly linkOwnBlob?: (sha256: string) => Promise<boolean>;
   /** Limits the rate of inputs, outputs and images. Default: no limit. */
   readonly cap?: TransferCap | undefined;
   /** The id of this node. Transfers with a controller on the same node are not capped. */
@@ -85,8 +87,8 @@ export class HttpsControllerFiles implements ControllerClient {
   }
 
   async fetchBlob(sha256: string, sizeBytes: number): Promise<string> {
-    const { cache } = this.#options;
-    if ((await cache.stat(sha256)) === undefined) {
+    const { cache, linkOwnBlob } = this.#options;
+    if ((await cache.stat(sha256)) === undefined && !(await linkOwnBlob?.(sha256))) {
       const download = async () => {
         const body = await this.#call('GET', `/api/v1/blobs/${sha256}`);
         await cache.put(sha256, this.#capped(body), sizeBytes);
@@ -118,7 +120,7 @@ export class HttpsControllerFiles implements ControllerClient {
     };
     const upload = async () => {
       if (await this.#has(sha256)) return;
-      const body = this.#capped(await read());
+      const body = this.#capped(inSmallChunks(await read()));
       try {
         await this.#drain('PUT', `/api/v1/blobs/${sha256}?task=${taskId}`, body, headers);
       } finally {
@@ -325,6 +327,20 @@ function awaitResponse(call: ClientRequest, responseTimeoutMs: number): Promise<
     resolve(response);
   });
   return promise;
+}
+
+/** Bun's HTTP client sends chunks larger than 64 KiB one at a time, which is five times slower. */
+function inSmallChunks(source: Readable): Readable {
+  const chunkBytes = 64 << 10;
+  async function* slices() {
+    // A stream without an encoding yields buffers.
+    for await (const chunk of source as AsyncIterable<Buffer>)
+      for (let at = 0; at < chunk.length; at += chunkBytes)
+        yield chunk.subarray(at, at + chunkBytes);
+  }
+  // The consumer receives an early error of the source when it starts to read.
+  source.on('error', () => {});
+  return Readable.from(slices(), { objectMode: false }).once('close', () => source.destroy());
 }
 
 function bracketed(host: string): string {

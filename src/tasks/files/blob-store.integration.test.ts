@@ -226,3 +226,15 @@ test('a disk without free inodes counts as full despite free space', {
   await assert.rejects(fill(), { code: 'STORAGE_FULL', details: /is reserved/ });
   assert.equal(blobs.isDiskLow, true, 'low inodes trigger eviction');
 });
+
+test('a linked blob needs no copy, and outlives its removal from the other store', async () => {
+  const [{ blobs: stored }, { blobs: cache }] = [await setup(), await setup()];
+  const content = Buffer.from('shared');
+  const sha256 = hashOf(content);
+  assert.equal(await cache.linkFrom(stored, sha256), false);
+  await stored.put(sha256, Readable.from([content]), plenty);
+  assert.equal(await cache.linkFrom(stored, sha256), true);
+  assert.equal((await stat(cache.pathOf(sha256))).nlink, 2);
+  await stored.remove(sha256);
+  assert.equal(await cache.stat(sha256), content.length);
+});

@@ -1,7 +1,7 @@
 /** A content-addressed file store for task inputs and outputs. */
 import { createHash, randomUUID } from 'node:crypto';
 import { statfsSync } from 'node:fs';
-import { mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
+import { link, mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -98,6 +98,23 @@ export class FileBlobs implements LocalBlobs {
     } catch (error) {
       return undefinedIfMissing(error);
     }
+  }
+
+  /** Adds a hard link to a blob of another store. Resolves with false if that is not possible. */
+  async linkFrom(other: FileBlobs, sha256: string): Promise<boolean> {
+    const path = this.pathOf(sha256);
+    try {
+      await mkdir(join(this.#root, sha256.slice(0, 2)), {
+        recursive: true,
+        mode: privateDirectory,
+      });
+      await link(other.pathOf(sha256), path);
+    } catch {
+      return false;
+    }
+    this.#count(1, diskBytesOf(await stat(path)));
+    // The link has the other store's time of last use, which a sweep could consider too old.
+    return (await this.stat(sha256)) !== undefined;
   }
 
   async markUsed(sha256: string, usedAt: number): Promise<void> {

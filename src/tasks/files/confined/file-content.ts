@@ -8,10 +8,8 @@ import { paddedBytes, tarEnd, tarHeader } from '../../../lib/tar.ts';
 import type { ProducedFile } from '../../ports/attempt-directories.ts';
 import { writeWithHoles } from '../sparse-files.ts';
 
-/**
- * The read size. Bun's HTTP client sends larger chunks one at a time, which is five times slower.
- */
-export const chunkBytes = 64 << 10;
+/** The read size. Each chunk costs a round trip through up to two other processes. */
+export const chunkBytes = 1 << 20;
 
 /**
  * Whether a path, after decoding its `\xNN` escapes, is relative and has no `..` or NUL. Links are
