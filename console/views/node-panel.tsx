@@ -123,6 +123,7 @@ function machineFacts(node: NodeDetailView): readonly (readonly [string, string]
         : `${metrics.muster.cpu_percent.toFixed(1)} % of a core, ${size(metrics.muster.memory_bytes)}`,
     ],
     ['Trust', node.trusted ? 'trusted' : 'untrusted: runs only work that allows it'],
+    ['Addresses', node.addresses.join(', ')],
     ['Reach', node.outbound_only ? 'outbound-only: accepts no connections' : 'direct'],
     ['Local user', node.local_user],
     ['Roles', node.roles.join(', ')],

@@ -16,6 +16,7 @@ import { isPermittedAddress } from '../cluster/pki/x509/name-constraints.ts';
 import { acmeIssuerOf } from '../gateway/acme-issuer.ts';
 import { lookUpHost } from '../gateway/mdns-lookup.ts';
 import { MdnsResponder } from '../gateway/mdns-responder.ts';
+import { RelayServer } from '../gateway/relay-server.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
 import { parseDuration } from '../lib/duration.ts';
 import type { CommandLine } from '../lib/ports/process.ts';
@@ -108,6 +109,7 @@ export async function openControllerDeps(
         isPermittedAddress(to.host) && (await isNodeAt(nodeId, to, context.credentials().caPem)),
       resolveName: (name) => lookUpHost(name, clock),
     },
+    createRelay: (deps) => new RelayServer(clock, deps),
     dialBack: {
       ownAddress,
       succeeds: (to, token) => dialBack(ownAddress(), to, token, clock),

@@ -2,6 +2,7 @@
  * The controller side of a node. It takes up and gives up the controller role as the controller set
  * changes, and opens the controller whenever the role requires it.
  */
+
 import type { X509Certificate } from 'node:crypto';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
@@ -21,6 +22,7 @@ import type { ControllerRole } from '../cluster/controllers/role.ts';
 import type { ControllerAddress } from '../cluster/enrolment/model/join-messages.ts';
 import { readAuthorityFiles } from '../cluster/identity/authority-files.ts';
 import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
+import { relayProtocol } from '../gateway/model/relay.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Platform } from '../lib/executable.ts';
 import { limits } from '../lib/limits.ts';
@@ -29,6 +31,7 @@ import { type Repeater, repeat } from '../lib/repeat.ts';
 import { version } from '../lib/version.ts';
 import { leaderLeaseMs, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions, ServedApp } from '../platform/http/server.ts';
+import { linkProtocol } from '../platform/link/tls/connection.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
@@ -128,7 +131,17 @@ export class LocalController {
 
   /** Serves a connection from another controller. Returns false if it must be closed. */
   acceptPeer(socket: TLSSocket): boolean {
-    return this.#role?.accept(socket) ?? false;
+    const { alpnProtocol: protocol } = socket;
+    if (protocol !== linkProtocol && protocol !== relayProtocol)
+      return this.#role?.accept(socket) ?? false;
+    const listener = this.#controllerDeps?.listener();
+    if (this.#controller && this.#app && listener) {
+      if (protocol === linkProtocol) return listener.adopt(socket);
+      return this.#controller.modules.gateway.relay.accept(socket);
+    }
+    // Nodes dial every controller to find the leader, which must not count as a failed handshake.
+    socket.destroy();
+    return socket.authorized;
   }
 
   /** Streams the executable of another controller's version. Only a controller may request it. */

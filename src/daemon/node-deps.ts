@@ -1,4 +1,5 @@
 /** Creates the real adapters that every node needs. */
+
 import { LanSockets } from '../cluster/discovery/lan-sockets.ts';
 import { createBeaconCrypto, createKeyRing, createNonceSource } from '../cluster/gossip/cipher.ts';
 import { snapshotPath, TextSnapshot } from '../cluster/gossip/snapshot-file.ts';
@@ -7,6 +8,8 @@ import { probeController } from '../cluster/identity/local-identity.ts';
 import { localAddressesOf } from '../cluster/inventory/probes/host-probe.ts';
 import { createCertificateRequest } from '../cluster/pki/x509/certificate-request.ts';
 import { freePort } from '../drivers/network/free-port.ts';
+import { splitHostPort } from '../lib/ip-address.ts';
+import { proxyUrlFor } from '../lib/net/proxy.ts';
 import { resolveEndpoints } from '../lib/net/resolve-endpoint.ts';
 import { TcpStreams } from '../lib/net/tcp-streams.ts';
 import { UdpSocket } from '../lib/net/udp-socket.ts';
@@ -15,6 +18,9 @@ import { createSystemRandom } from '../lib/system/random.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { HttpsJoinClient } from '../platform/link/controller-client.ts';
 import type { NodeDeps } from '../platform/node/context.ts';
+
+/** Outlasts the direct attempt and the one through the proxy, so that the proxy's error is reported. */
+const proxiedReachMs = 15_000;
 
 export function createNodeDeps(home: string, config: Config): NodeDeps {
   const clock = createSystemClock();
@@ -40,7 +46,13 @@ export function createNodeDeps(home: string, config: Config): NodeDeps {
     listenForDialBack: async (at, token) =>
       (await import('../cluster/enrolment/dial-back.ts')).listenForDialBack(at, token),
     makeRequest: createCertificateRequest,
-    joinClient: (address) => new HttpsJoinClient(address),
+    joinClient(address) {
+      const to = splitHostPort(address);
+      const url = to && proxyUrlFor(process.env, to);
+      if (!url) return new HttpsJoinClient(address);
+      return new HttpsJoinClient(address, proxiedReachMs, { url, isPreferred: false });
+    },
+    proxyUrlFor: (to) => proxyUrlFor(process.env, to),
     probeControllerAt: probeController,
     startTime: () => nextStartTime(home, clock.wallNow()),
   };

@@ -10,12 +10,15 @@ import type { AgentOperations } from '../cluster/gossip/node/agent.ts';
 import { forgetMembership } from '../cluster/identity/membership-file.ts';
 import { controllerAddressOf, saveControllerAddress } from '../cluster/identity/node/membership.ts';
 import { groupSocketOf } from '../drivers/unix-accounts.ts';
+import { relayProtocol } from '../gateway/model/relay.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
+import { addressText } from '../lib/ip-address.ts';
 import { startInOrder } from '../lib/lifecycle.ts';
 import { readOrCreateSecret } from '../lib/system/private-files.ts';
 import { version } from '../lib/version.ts';
 import { textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions } from '../platform/http/server.ts';
+import { linkProtocol } from '../platform/link/tls/connection.ts';
 import { WebSocketAcceptor } from '../platform/link/websocket-channel.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import { consoleDirectory } from '../web/console-files.ts';
@@ -172,10 +175,16 @@ export class RunningNode {
       members: () => gossip.gossip.views(),
       network: () => node.network(),
       measured: () => node.worker?.inventory.measured() ?? null,
-      controllers: () => leader.leaderAddresses().map(({ node_id: id, https }) => ({ id, https })),
+      controllers() {
+        const { link, apiTarget } = node.worker?.controlLink ?? {};
+        // A link that needs another address or a proxy shows that the main address is unreachable.
+        const via = link?.via && apiTarget?.();
+        if (via) return [{ id: via.nodeId, https: addressText(via), proxy: via.proxy }];
+        return leader.leaderAddresses().map(({ node_id: id, https }) => ({ id, https }));
+      },
       failover: { clock, isPossible: leader.hasSeveral, noLeader: leader.noLeader },
       otherProtocols: {
-        names: Object.values(peerProtocols),
+        names: [...Object.values(peerProtocols), linkProtocol, relayProtocol],
         accept: (socket) => this.#local.acceptPeer(socket),
       },
     });

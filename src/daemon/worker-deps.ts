@@ -11,6 +11,7 @@ import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
 import { openNetworkAccess } from '../drivers/network/network-access.ts';
 import { createConsoleRedirect } from '../gateway/console-redirect.ts';
 import { gatewayFilesIn } from '../gateway/gateway-files.ts';
+import { acceptRelay } from '../gateway/relay-client.ts';
 import { serviceKeysIn } from '../gateway/service-keys.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
@@ -68,6 +69,7 @@ export async function createWorkerDeps(
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
     archives: workerArchives(home, context.membership().cluster.id, context.config),
     watcher: createWatcherAdapters(home, clock),
+    acceptRelay: (leader, relayId, gateway) => acceptRelay(leader, credentials(), relayId, gateway),
     dial: createTlsDialer(credentials),
     controllerServer: (target) =>
       new HttpsControllerFiles({

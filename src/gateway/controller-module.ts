@@ -6,6 +6,8 @@ import type { Sessions } from '../accounts/controller/sessions.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../cluster/identity/ports.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
+import { readPeerCertificate } from '../cluster/pki/model/certificates.ts';
+import { toHex } from '../lib/bytes.ts';
 import type { LanProbe } from '../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
@@ -19,11 +21,12 @@ import { ServiceHosts } from './controller/hosts.ts';
 import { Gateways } from './controller/reports.ts';
 import { ServiceCertificates } from './controller/service-certificates.ts';
 import { modelEndpointName } from './model/model-routing.ts';
-import type { AcmeIssuer } from './ports.ts';
+import type { AcmeIssuer, Relay, RelayDeps } from './ports.ts';
 
 export interface GatewayAdapters {
   readonly secretBox: SecretBox;
   readonly lanProbe: LanProbe;
+  createRelay(deps: RelayDeps): Relay;
   /** Null if ACME is turned off. */
   readonly acmeIssuer: AcmeIssuer | null;
   /** The `gateway.domain` setting. */
@@ -104,6 +107,20 @@ export function gatewayModule(
   const nameOf = (nodeId: string) => queue.nodes().find(({ id }) => id === nodeId)?.name;
   const gateways = new Gateways({ links, clock, nameOf, isService });
 
+  const relay = context.createRelay({
+    memberOf(certificate) {
+      const peer = readPeerCertificate(certificate);
+      const isMember = peer.ok && enrolment.authoriseLink(peer.value);
+      return isMember ? enrolment.node(peer.value.nodeId) : undefined;
+    },
+    newId: () => toHex(context.random.bytes(16)),
+    request(nodeId, relayId) {
+      const link = links.get(nodeId);
+      link?.send({ message_type: 'relay_request', data: { relay_id: relayId } });
+      return link !== undefined;
+    },
+  });
+
   /** Gateways use the first certificate that covers a host, so uploaded ones come first. */
   function certificatesMessage(): OutgoingMessage {
     const obtained = acme.forGateways;
@@ -124,6 +141,7 @@ export function gatewayModule(
       access.start();
     },
     async stop() {
+      relay.close();
       await access.stop();
       await acme.stop();
     },
@@ -131,12 +149,14 @@ export function gatewayModule(
     linkHandlers: { certify_service: (request) => serviceCertificates.certify(request) },
     onRegister: secrets,
     // The node may have become trusted.
-    onMemberChanged({ id }) {
+    onMemberChanged({ id, state }) {
+      if (state === 'removed') relay.close(id);
       for (const message of secrets()) links.get(id)?.send(message);
     },
   };
   return {
     ...module,
+    relay,
     gateways,
     access,
     acme,

@@ -35,6 +35,11 @@ export const gatewayLimits = {
    * that uses the most is aborted.
    */
   gatewayRequestBytesMax: 128 << 20,
+  /**
+   * Connections to the leader's relay; each relayed tunnel has two. At the limit, the oldest connection of
+   * the node that has the most is closed.
+   */
+  relayConnectionsMax: 2048,
   /** Timeout for receiving request headers at a gateway, which then returns HTTP 408. */
   gatewayHeadMsMax: 30_000,
   /** Idle timeout of a keep-alive connection to a gateway. */

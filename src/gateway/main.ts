@@ -23,7 +23,13 @@ import { MdnsResponder } from './mdns-responder.ts';
 import { emptyAccessTable } from './model/access.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
 import type { ServiceRoutes } from './model/routes.ts';
-import type { FromGateway, GatewayListenAddress, ServiceCertificate, ToGateway } from './ports.ts';
+import type {
+  FromGateway,
+  GatewayListenAddress,
+  RelayRoute,
+  ServiceCertificate,
+  ToGateway,
+} from './ports.ts';
 import { Gateway } from './proxy/gateway.ts';
 
 /** The HTTP port, which redirects to HTTPS. */
@@ -57,6 +63,7 @@ type Listen = ToGateway & { readonly kind: 'listen' };
 interface SavedGateway {
   readonly listen: Listen;
   readonly own: CustomCertificates;
+  readonly relay?: RelayRoute | undefined;
   readonly certificates: readonly (readonly [service: string, ServiceCertificate])[];
 }
 
@@ -74,6 +81,7 @@ class RunningGateway {
   #routes: ServiceRoutes | null = null;
   #customCertificates: CustomCertificates = { certificates: [] };
   #isRetired = false;
+  #relay: RelayRoute | undefined;
 
   readonly #restartFile: RestartFile<SavedGateway>;
   /** The `listen` message, with the latest credentials. */
@@ -87,7 +95,8 @@ class RunningGateway {
   }
 
   /** Serves with the configuration of a crashed gateway. Returns false if that fails. */
-  async restore({ listen, own, certificates }: SavedGateway): Promise<boolean> {
+  async restore({ listen, own, relay, certificates }: SavedGateway): Promise<boolean> {
+    this.#relay = relay;
     this.#certificates = new Map(certificates);
     await this.#listen(listen);
     this.#handleMessage({ kind: 'own_certificates', own });
@@ -102,6 +111,7 @@ class RunningGateway {
     this.#certificates = new Map([...this.#certificates].filter(([name]) => names.has(name)));
     this.#restartFile.save({
       listen: { ...this.#settings, routes, takesOver: this.#gateway.port, published: [] },
+      relay: this.#relay,
       own: this.#customCertificates,
       certificates: [...this.#certificates],
     });
@@ -161,6 +171,9 @@ class RunningGateway {
         if (message.certificate) this.#certificates.set(message.service, message.certificate);
         this.#resolveCertificate(message.service, message.certificate);
         break;
+      case 'relay':
+        this.#relay = message.relay;
+        break;
       case 'report':
         if (this.#gateway) this.#send({ kind: 'report', report: this.#gateway.report() });
         break;
@@ -194,6 +207,7 @@ class RunningGateway {
       loopback: new MachineLoopback(this.#networks),
       networks: this.#networks,
       isPortTaken,
+      relay: () => this.#relay,
       handOverPorts: (servers) =>
         // Only report the failure. The gateway retires regardless, which resets just the
         // connections that it has not accepted yet.

@@ -1,6 +1,7 @@
 /** Node module that supervises the gateway process and passes it routes and certificates. */
 
 import { authFailureReporter } from '../accounts/node.ts';
+import { toMusterError } from '../lib/errors.ts';
 import { version } from '../lib/version.ts';
 import { defaultMemoryPort } from '../memory/ports.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
@@ -8,13 +9,22 @@ import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { Worker } from '../tasks/node/worker.ts';
+import type { ControllerTarget } from '../tasks/ports/controller-client.ts';
 import { CertificatePrefetch } from './node/certificate-prefetch.ts';
 import { NodeGateway, serviceCertificate } from './node.ts';
 
+interface GatewayModuleDeps {
+  readonly link: LinkClient;
+  readonly worker: Worker;
+  /** The API server of the connected controller, or null while the link is down. */
+  apiTarget(this: void): ControllerTarget | null;
+  isOutbound(this: void): boolean;
+}
+
 export function gatewayModule(
   context: NodeContext,
-  { gateways, serviceKeys, gatewayStore, consoleRedirect, driver }: NodeWorkerDeps,
-  { link, worker }: { readonly link: LinkClient; readonly worker: Worker },
+  { gateways, serviceKeys, gatewayStore, consoleRedirect, driver, acceptRelay }: NodeWorkerDeps,
+  { link, worker, apiTarget, isOutbound }: GatewayModuleDeps,
 ) {
   const { config, clock, log, credentials, identity } = context;
   const { text: port } = config['ports.gateway'];
@@ -59,6 +69,11 @@ export function gatewayModule(
         }),
     portChanged: () => link.renew(),
   });
+  function updateRelay(): void {
+    const leader = apiTarget();
+    if (leader) gateway.setRelay({ leader, isOutbound: isOutbound() });
+  }
+
   const module: NodeModule = {
     start: () => gateway.start(),
     stop: () => gateway.stop(),
@@ -66,6 +81,14 @@ export function gatewayModule(
       service_routes(routes) {
         gateway.setRoutes(routes);
         void prefetch.run();
+      },
+      relay_request({ relay_id: relayId }) {
+        const leader = apiTarget();
+        if (leader === null || gateway.port === 0) return;
+        const local = { host: context.localAddresses.self, port: gateway.port };
+        acceptRelay(leader, relayId, local).catch((error: unknown) =>
+          log.warn('failed to accept a relayed tunnel', { problem: toMusterError(error).message }),
+        );
       },
       custom_certificates: (certificates) => gateway.setCustomCertificates(certificates),
       gateway_credentials: (table) => gateway.setAccessTable(table),
@@ -76,8 +99,14 @@ export function gatewayModule(
         return { ...report, lines: lines.slice(Math.max(0, lines.length - count)) };
       },
     },
-    onConnected: () => prefetch.invalidate(),
-    onHeartbeat: () => void prefetch.run(),
+    onConnected() {
+      updateRelay();
+      prefetch.invalidate();
+    },
+    onHeartbeat() {
+      updateRelay();
+      void prefetch.run();
+    },
     onCredentialsChanged() {
       gateway.credentialsChanged();
       prefetch.invalidate();

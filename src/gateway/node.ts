@@ -31,6 +31,7 @@ import type {
   GatewayProcess,
   GatewayProcesses,
   GatewayStore,
+  RelayRoute,
   ServiceCertificate,
   ServiceKeys,
 } from './ports.ts';
@@ -77,6 +78,7 @@ export class NodeGateway {
   #routes: ServiceRoutes | null = null;
   #customCertificates: CustomCertificates | null = null;
   #access = emptyAccessTable;
+  #relay: RelayRoute | null = null;
   #current: GatewayProcess | null = null;
   /** All connected gateway processes, including those that are draining. */
   readonly #all = new Set<GatewayProcess>();
@@ -235,6 +237,12 @@ export class NodeGateway {
     });
   }
 
+  setRelay(relay: RelayRoute): void {
+    if (isDeepStrictEqual(relay, this.#relay)) return;
+    this.#relay = relay;
+    for (const gateway of this.#all) gateway.send({ kind: 'relay', relay });
+  }
+
   credentialsChanged(): void {
     const credentials = this.#deps.credentials();
     this.#deps.consoleRedirect?.credentialsChanged();
@@ -308,6 +316,7 @@ export class NodeGateway {
         if (message.kind === 'failed') reject(new Error(`${message.problem} ${message.details}`));
       });
       if (this.#current?.isLegacyRoot) await this.#releasePorts();
+      if (this.#relay !== null) gateway.send({ kind: 'relay', relay: this.#relay });
       const routes = this.#currentRoutes();
       gateway.send({
         kind: 'listen',

@@ -1,12 +1,15 @@
 /**
  * Messages between the daemon and the gateway process, and the storage interface for service keys.
  */
+import type { PeerCertificate, TLSSocket } from 'node:tls';
+import type { NodeRecord } from '../cluster/identity/model/node-record.ts';
 import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import type {
   DetachedProcess,
   DetachedProcesses,
   UncaughtErrorReport,
 } from '../lib/ports/process.ts';
+import type { ControllerTarget } from '../tasks/ports/controller-client.ts';
 import type { AccessTable } from './model/access.ts';
 import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';
@@ -38,6 +41,30 @@ export interface ConsoleRedirect {
   open(): Promise<void>;
   close(): void;
   credentialsChanged(): void;
+}
+
+/** How a gateway reaches the leader's relay. */
+export interface RelayRoute {
+  readonly leader: ControllerTarget;
+  /** Whether this node is outbound-only, so that all of its tunnels need the relay. */
+  readonly isOutbound: boolean;
+}
+
+/** The leader's relay. See `model/relay.ts`. */
+export interface Relay {
+  /** Serves a connection. Returns false if the peer is not a member. */
+  accept(socket: TLSSocket): boolean;
+  /** Closes the connections of one node, or all connections. */
+  close(nodeId?: string): void;
+}
+
+export interface RelayDeps {
+  /** Returns the active member with this verified certificate. */
+  memberOf(certificate: PeerCertificate): NodeRecord | undefined;
+  /** Returns an id that cannot be guessed. */
+  newId(): string;
+  /** Sends a `relay_request`. Returns false if the node is not connected. */
+  request(nodeId: string, relayId: string): boolean;
 }
 
 /** What a client failed to authenticate for: a tunnel between gateways, or a service with `--auth`. */
@@ -73,6 +100,7 @@ export type ToGateway =
       readonly service: string;
       readonly certificate: ServiceCertificate | null;
     }
+  | { readonly kind: 'relay'; readonly relay: RelayRoute }
   /** Requests a `report` message. */
   | { readonly kind: 'report' }
   /**

@@ -72,15 +72,22 @@ const scriptHash = createHash('sha256').update(script.trimEnd()).digest('hex');
  * The join code is passed on stdin. Any local user could read it from process arguments and use it
  * to join.
  *
- * @param node HTTPS address of the API server, `https://host:port`.
+ * @param nodes HTTPS addresses of the API server, `https://host:port`. The command tries them directly, and
+ *   then through the proxy in the environment.
  * @param invitation ID of the join code.
  */
-export function buildInstallCommand(node: string, invitation: string, code: string): string {
+export function buildInstallCommand(
+  nodes: readonly string[],
+  invitation: string,
+  code: string,
+): string {
   return [
-    `echo ${code} | sh -c 'n=${node}/api/v1/join; x() { echo "muster: not installed: $1" >&2; exit 1; };`,
-    'g="curl -fsSk --noproxy *"; set -f; command -v curl >/dev/null || g="wget -qO- -Y off --no-check-certificate";',
-    `s=$($g $n/install.sh | head -c 65536); [ "$s" ] || x "this needs curl or wget and access to $n; or copy the Muster executable here";`,
-    `[ "$(printf %s "$s" | sha256sum | cut -c1-64)" = ${scriptHash} ] || x "the install script failed SHA-256 verification";`,
-    `sh -c "$s" muster $n ${invitation}'`,
+    `echo ${code} | sh -c 'a="${nodes.join(' ')}"; x() { echo "muster: not installed: $1" >&2; exit 1; };`,
+    'g="curl -fsgk -m 15 --connect-timeout 4" d="--noproxy *" r=; set -f;',
+    'command -v curl >/dev/null || g="wget -qO- -T 8 -t 1 --no-check-certificate" d="-Y off";',
+    'for o in "$d" ""; do for n in $a; do s=$($g $o $n/api/v1/join/install.sh | head -c 65536); [ "$s" ] && r=1;',
+    `[ "$(printf %s "$s" | sha256sum | cut -c1-64)" = ${scriptHash} ] && exec sh -c "$s" muster $n/api/v1/join ${invitation} "$o"; done; done;`,
+    '[ "$r" ] && x "the install script failed SHA-256 verification";',
+    `x "this needs curl or wget and access to $a; or copy the Muster executable here"'`,
   ].join(' ');
 }

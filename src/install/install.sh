@@ -2,6 +2,8 @@
 # `muster nodes invite` downloads this script and verifies its SHA-256 before running it.
 set -eu
 join=$1 invitation=$2
+# The options that make curl or wget bypass the proxy. Empty if only the proxy reaches the node.
+direct=$3
 read -r code
 
 stop() {
@@ -13,9 +15,9 @@ stop() {
 # the join code instead. $2 limits the response size, since an untrusted server could send forever.
 get() {
   if command -v curl >/dev/null; then
-    curl -fsSk --noproxy '*' "$1"
+    (set -f; curl -fsSgk $direct "$1")
   else
-    wget -qO- -Y off --no-check-certificate "$1"
+    wget -qO- $direct --no-check-certificate "$1"
   fi | head -c "$2"
 }
 
@@ -91,7 +93,9 @@ case :$PATH: in
 esac
 
 MUSTER_JOIN=$code "$directory/muster" join --detach
-if [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
+if [ -z "$direct" ]; then
+  echo "muster: to start Muster at boot, see the guide to remote machines: its service needs HTTPS_PROXY" >&2
+elif [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
 # Install the systemd service so that the node starts at boot.
   "$directory/muster" down
   "$directory/muster" daemon install

@@ -2,19 +2,18 @@
 import { MusterError } from './errors.ts';
 import { canonicalAddress, isLoopback } from './ip-address.ts';
 
-export const outboundCauses = ['setting', 'proxy', 'nat', 'unreachable'] as const;
+export const outboundCauses = ['setting', 'nat', 'unreachable'] as const;
 /** Why a node is outbound-only. */
 export type OutboundCause = (typeof outboundCauses)[number];
 
 export const outboundCauseTexts: Readonly<Record<OutboundCause, string>> = {
   setting: 'its reach setting is or was "outbound"',
-  proxy: 'it joined through an HTTP proxy',
-  nat: 'it joined from behind NAT',
+  nat: 'it joined from behind NAT or through a proxy',
   unreachable: 'the controller could not connect to it directly when it joined',
 };
 
 /** The next step for an operation that an outbound-only node cannot take part in. */
-export const directReachHint =
+const directReachHint =
   'choose another node; if all nodes can connect to this one, set reach = "direct" on it and restart it';
 
 /** The error for such an operation. `what` completes the sentence "… and cannot …". */

@@ -131,8 +131,9 @@ function lentBytes(
   key: 'memory.lend' | 'memory.lend_gpu',
   totalBytes: number,
 ): number {
-  if (!membership().node.roles.includes('memory') || outboundCauseOf(config, membership()))
-    return 0;
+  // The setting `direct` takes effect in the membership only after the node has registered.
+  const isOutbound = config.reach.text !== 'direct' && outboundCauseOf(config, membership());
+  if (!membership().node.roles.includes('memory') || isOutbound) return 0;
   const { text } = config[key];
   if (text !== null) return parseSize(text);
   // `memory.lend = 0` also disables GPU memory unless `memory.lend_gpu` is set.

@@ -157,6 +157,7 @@ export const stages = [
       'age',
       'bindfs',
       'restic',
+      'tinyproxy-bin',
       'busybox',
       'cargo',
       'cosign',

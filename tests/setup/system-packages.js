@@ -80,6 +80,7 @@ export const systemPackages = /** @type {const} */ ({
   serf: 'serf',
   slirp4netns: 'slirp4netns',
   tini: 'tini-static',
+  'tinyproxy-bin': 'tinyproxy',
   'util-linux': 'setpriv',
   uv: 'uv',
   wrk: 'wrk',

@@ -9,6 +9,7 @@ import { generatedFrom } from './generated-from.ts';
 const kinds: Readonly<Record<Extract<SettingKind, string>, string>> = {
   address: 'IP address',
   port: 'port, or 0 for any free port',
+  hosts: 'list of HOST or HOST:PORT',
   name: 'name',
   domain: 'domain',
   'public-domain': 'domain name',

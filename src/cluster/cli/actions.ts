@@ -186,7 +186,7 @@ const memberListView = viewOf<MemberView>('name', {
 export const listMembers = listing(
   memberListView,
   (cli) => cli.request('GET /members'),
-  'gossip has not started yet',
+  'gossip has not started yet, or this node is outbound-only',
 );
 
 function nodesText({ nodes }: StatusView): string {

@@ -43,7 +43,9 @@ export class Followers {
       isOnline: this.isOnline(nodeId),
       lagEntries: this.#etcd?.lagOf(report) ?? null,
       hasKeys: report?.keysDigest === own.keysDigest,
-      address: report?.address ?? null,
+      address: report
+        ? { ...report.address, other_https: [...(report.address.other_https ?? [])] }
+        : null,
       differingSettings: Object.keys(own.settings).filter(isDifferent),
       problem: report?.problem ?? (isStarting ? etcdStartingProblem : null),
     };

@@ -5,7 +5,7 @@
 
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
-import { gossipKeys, listOf, textOf } from '../../platform/config/model/config.ts';
+import { gossipKeys, listOf, outboundCauseOf, textOf } from '../../platform/config/model/config.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
 import type { NetworkView, RunningNodeView } from '../discovery/api.ts';
 import { listenPassively } from '../discovery/node/discover.ts';
@@ -138,7 +138,12 @@ export async function runDoctorChecks(
     network,
     outage: live?.outage ?? null,
     controllers,
+    outbound: outboundOf(machine, localMember),
   });
+}
+
+function outboundOf({ config }: Pick<NodeDeps, 'config'>, localMember: LocalMember | null) {
+  return (localMember && outboundCauseOf(config, localMember.membership)) ?? undefined;
 }
 
 async function gatherControllers(
@@ -168,7 +173,11 @@ async function gatherMachine(
   known: Pick<MachineFacts, 'isDaemonRunning' | 'identityProblem'>,
 ): Promise<MachineFacts> {
   const isController = localMember?.membership.node.roles.includes('controller') ?? true;
-  const servers = ['https', 'gossip', ...(isController ? (['link'] as const) : [])] as const;
+  const servers = [
+    'https',
+    ...(outboundOf({ config }, localMember) ? [] : (['gossip'] as const)),
+    ...(isController ? (['link'] as const) : []),
+  ] as const;
   const takenPorts: string[] = [];
   // Skip the check for ports in use if the daemon is running, or may be running as another user,
   // because the daemon itself would hold the ports.
@@ -251,7 +260,7 @@ export async function gatherNetwork(
     live === null ? peersFromFiles(snapshot, localMember) : peersFromMembers(live, localNode);
   // Without access to the node's credentials, the doctor cannot probe peers on its behalf.
   const isOutsider = live !== null && localMember === null;
-  const peers = isOutsider ? [] : known.slice(0, peersMax);
+  const peers = isOutsider || outboundOf(machine, localMember) ? [] : known.slice(0, peersMax);
   const credentials = localMember && credentialsOf(localMember.identity, localMember.membership);
   const [{ network, clusters }, answers, servers] = await Promise.all([
     live === null

@@ -13,7 +13,7 @@ import { joining } from './api.ts';
 import type { DialBack, JoinRequestInfo, RenewalRequest } from './controller/admission.ts';
 import { Enrolment } from './controller/enrolment.ts';
 import { JoinOperations, joiningOperations } from './controller/operations.ts';
-import type { ClusterFacts } from './model/join-messages.ts';
+import type { ClusterFacts, ControllerAddress } from './model/join-messages.ts';
 
 export interface EnrolmentAdapters {
   readonly lanProbe: LanProbe;
@@ -56,13 +56,19 @@ export function enrolmentModule(
   });
 
   /** Lists the controllers, this one first. */
-  function controllers(): readonly ControllerView[] {
+  function controllerAddresses(): readonly ControllerAddress[] {
     const own = context.node().id;
     return later()
       .clusterInfo()
-      .controllers.map(({ node_id: id, name = id, link, https }) => ({ id, name, link, https }))
-      .toSorted((a, b) => Number(b.id === own) - Number(a.id === own));
+      .controllers.toSorted((a, b) => Number(b.node_id === own) - Number(a.node_id === own));
   }
+  const controllers = (): readonly ControllerView[] =>
+    controllerAddresses().map(({ node_id: id, name = id, link, https }) => ({
+      id,
+      name,
+      link,
+      https,
+    }));
 
   /** Issues a new certificate for the controller's own node, in PEM. */
   async function certify(
@@ -77,7 +83,7 @@ export function enrolmentModule(
     start: () => enrolment.start(),
     stop: () => enrolment.stop(),
     addEndpoints: (endpoints) =>
-      endpoints.add(joining, joiningOperations({ enrolment, controllers })),
+      endpoints.add(joining, joiningOperations({ enrolment, controllers: controllerAddresses })),
     linkHandlers: {
       async renew({ addresses, https_port: httpsPort, ...request }, nodeId) {
         const claim = addresses && httpsPort ? { addresses, httpsPort } : null;

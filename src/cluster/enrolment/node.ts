@@ -4,13 +4,15 @@
 
 import { createHash, X509Certificate } from 'node:crypto';
 import { equalBytes, toHex } from '../../lib/bytes.ts';
-import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
-import { addressText, splitHostPort } from '../../lib/ip-address.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { splitHostPort, withDefaultPort } from '../../lib/ip-address.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
+import { errorsOf, raceStaggered } from '../../lib/race.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { configuredReach, textOf } from '../../platform/config/model/config.ts';
+import { platformLimits } from '../../platform/limits.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
 import type { JoinClient } from '../../tasks/ports/controller-client.ts';
 import { validityOf } from '../identity/node/membership.ts';
@@ -61,7 +63,7 @@ export async function joinCluster(
     identity,
     makeRequest,
     name,
-    addresses: localAddresses.advertised(),
+    addresses: localAddresses.advertised().slice(0, platformLimits.nodeAddressesMax),
     reach: {
       ...(reach === 'outbound' && { outbound: 'setting' }),
       ...(listener && { dial_back: { port: listener.port, token } }),
@@ -87,15 +89,12 @@ async function apply(
         suggestion: 'copy the complete code, or create a new one: muster nodes invite',
       });
     }
-    return tryAddresses(code.value.addresses, (address) =>
-      joinByCode(applicant, code.value, joinClient(address)),
-    );
+    const client = await findCluster(clock, code.value, joinClient);
+    return { ...(await joinByCode(applicant, code.value, client)), joined_through: client.address };
   }
-  return joinByApproval(applicant, joinClient(serverAddress(codeOrAddress)), {
-    clock,
-    random,
-    onDigits,
-  });
+  const client = joinClient(serverAddress(codeOrAddress));
+  const joined = await joinByApproval(applicant, client, { clock, random, onDigits });
+  return { ...joined, joined_through: client.address };
 }
 
 /** Normalises `host`, `host:port` or an IPv6 address to `host:port`, adding the default port. */
@@ -104,11 +103,7 @@ function serverAddress(text: string): string {
     .trim()
     .replace(/^https:\/\//, '')
     .replace(/\/$/, '');
-  if (splitHostPort(trimmed)) return trimmed;
-  const withPort = addressText({
-    host: trimmed.replace(/^\[|\]$/g, ''),
-    port: defaultHttpsPort,
-  });
+  const withPort = withDefaultPort(trimmed, defaultHttpsPort);
   if (trimmed !== '' && splitHostPort(withPort) && !/[\s/]/.test(trimmed)) return withPort;
   throw new MusterError('INVALID_ARGUMENT', 'the argument is neither a join code nor an address', {
     details: JSON.stringify(text.slice(0, 80)),
@@ -116,32 +111,34 @@ function serverAddress(text: string): string {
   });
 }
 
-const tryNextCodes: readonly ErrorCode[] = ['UNAVAILABLE', 'TIMEOUT', 'UNAUTHENTICATED'];
+/** The first address is on the leader's LAN. A machine that can use it should join there. */
+const firstAddressHeadStartMs = 2000;
 
-/**
- * Tries each address in order, because a controller's addresses may not all be reachable from here.
- */
-async function tryAddresses<Result>(
-  addresses: readonly string[],
-  attempt: (address: string) => Promise<Result>,
-): Promise<Result> {
-  let last: MusterError | undefined;
-  for (const address of addresses) {
-    try {
-      return await attempt(address);
-    } catch (error) {
-      const problem = toMusterError(error);
-      // On this network the address may belong to an unrelated machine, so try the next one.
-      if (!tryNextCodes.includes(problem.code)) throw problem;
-      if (last?.code !== 'UNAUTHENTICATED') last = problem;
-    }
-  }
-  if (last?.code === 'UNAUTHENTICATED') throw last;
-  throw new MusterError('UNAVAILABLE', 'none of the addresses in the join code is reachable', {
-    details: `${addresses.join(', ')}: ${last?.message ?? 'none given'}`,
-    suggestion:
-      'check that both machines are on the same network and that no firewall blocks the connection',
+/** Returns a client for an address in the code at which the code's cluster responds. */
+async function findCluster(
+  clock: Clock,
+  code: JoinCode,
+  joinClient: NodeDeps['joinClient'],
+): Promise<JoinClient> {
+  // On this network, an address may be unreachable or belong to an unrelated machine.
+  const attempts = code.addresses.map((address) => async () => {
+    const client = joinClient(address);
+    await fetchPinnedCa(code, client);
+    return client;
   });
+  try {
+    return await raceStaggered(clock, attempts, firstAddressHeadStartMs);
+  } catch (error) {
+    const problems = errorsOf(error).map((each) => toMusterError(each));
+    const rejection = problems.find((problem) => problem.code === 'UNAUTHENTICATED');
+    if (rejection) throw rejection;
+    throw new MusterError('UNAVAILABLE', 'none of the addresses in the join code is reachable', {
+      details: problems.map(({ message }, at) => `${code.addresses[at]}: ${message}`).join('; '),
+      suggestion:
+        problems.find(({ message }) => message.startsWith('the proxy '))?.suggestion ??
+        'check that no firewall blocks the connection; to join from another network, set `advertise` on the controller and create a new code',
+    });
+  }
 }
 
 /** Maximum duration of one long poll. */
@@ -159,6 +156,13 @@ export async function joinByCode(
   code: JoinCode,
   client: JoinClient,
 ): Promise<JoinAnswer> {
+  const caPem = await fetchPinnedCa(code, client);
+  const { application } = await buildApplication(applicant);
+  const body = { ...application, code_id: toHex(code.codeId), secret: toHex(code.secret) };
+  return parseResponse(JoinAnswer, await client.send('code', body, caPem));
+}
+
+async function fetchPinnedCa(code: JoinCode, client: JoinClient): Promise<string> {
   const caPem = await client.fetchCa();
   if (!equalBytes(fingerprintOf(caPem).subarray(0, caFingerprintBytes), code.caFingerprint)) {
     throw new MusterError('UNAUTHENTICATED', 'the join code is for a different cluster', {
@@ -166,9 +170,7 @@ export async function joinByCode(
       suggestion: 'check the address, and that no proxy intercepts the connection',
     });
   }
-  const { application } = await buildApplication(applicant);
-  const body = { ...application, code_id: toHex(code.codeId), secret: toHex(code.secret) };
-  return parseResponse(JoinAnswer, await client.send('code', body, caPem));
+  return caPem;
 }
 
 interface ApprovalOptions {

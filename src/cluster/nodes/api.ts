@@ -133,6 +133,7 @@ const gpus = Type.Array(NodeGpu);
 
 export const NodeDetail = namedObject('NodeDetail', {
   ...Node.properties,
+  addresses: Type.Array(Type.String(), { description: 'the addresses that the node advertises' }),
   /** The hardware and OS profile. Null if the node has never connected or reported none. */
   machine: Type.Union([MachineProfile, Type.Null()]),
   metrics: SystemMetrics,

@@ -16,6 +16,7 @@ import {
 import { cleanNodeName } from '../identity/model/node-id.ts';
 import {
   certificatesOf,
+  httpsAddressesOf,
   isClientOnly,
   isSignedBy,
   validityOf,
@@ -229,9 +230,12 @@ export class NodeCertificate {
 
   /** Renews through the controller's unauthenticated join endpoint. */
   async #certifyAtServer(request: DataOf<'renew'>): Promise<string> {
-    const { identity, credentials, joinClient } = this.#context;
+    const { identity, credentials, joinClient, membership } = this.#context;
     let problem = new MusterError('UNAVAILABLE', 'no controller is known');
-    for (const { https } of this.#callbacks.controllers()) {
+    const addresses = this.#callbacks
+      .controllers()
+      .flatMap(({ node_id: id, https }) => [https, ...httpsAddressesOf(membership(), id)]);
+    for (const https of new Set(addresses)) {
       try {
         const body = { node_id: identity.nodeId, ...request };
         const response = await joinClient(https).send('renew', body, credentials().caPem);

@@ -9,6 +9,7 @@ import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts'
 export function addDaemonOptions(command: MusterCommand): MusterCommand {
   return command
     .option('--bind <address>', 'address to listen on (default: all)')
+    .option('--advertise <hosts>', 'public names or forwarded ports of a controller: HOST[:PORT],…')
     .option('--reach <mode>', 'outbound for a worker behind NAT, or direct (default: detected)')
     .option('--name <name>', 'node name (default: the hostname)')
     .option('--http-port <port>', 'HTTPS port for the console and API (default: 7443)')

@@ -26,6 +26,7 @@ export function daemonArguments(options: Readonly<Record<string, unknown>>): str
 /** The flags of `addDaemonOptions`, keyed by commander's option names. */
 const daemonFlags: Readonly<Record<string, string>> = {
   bind: '--bind',
+  advertise: '--advertise',
   reach: '--reach',
   name: '--name',
   httpPort: '--http-port',

@@ -67,7 +67,7 @@ export function createWorkerModules(
     onServingChanged: (): void => gateway.gateway.servingChanged(),
   });
   const { worker } = tasks;
-  const gateway = gatewayModule(context, adapters, { link, worker });
+  const gateway = gatewayModule(context, adapters, { ...controlLink, worker });
   const status = statusModule(context, adapters, {
     worker,
     measuring,

@@ -17,6 +17,7 @@ import type { SigningAuthority } from '../../cluster/identity/ports.ts';
 import { MemoryAuthorityKeys } from '../../cluster/pki/testing/ca.ts';
 import { createAuthority, openAuthority } from '../../cluster/pki/x509/authority.ts';
 import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
+import { RelayServer } from '../../gateway/relay-server.ts';
 import { logLevels, matchesLogQuery } from '../../lib/log-line.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, NodeLog } from '../../lib/ports/log.ts';
@@ -82,6 +83,7 @@ export async function testControllerDeps(
     consoleUrl: null,
     baseDomain: null,
     acmeIssuer: null,
+    createRelay: (deps) => new RelayServer(clock, deps),
     lanProbe: { domain: () => null, isNodeAt: async () => false, resolveName: async () => [] },
     programs: testPrograms,
     stdinDirectory: join(home, 'stdin'),

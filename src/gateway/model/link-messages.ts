@@ -41,6 +41,9 @@ export const gatewayMessages = defineMessages({
     isResentOnRegister: true,
   },
 
+  /** Makes the node connect its gateway to the leader's relay. See `relay.ts`. */
+  relay_request: { data: { relay_id: text(64) } },
+
   /** Reports that a client is using, or waiting for, a service that scales to zero. */
   service_used: { data: { name: text(platformLimits.serviceNameLengthMax) } },
 

@@ -18,7 +18,7 @@ export const ServiceReplica = Type.Object({
   /** Task ID and attempt number, which distinguish a replica from its replacement. */
   id: Type.String({ minLength: 1, maxLength: 64 }),
   node_id: Type.String({ minLength: 1, maxLength: 64 }),
-  /** `host:port` of the gateway on the replica's node. If absent, other nodes cannot reach it. */
+  /** `host:port` of the gateway on the replica's node, or `relay`. If absent, no other node reaches it. */
   gateway: Type.Optional(Type.String({ maxLength: 262 })),
   /** The port on the loopback addresses of the replica's node. */
   port: Type.Integer({ minimum: 1, maximum: 65_535 }),

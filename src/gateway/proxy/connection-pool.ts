@@ -2,11 +2,11 @@
 
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { closeOnError } from '../../lib/net/close-on-error.ts';
 import { startUnverifiedTls } from '../../lib/net/unverified-tls.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Loopback, PlainStream, StreamHandlers } from '../../lib/ports/network.ts';
 import type { ServiceReplica } from '../model/routes.ts';
-import { closeOnError } from './close-on-error.ts';
 
 /** Connect timeout. It is short so that the request can be retried on another replica. */
 const connectTimeoutMs = 2000;

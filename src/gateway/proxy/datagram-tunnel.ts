@@ -5,9 +5,9 @@
  * end closes a silent tunnel, because after an outage TCP can take minutes to retransmit.
  */
 import type { Socket } from 'node:net';
+import { closeOnError } from '../../lib/net/close-on-error.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { FrameReader, tunnelFraming } from '../model/frames.ts';
-import { closeOnError } from './close-on-error.ts';
 import type { Tunnels, TunnelTarget } from './tunnels.ts';
 
 const heartbeatMs = 2000;

@@ -31,7 +31,7 @@ import { type CustomCertificates, coversHost } from '../model/custom-certificate
 import type { RequestHead } from '../model/http1.ts';
 import { type ServiceRoutes, serviceOfHost } from '../model/routes.ts';
 import { upstreamRequestHead } from '../model/upstream-request.ts';
-import type { GatewayListener, ServiceCertificate } from '../ports.ts';
+import type { GatewayListener, RelayRoute, ServiceCertificate } from '../ports.ts';
 import { AccessControl } from './access-control.ts';
 import { AccessLog, type AccessRecord } from './access-log.ts';
 import type { AdmittedRequest, AnsweredRequest } from './connection-context.ts';
@@ -58,6 +58,8 @@ export interface GatewayDeps {
   readonly nodeId: string;
   readonly credentials: TlsCredentials;
   readonly loopback: Loopback;
+  /** Returns undefined until the node has connected to a controller. */
+  readonly relay?: () => RelayRoute | undefined;
   readonly networks: LinkedNetworks & ProjectAccess;
   /** Called when the gateway cannot listen on a published port. */
   publishFailed(port: number, problem: string): void;
@@ -131,7 +133,7 @@ export class Gateway {
     this.#deps = deps;
     this.#credentials = deps.credentials;
     this.#nodeContext = tlsServerContext(deps.credentials);
-    this.#tunnels = new Tunnels(deps.credentials, deps.clock);
+    this.#tunnels = new Tunnels(deps.credentials, deps.clock, deps.relay);
     const { clock, nodeId: ownNodeId, loopback } = deps;
     const connections = new ReplicaConnections({
       clock,

@@ -8,6 +8,8 @@
 
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { closeOnError } from '../../lib/net/close-on-error.ts';
+import { splice } from '../../lib/net/splice.ts';
 import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { HeadBuffer, headEnd } from '../model/head-buffer.ts';
@@ -21,11 +23,9 @@ import {
   tooLarge,
 } from '../model/http1.ts';
 import type { AccessRecord } from './access-log.ts';
-import { closeOnError } from './close-on-error.ts';
 import type { ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
 import type { Downstream, InterimResponse, Upstream } from './exchange.ts';
-import { splice } from './splice.ts';
 
 /** A body chunk up to this size is sent in one write with the response head. */
 const coalesceBytesMax = 16_384;

@@ -12,6 +12,7 @@ import {
   type ServerHttp2Stream,
 } from 'node:http2';
 import type { TLSSocket } from 'node:tls';
+import { closeOnError } from '../../lib/net/close-on-error.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { Http2Requests, streamWindowBytes } from '../../platform/http/http2-requests.ts';
 import { platformLimits } from '../../platform/limits.ts';
@@ -19,7 +20,6 @@ import { gatewayLimits } from '../limits.ts';
 import { BodyReader } from '../model/body-reader.ts';
 import { fieldOf, HeadError, type ResponseHead, readRequest, tooLarge } from '../model/http1.ts';
 import { headersOf, lastChunkWith } from '../model/upstream-request.ts';
-import { closeOnError } from './close-on-error.ts';
 import type { AdmittedRequest, ConnectionContext } from './connection-context.ts';
 import { type ProxyError, proxyErrorOf, renderProxyError } from './error-response.ts';
 import type { Downstream, InterimResponse, Upstream } from './exchange.ts';

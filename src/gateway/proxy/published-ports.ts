@@ -9,6 +9,7 @@ import { createServer, Server, type Socket } from 'node:net';
 import type { Protocol } from '../../drivers/network/model/network-mode.ts';
 import { isLoopback } from '../../lib/ip-address.ts';
 import { tcpOptions } from '../../lib/net/listeners.ts';
+import { splice } from '../../lib/net/splice.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
 import type { GatewayReport } from '../model/access-log.ts';
@@ -16,7 +17,6 @@ import { ClientHelloReader, exposesSessionCookie } from '../model/client-hello.t
 import { CookieRedactor } from '../model/cookie-redactor.ts';
 import { type PublishedPort, publishedPortKey, type ServiceReplica } from '../model/routes.ts';
 import type { LoadBalancer } from './load-balancer.ts';
-import { splice } from './splice.ts';
 import type { UdpProxy } from './udp-proxy.ts';
 
 /** Delay before another attempt to listen on a port. */

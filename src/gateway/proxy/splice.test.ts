@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { Socket } from 'node:net';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
-import { splice } from './splice.ts';
+import { splice } from '../../lib/net/splice.ts';
 
 test('an exception while handling data closes both ends of the connection', async () => {
   const [client, replica] = [new Socket(), new Socket()];

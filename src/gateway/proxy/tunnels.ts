@@ -14,12 +14,16 @@ import {
   isValidAt,
   readPeerCertificate,
 } from '../../cluster/pki/model/certificates.ts';
+import { readHead } from '../../lib/net/read-head.ts';
+import { splice } from '../../lib/net/splice.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { gatewayLimits } from '../limits.ts';
+import { relayedGateway, relayTimeoutMs } from '../model/relay.ts';
 import type { ServiceReplica } from '../model/routes.ts';
+import type { RelayRoute } from '../ports.ts';
+import { dialRelay } from '../relay-client.ts';
 import { opened } from './connection-pool.ts';
 import type { LoadBalancer } from './load-balancer.ts';
-import { splice } from './splice.ts';
 
 /**
  * ALPN name of the tunnel protocol, which shares the HTTPS port. The initiator sends a replica id
@@ -49,9 +53,11 @@ export class Tunnels {
   readonly #open = new Set<TLSSocket>();
   readonly #incoming = new WeakSet<TLSSocket>();
   readonly #clock: Clock;
+  readonly #relay: (() => RelayRoute | undefined) | undefined;
   #credentials: TlsCredentials;
 
-  constructor(credentials: TlsCredentials, clock: Clock) {
+  constructor(credentials: TlsCredentials, clock: Clock, relay?: () => RelayRoute | undefined) {
+    this.#relay = relay;
     this.#clock = clock;
     this.#credentials = credentials;
   }
@@ -72,9 +78,24 @@ export class Tunnels {
    * Opens a tunnel to a replica. Rejects if its gateway or the replica cannot be reached in time.
    */
   async open(replica: TunnelTarget, timeoutMs: number): Promise<Socket> {
-    const socket = await openTunnel(replica, this.#credentials, timeoutMs, this.#clock);
+    const relayed = await this.#dialRelay(replica);
+    const stepMs = relayed ? relayTimeoutMs : timeoutMs;
+    const opening = openTunnel(replica, this.#credentials, stepMs, this.#clock, relayed);
+    const socket = await opening.catch((error: unknown) => {
+      relayed?.destroy();
+      throw error;
+    });
+    if (relayed) socket.once('close', () => relayed.destroy());
     if (this.#admit(socket)) return socket;
     throw new Error("the replica's node is no longer a cluster member");
+  }
+
+  /** Connects to the other gateway through the leader if either node is outbound-only. */
+  async #dialRelay({ node_id: nodeId, gateway }: TunnelTarget): Promise<Socket | undefined> {
+    const relay = this.#relay?.();
+    if (gateway !== relayedGateway && !relay?.isOutbound) return undefined;
+    if (relay === undefined) throw new Error('this node is not connected to a controller');
+    return await dialRelay(relay.leader, this.#credentials, `to ${nodeId}`);
   }
 
   /** Serves an incoming tunnel. Returns false if the peer may not open one. */
@@ -128,11 +149,11 @@ async function openTunnel(
   { keyPem, certificatePem, caPem }: TlsCredentials,
   timeoutMs: number,
   clock: Clock,
+  relayed: Socket | undefined,
 ): Promise<TLSSocket> {
   const [, host = '', port] = /^\[?(.+?)\]?:(\d+)$/.exec(gateway) ?? [];
   const socket = connect({
-    host,
-    port: Number(port),
+    ...(relayed ? { socket: relayed } : { host, port: Number(port) }),
     key: keyPem,
     cert: certificatePem,
     ca: caPem,
@@ -149,8 +170,8 @@ async function openTunnel(
     throw new Error(`the gateway at ${gateway} has no valid certificate for node ${nodeId}`);
   }
   socket.write(`${id}\n`);
-  const reply = await firstLine(socket, timeoutMs);
-  if (reply?.line !== connectedLine) {
+  const reply = await readHead(socket, '\n', lineBytesMax, timeoutMs);
+  if (reply?.text !== connectedLine) {
     socket.destroy();
     throw new Error('the remote gateway cannot reach the replica');
   }
@@ -166,14 +187,14 @@ async function serveTunnel(
   replicas: LoadBalancer,
   datagrams: DatagramTargets,
 ): Promise<void> {
-  const greeting = await firstLine(socket, gatewayLimits.gatewayHeadMsMax);
-  const [kind = '', target] = greeting?.line.trimEnd().split(' ') ?? [];
+  const greeting = await readHead(socket, '\n', lineBytesMax, gatewayLimits.gatewayHeadMsMax);
+  const [kind = '', target] = greeting?.text.trimEnd().split(' ') ?? [];
   const takeOver = target === undefined || socket.destroyed ? undefined : datagrams(kind, target);
   if (takeOver !== undefined) {
     socket.write(connectedLine);
     return takeOver(socket);
   }
-  const replica = greeting === null ? undefined : replicas.localReplica(greeting.line.trimEnd());
+  const replica = greeting === null ? undefined : replicas.localReplica(greeting.text.trimEnd());
   if (replica === undefined || greeting === null) return void socket.destroy();
   try {
     const upstream = await replicas.connections.openSocket(replica);
@@ -184,30 +205,4 @@ async function serveTunnel(
   } catch {
     socket.destroy();
   }
-}
-
-/**
- * Reads one line, or returns null if none arrives. Leaves the socket paused, so that no data is
- * lost.
- */
-async function firstLine(
-  socket: Socket,
-  timeoutMs: number,
-): Promise<{ readonly line: string; readonly rest: Buffer } | null> {
-  const { promise, resolve } = Promise.withResolvers<void>();
-  let received = Buffer.alloc(0);
-  const onData = (bytes: Buffer) => {
-    received = Buffer.concat([received, bytes]);
-    if (received.includes(10) || received.length > lineBytesMax) resolve();
-  };
-  socket.on('data', onData).once('close', resolve);
-  socket.setTimeout(timeoutMs, resolve);
-  await promise;
-  socket.setTimeout(0);
-  socket.pause();
-  socket.off('data', onData).off('close', resolve).off('timeout', resolve);
-  const end = received.indexOf(10) + 1;
-  return end === 0
-    ? null
-    : { line: received.toString('latin1', 0, end), rest: received.subarray(end) };
 }

@@ -202,6 +202,8 @@ export interface LineConnection {
   readonly peerNodeId: string;
   /** IP address of the peer. */
   readonly address: string;
+  /** The HTTPS port that was dialled, unless the connection uses the link port. */
+  readonly via?: HttpsTarget | undefined;
   /** Bytes written but not yet accepted by the kernel. */
   readonly backlogBytes: number;
   /** Writes one line, including its newline. Lines from the same event loop tick are coalesced. */
@@ -234,6 +236,23 @@ export interface LineTarget {
   readonly nodeId: string | null;
   readonly host: string;
   readonly port: number;
+  /** Addresses of the same node's HTTPS port, which also accepts links. Tried if the link port is slow. */
+  readonly fallbacks?: readonly HttpsTarget[];
+}
+
+/** An HTTP proxy through which a server may be reachable. */
+export interface ProxyChoice {
+  /** May contain credentials, so it must never be logged. */
+  readonly url: string;
+  /** Whether the proxy is tried before a direct connection. */
+  readonly isPreferred: boolean;
+}
+
+/** The HTTPS port of a node. The host may be a name. */
+export interface HttpsTarget {
+  readonly host: string;
+  readonly port: number;
+  readonly proxy?: ProxyChoice | undefined;
 }
 
 /**
@@ -279,7 +298,7 @@ export interface LocalAddresses {
    * network.
    */
   reachable(): readonly string[];
-  /** The addresses to advertise: the same as `reachable`, or loopback if there is no network. */
+  /** The addresses to advertise: `reachable`, then those of VPNs, or loopback if there is no network. */
   advertised(): readonly string[];
   /** Every IP address on which this node's servers listen and which Muster's CA may certify. */
   certifiable(): readonly string[];

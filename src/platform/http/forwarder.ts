@@ -3,8 +3,13 @@
  */
 
 import { randomUUID } from 'node:crypto';
-import { type IncomingMessage, type ServerResponse, STATUS_CODES } from 'node:http';
-import { Agent, request as httpsRequest, type RequestOptions } from 'node:https';
+import {
+  type ClientRequest,
+  type IncomingMessage,
+  type ServerResponse,
+  STATUS_CODES,
+} from 'node:http';
+import { type Agent, request as httpsRequest, type RequestOptions } from 'node:https';
 import { type Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { TLSSocket } from 'node:tls';
@@ -12,7 +17,9 @@ import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { checkNodeIdentity } from '../../cluster/pki/model/certificates.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
+import { createAgent } from '../../lib/net/dial-tls.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { ProxyChoice } from '../../lib/ports/network.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import { platformLimits } from '../limits.ts';
@@ -231,7 +238,7 @@ export class Forwarder {
   /**
    * Returns the connection pool for a controller. Pools are replaced when the certificate changes.
    */
-  #agent({ id, https }: ForwardTarget): Agent {
+  #agent({ id, https, proxy }: ForwardTarget): Agent {
     const { keyPem: key, certificatePem: cert, caPem: ca } = this.#deps.credentials();
     if (`${cert}${ca}` !== this.#credentials) {
       // Do not destroy the old agents, so that requests in progress can finish.
@@ -240,14 +247,17 @@ export class Forwarder {
     }
     const known = this.#agents.get(`${id} ${https}`);
     if (known !== undefined) return known;
-    const agent = new Agent({
-      keepAlive: true,
-      key,
-      cert,
-      ca,
-      rejectUnauthorized: true,
-      checkServerIdentity: checkNodeIdentity(id),
-    });
+    const agent = createAgent(
+      {
+        keepAlive: true,
+        key,
+        cert,
+        ca,
+        rejectUnauthorized: true,
+        checkServerIdentity: checkNodeIdentity(id),
+      },
+      proxy,
+    );
     this.#agents.set(`${id} ${https}`, agent);
     return agent;
   }
@@ -258,7 +268,7 @@ export class Forwarder {
  * for hours. Resolves when the response headers arrive, which may be before the request body has ended.
  */
 function exchange(
-  { https }: ForwardTarget,
+  { https, proxy }: ForwardTarget,
   body: LazyBody,
   { onConnected, ...options }: RequestOptions & AttemptOptions,
 ): Promise<IncomingMessage> {
@@ -286,10 +296,15 @@ function exchange(
       sent.once('response', (upstream) => isDuplex(upstream) || content.destroy());
       sent.once('close', () => content.destroy());
     };
-    sent.once('socket', (socket) => {
-      if (sent.reusedSocket) begin();
-      else socket.once('secureConnect', begin);
-    });
+    onceSecure(sent, proxy !== undefined, begin);
+  });
+}
+
+/** Calls `begin` when the request has a socket that has completed its handshake. See `createAgent`. */
+function onceSecure(request: ClientRequest, hasProxy: boolean, begin: () => void): void {
+  request.once('socket', (socket) => {
+    if (request.reusedSocket || hasProxy) begin();
+    else socket.once('secureConnect', begin);
   });
 }
 
@@ -450,6 +465,7 @@ function unreachable(failures: readonly Failure[]): MusterError {
 
 /** The address of a controller. */
 export interface ForwardTarget {
+  readonly proxy?: ProxyChoice | undefined;
   /** The node ID that the controller's certificate must contain. */
   readonly id: string;
   /** `host:port` of its API server. */
@@ -513,7 +529,7 @@ type UpgradeResult =
  * @param headers The client's headers and those that identify the caller.
  */
 async function requestUpgrade(
-  { id, https }: ForwardTarget,
+  { id, https, proxy }: ForwardTarget,
   path: string,
   headers: readonly string[],
   { keyPem, certificatePem, caPem }: TlsCredentials,
@@ -521,22 +537,24 @@ async function requestUpgrade(
 ): Promise<UpgradeResult> {
   const outgoing = httpsRequest(`https://${https}${path}`, {
     headers: [...headers, 'connection', 'Upgrade', 'upgrade', 'websocket'],
-    key: keyPem,
-    cert: certificatePem,
-    ca: caPem,
-    rejectUnauthorized: true,
-    checkServerIdentity: checkNodeIdentity(id),
     // Use a dedicated connection, because it belongs to the client after the upgrade.
-    agent: false,
+    agent: createAgent(
+      {
+        key: keyPem,
+        cert: certificatePem,
+        ca: caPem,
+        rejectUnauthorized: true,
+        checkServerIdentity: checkNodeIdentity(id),
+      },
+      proxy,
+    ),
     timeout,
     signal,
   });
-  outgoing.once('socket', (socket) =>
-    socket.once('secureConnect', () => {
-      onConnected();
-      outgoing.setTimeout(headersTimeoutMs);
-    }),
-  );
+  onceSecure(outgoing, proxy !== undefined, () => {
+    onConnected();
+    outgoing.setTimeout(headersTimeoutMs);
+  });
   outgoing.once('timeout', () => outgoing.destroy(timedOut()));
   const { promise, resolve, reject } = Promise.withResolvers<UpgradeResult>();
   outgoing.on('error', reject);

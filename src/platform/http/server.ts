@@ -162,7 +162,7 @@ export class ApiServer {
   #accept(socket: TLSSocket): boolean {
     if (this.#stopped !== null) return false;
     const { otherProtocols } = this.#deps;
-    if (otherProtocols?.names.includes(socket.alpnProtocol || '')) {
+    if (otherProtocols && this.#usesOtherProtocol(socket)) {
       track(this.#established, socket);
       return otherProtocols.accept(socket);
     }
@@ -173,6 +173,11 @@ export class ApiServer {
       this.#http1?.emit('connection', socket);
     }
     return true;
+  }
+
+  #usesOtherProtocol(socket: Socket): boolean {
+    const protocol = socket instanceof TLSSocket && socket.alpnProtocol;
+    return this.#deps.otherProtocols?.names.includes(protocol || '') ?? false;
   }
 
   async #serveHttp2(socket: TLSSocket): Promise<void> {
@@ -251,6 +256,8 @@ export class ApiServer {
     const servers = [this.#tls, this.#http1, this.#group].filter((server) => server !== null);
     // Close connections that have never sent a byte, because `closeIdleConnections` skips them.
     for (const socket of this.#established) if (socket.bytesRead === 0) socket.destroy();
+    // Connections with other protocols, such as control links, never become idle.
+    for (const socket of this.#established) if (this.#usesOtherProtocol(socket)) socket.destroy();
     const stopClosing = this.#closeIdle();
     const stopTimer = this.#deps.clock.after(this.#deps.timing.stopMs, () => {
       for (const socket of this.#sockets) socket.destroy();

@@ -2,10 +2,13 @@
  * HTTPS clients for a controller: bulk transfers for member nodes, and the join protocol for new
  * nodes.
  */
+
 import { createHash } from 'node:crypto';
+import { lookup } from 'node:dns';
 import { open } from 'node:fs/promises';
 import type { ClientRequest, IncomingMessage } from 'node:http';
-import { Agent, request } from 'node:https';
+import { type Agent, request } from 'node:https';
+import type { LookupFunction } from 'node:net';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
@@ -13,9 +16,10 @@ import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/
 import { imageHeaders } from '../../drivers/images/model/reference.ts';
 import type { SentImage } from '../../drivers/ports.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
+import { createAgent } from '../../lib/net/dial-tls.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { Channel } from '../../lib/ports/network.ts';
+import type { Channel, ProxyChoice } from '../../lib/ports/network.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
 import type { Blobs } from '../../tasks/ports/blobs.ts';
@@ -166,7 +170,7 @@ export class HttpsControllerFiles implements ControllerClient {
     const { dialWebSocket } = await import('./websocket-channel.ts');
     const url = `wss://${bracketed(target.host)}:${target.port}/internal/${kind}/${id}`;
     const { credentials, clock } = this.#options;
-    return await dialWebSocket(url, target.nodeId, credentials(), clock);
+    return await dialWebSocket(url, target.nodeId, credentials(), clock, target.proxy);
   }
 
   openVolumeInput(streamId: string): Promise<Readable> {
@@ -293,17 +297,20 @@ export class HttpsControllerFiles implements ControllerClient {
    */
   #agent(target: ControllerTarget): Agent {
     const { keyPem, certificatePem, caPem } = this.#options.credentials();
-    const key = `${target.nodeId} ${certificatePem}${caPem}`;
+    const key = `${target.nodeId} ${target.proxy?.url} ${certificatePem}${caPem}`;
     if (this.#cachedAgent?.key === key) return this.#cachedAgent.agent;
-    const agent = new Agent({
-      keepAlive: true,
-      timeout: this.#responseTimeoutMs,
-      key: keyPem,
-      cert: certificatePem,
-      ca: caPem,
-      rejectUnauthorized: true,
-      checkServerIdentity: checkNodeIdentity(target.nodeId),
-    });
+    const agent = createAgent(
+      {
+        keepAlive: true,
+        timeout: this.#responseTimeoutMs,
+        key: keyPem,
+        cert: certificatePem,
+        ca: caPem,
+        rejectUnauthorized: true,
+        checkServerIdentity: checkNodeIdentity(target.nodeId),
+      },
+      target.proxy,
+    );
     this.#cachedAgent = { key, agent };
     return agent;
   }
@@ -359,12 +366,14 @@ const bodyLengthMax = 256 << 10;
 export class HttpsJoinClient implements JoinClient {
   readonly address: string;
   readonly #firstRequestTimeoutMs: number;
+  readonly #proxy: ProxyChoice | undefined;
 
   /**
    * @param address `host:port`.
    * @param reachMs Timeout for the first request, which fetches the CA certificate.
    */
-  constructor(address: string, reachMs = 10_000) {
+  constructor(address: string, reachMs = 10_000, proxy?: ProxyChoice) {
+    this.#proxy = proxy;
     this.address = address;
     this.#firstRequestTimeoutMs = reachMs;
   }
@@ -404,10 +413,9 @@ export class HttpsJoinClient implements JoinClient {
     try {
       const call = request(`https://${this.address}${path}`, {
         method,
-        agent: false,
+        agent: createAgent({ ...trustOf(caPem), lookup: lookUpIpv4First }, this.#proxy),
         signal,
         ...(body === undefined ? {} : { headers: { 'content-type': 'application/json' } }),
-        ...trustOf(caPem),
       });
       const response = await new Promise<IncomingMessage>((resolve, reject) => {
         call.on('response', resolve).on('error', reject);
@@ -428,6 +436,10 @@ export class HttpsJoinClient implements JoinClient {
     }
   }
 }
+
+/** Nodes advertise IPv4 addresses by default, so a join request from an IPv6 address looks like NAT. */
+const lookUpIpv4First: LookupFunction = (name, options, done) =>
+  lookup(name, { ...options, order: 'ipv4first' }, done);
 
 async function textOf(response: IncomingMessage): Promise<string> {
   let text = '';

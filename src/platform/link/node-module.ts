@@ -1,7 +1,9 @@
 /** Node modules for the connections to the controller: the control link and the HTTP client. */
 
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
+import { httpsAddressesOf } from '../../cluster/identity/node/membership.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
+import type { HttpsTarget } from '../../lib/ports/network.ts';
 import type { ControllerTarget } from '../../tasks/ports/controller-client.ts';
 import { outboundCauseOf, timingOf } from '../config/model/config.ts';
 import type { NodeContext, NodeWorkerDeps } from '../node/context.ts';
@@ -32,6 +34,7 @@ export function linkModule(
   const { identity, boot, config, clock, random, log, localAddresses, ports } = context;
   let handlers = mergeLinkHandlers<void>([]);
   let connectedTo: string | null = null;
+  const isOutbound = () => outboundCauseOf(config, context.membership()) !== null;
 
   /**
    * Returns the address to dial. A controller on this machine is reached at the local address, not
@@ -52,15 +55,35 @@ export function linkModule(
 
   /** The API server of the connected controller, or null while the link is down. */
   function apiTarget(): ControllerTarget | null {
+    if (connectedTo !== null && link.via) return { ...link.via, nodeId: connectedTo };
     const controller = controllers().find(({ node_id: id }) => id === connectedTo);
     return controller ? targetOf(controller, 'https') : null;
   }
 
+  /**
+   * The addresses of a controller's HTTPS port, at which it also accepts links. A node that is not
+   * outbound-only tries them only after failures, uses no proxy, and omits the controller's main address.
+   */
+  function fallbacksOf(nodeId: string, failures: number): readonly HttpsTarget[] {
+    const all = httpsAddressesOf(context.membership(), nodeId).flatMap(
+      (address) => splitHostPort(address) ?? [],
+    );
+    if (!isOutbound()) return failures < 2 || nodeId === identity.nodeId ? [] : all.slice(1);
+    return all.map((to) => {
+      const url = context.proxyUrlFor(to);
+      return url === undefined ? to : { ...to, proxy: { url, isPreferred: true } };
+    });
+  }
+
   const link: LinkClient = new LinkClient({
     dial,
-    targets: () => controllers().flatMap((controller) => targetOf(controller, 'link') ?? []),
+    targets: (failures) =>
+      controllers().flatMap((controller) => {
+        const target = targetOf(controller, 'link');
+        return target ? { ...target, fallbacks: fallbacksOf(target.nodeId, failures) } : [];
+      }),
     hasSeveralControllers: () => context.membership().controllers.length > 1,
-    isOutbound: () => outboundCauseOf(config, context.membership()) !== null,
+    isOutbound,
     envelope: new LinkEnvelope({ senderId: identity.nodeId, boot }),
     clock,
     random,
@@ -105,6 +128,7 @@ export function linkModule(
     ...module,
     link,
     apiTarget,
+    isOutbound,
     isConnected: () => connectedTo !== null,
     connectedTo: () => connectedTo,
   };

@@ -11,7 +11,7 @@
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
-import type { DialLine, LineConnection, LineTarget } from '../../lib/ports/network.ts';
+import type { DialLine, HttpsTarget, LineConnection, LineTarget } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { platformLimits } from '../limits.ts';
 import { PendingLinkRequests } from './api.ts';
@@ -75,7 +75,8 @@ export interface LinkClientHandlers {
 
 interface LinkClientDeps {
   readonly dial: DialLine;
-  readonly targets: () => readonly LineTarget[];
+  /** @param failures The number of consecutive rounds in which no link was established. */
+  readonly targets: (failures: number) => readonly LineTarget[];
   /** Default: false. */
   readonly hasSeveralControllers?: () => boolean;
   /** Default: false. */
@@ -142,6 +143,11 @@ export class LinkClient {
 
   get isConnected(): boolean {
     return this.#connection !== null;
+  }
+
+  /** The HTTPS port through which the link is connected, unless it uses the link port. */
+  get via(): HttpsTarget | undefined {
+    return this.#connection?.via;
   }
 
   start(): void {
@@ -268,7 +274,7 @@ export class LinkClient {
 
   /** Dials one address of each controller at once. Resolves with null if none accepts. */
   async #connectToAny(exceptId: string | undefined) {
-    const byController = Map.groupBy(this.#deps.targets(), ({ nodeId }) => nodeId);
+    const byController = Map.groupBy(this.#deps.targets(this.#failures), ({ nodeId }) => nodeId);
     const targets = [...byController.values()]
       .flatMap((addresses) => addresses[this.#failures % addresses.length] ?? [])
       .filter(({ nodeId }) => nodeId !== exceptId);
@@ -306,6 +312,7 @@ export class LinkClient {
     log.info('control link opened', {
       controller: connection.peerNodeId,
       address: connection.address,
+      ...(connection.via && { via: `${connection.via.host}:${connection.via.port}` }),
     });
     this.send({
       message_type: 'register',

@@ -1,14 +1,20 @@
 /** The WebSocket implementation of `Channel`, for both accepted and dialled connections. */
+
 import type { ClientRequest, IncomingMessage } from 'node:http';
-import { Agent } from 'node:https';
 import type { Duplex } from 'node:stream';
 import type { WebSocket, WebSocketServer } from 'ws';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { checkNodeIdentity } from '../../cluster/pki/model/certificates.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
+import { createAgent } from '../../lib/net/dial-tls.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { Channel, ChannelAcceptor, ChannelMessage } from '../../lib/ports/network.ts';
+import type {
+  Channel,
+  ChannelAcceptor,
+  ChannelMessage,
+  ProxyChoice,
+} from '../../lib/ports/network.ts';
 
 /** Ping interval. A peer that has not responded by the next ping is disconnected. */
 const pingMs = 20_000;
@@ -125,15 +131,19 @@ export async function dialWebSocket(
   nodeId: string,
   { keyPem, certificatePem, caPem }: TlsCredentials,
   clock: Clock,
+  proxy?: ProxyChoice,
 ): Promise<Channel> {
   const { WebSocket } = await import('ws');
-  const agent = new Agent({
-    key: keyPem,
-    cert: certificatePem,
-    ca: caPem,
-    rejectUnauthorized: true,
-    checkServerIdentity: checkNodeIdentity(nodeId),
-  });
+  const agent = createAgent(
+    {
+      key: keyPem,
+      cert: certificatePem,
+      ca: caPem,
+      rejectUnauthorized: true,
+      checkServerIdentity: checkNodeIdentity(nodeId),
+    },
+    proxy,
+  );
   const socket = new WebSocket(url, {
     agent,
     handshakeTimeout: handshakeMs,

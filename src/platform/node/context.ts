@@ -78,6 +78,8 @@ export interface NodeDeps {
   readonly makeRequest: MakeCertificateRequest;
   /** @param address The `host:port` of a controller's API server. */
   joinClient(address: string): JoinClient;
+  /** Returns the HTTP proxy that the environment specifies for a server, if any. */
+  proxyUrlFor(to: Endpoint): string | undefined;
   /**
    * Returns the boot id and uptime of the controller with this identity at the address, or null if
    * none responds.
@@ -114,6 +116,8 @@ export interface NodeWorkerDeps {
   readonly sharedDirectories: SharedDirectories;
   readonly volumeJobs: VolumeJobs;
   readonly gateways: GatewayProcesses;
+  /** Connects the leader's relay to the local gateway. */
+  acceptRelay(leader: ControllerTarget, relayId: string, gateway: Endpoint): Promise<void>;
   readonly serviceKeys: ServiceKeys;
   readonly gatewayStore: GatewayStore;
   /** Absent if the redirect is turned off. */

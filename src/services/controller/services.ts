@@ -639,6 +639,8 @@ export class Services implements Reconciler {
   #gatewayOf(tasks: Dispatcher, nodeId: string): { readonly gateway?: string } {
     const host = this.#deps.addressOf(nodeId);
     const gatewayPort = tasks.node(nodeId)?.registration?.gateway_port;
+    if (gatewayPort !== undefined && tasks.node(nodeId)?.isOutbound)
+      return { gateway: relayedGateway };
     const isReached = host !== undefined && gatewayPort !== undefined;
     return isReached ? { gateway: addressText({ host, port: gatewayPort }) } : {};
   }

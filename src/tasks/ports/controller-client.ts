@@ -8,7 +8,7 @@ import type {
   MemberRenewal,
 } from '../../cluster/enrolment/model/join-messages.ts';
 import type { SentImage } from '../../drivers/ports.ts';
-import type { Channel } from '../../lib/ports/network.ts';
+import type { Channel, HttpsTarget } from '../../lib/ports/network.ts';
 
 /**
  * Bulk transfers between a worker and its controller, over HTTPS connections that the worker opens.
@@ -34,10 +34,8 @@ export interface ControllerFiles {
 }
 
 /** The address of a controller's API server. */
-export interface ControllerTarget {
+export interface ControllerTarget extends HttpsTarget {
   readonly nodeId: string;
-  readonly host: string;
-  readonly port: number;
 }
 
 /** Everything that a worker requests from a controller's API server. */

@@ -2,7 +2,9 @@
  * Turns the facts collected by `muster doctor` into findings, each with a severity and a suggested
  * fix.
  */
+
 import { formatDuration } from '../../../lib/duration.ts';
+import { type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import { isValidAt } from '../../pki/model/certificates.ts';
@@ -19,16 +21,32 @@ import {
 } from './facts.ts';
 
 /** Evaluates the facts and returns the report. */
-export function diagnose({ machine, clock, network, outage, controllers }: Facts): DoctorReport {
+export function diagnose({
+  machine,
+  clock,
+  network,
+  outage,
+  controllers,
+  outbound,
+}: Facts): DoctorReport {
   const isOtherUser = machine.identityProblem?.isForbidden === true;
   const findings = [
-    ...diagnoseMachine(machine),
+    ...diagnoseMachine(machine).filter(({ check }) => !outbound || check !== 'firewall'),
     ...diagnoseClock(clock),
-    ...diagnoseNetwork(network),
+    ...(outbound ? diagnoseOutbound(outbound, network) : diagnoseNetwork(network)),
     ...(controllers ? diagnoseControllers(controllers) : []),
     ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
+}
+
+/** Gossip, beacons and inbound ports do not matter to an outbound-only node. */
+function diagnoseOutbound(cause: OutboundCause, { duplicateAddress }: NetworkFacts): Finding[] {
+  const details = ['it needs only a connection to the HTTPS port of a controller'];
+  return [
+    ok('reach', `this node is outbound-only because ${outboundCauseTexts[cause]}`, details),
+    ...(duplicateAddress === null ? [] : [duplicateFinding(duplicateAddress)]),
+  ];
 }
 
 function diagnoseControllers({ etcdProblem: etcd, warnings }: ControllerFacts): readonly Finding[] {

@@ -1,4 +1,5 @@
 /** The input to `diagnose`, and the wire format of the doctor's gossip query. */
+import type { OutboundCause } from '../../../lib/reach.ts';
 import type { Validity } from '../../pki/model/certificates.ts';
 
 /** Facts about this machine and its network. Values that the current user cannot read are null. */
@@ -8,6 +9,8 @@ export interface Facts {
   readonly network: NetworkFacts;
   /** Details of the outage if the running daemon cannot reach a controller. */
   readonly outage?: readonly string[] | null;
+  /** Present if the node is outbound-only. */
+  readonly outbound?: OutboundCause | undefined;
   /** Absent unless the cluster has several controllers. */
   readonly controllers?: ControllerFacts | undefined;
 }

@@ -3,6 +3,7 @@
 import type { Creator } from '../../../accounts/model/roles.ts';
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import { type ErrorCode, MusterError } from '../../../lib/errors.ts';
+import { isServerAddress } from '../../../lib/ip-address.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Write } from '../../../platform/store/ports.ts';
@@ -17,7 +18,6 @@ import {
   codeIdBytes,
   codeSecretBytes,
   encodeJoinCode,
-  isServerAddress,
   type JoinCodeRecord,
   type JoinCodeVerdict,
   joinCodeMsDefault,
@@ -28,7 +28,7 @@ import { type Admission, type EnrolmentDeps, type Grant, sha256 } from './admiss
 import type { NodeRegistry } from './node-registry.ts';
 
 export interface JoinCodeOptions extends Partial<Grant> {
-  /** One to four controller HTTPS addresses, as `host:port`. */
+  /** One to eight controller HTTPS addresses, as `host:port`. */
   readonly addresses: readonly string[];
   /** Lifetime of the code. Defaults to 10 minutes, and is at most one day. */
   readonly ttlMs?: number;

@@ -11,11 +11,11 @@ import type { ExecutableFile } from '../../../lib/ports/process.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import { type Caller, creatorOfCaller } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
-import type { ControllerView } from '../../api.ts';
 import { defaultLocalRoleFor } from '../../identity/model/trust.ts';
 import type { ActiveJoinCodeView, joining as endpoints, JoinRequestView } from '../api.ts';
-import type { JoinCodeRecord } from '../model/join-code.ts';
+import { codeAddressesMax, type JoinCodeRecord } from '../model/join-code.ts';
 import type {
+  ControllerAddress,
   JoinAnswer,
   JoinByApproval,
   JoinByCode,
@@ -29,12 +29,10 @@ import type {
 import type { JoinRequestInfo } from './admission.ts';
 import type { Enrolment } from './enrolment.ts';
 
-/** Maximum number of addresses in a join code. */
-const codeAddressesMax = 4;
-
 export interface JoiningDeps {
   readonly enrolment: Enrolment;
-  controllers(): readonly ControllerView[];
+  /** The controllers, the leader first. */
+  controllers(): readonly ControllerAddress[];
 }
 
 /** Creates the handlers that manage join codes and join requests. */
@@ -54,9 +52,9 @@ export function joiningOperations({
     async invite(input, { caller, commit }) {
       const { ttl_ms: ttlMs, roles, untrusted: isUntrusted = false } = input;
       const { local_role: localRole = defaultLocalRoleFor(isUntrusted) } = input;
-      const addresses = controllers().map(({ https }) => https);
+      const addresses = invitationAddresses(controllers());
       const options = {
-        addresses: addresses.slice(0, codeAddressesMax),
+        addresses,
         ...(ttlMs !== undefined && { ttlMs }),
         ...(roles !== undefined && { roles }),
         localRole,
@@ -69,7 +67,11 @@ export function joiningOperations({
         code: created.code,
         expires_at: isoTime(created.expiresAt),
         command: `muster join ${created.code}`,
-        install_command: buildInstallCommand(`https://${addresses[0]}`, created.id, created.code),
+        install_command: buildInstallCommand(
+          addresses.map((address) => `https://${address}`),
+          created.id,
+          created.code,
+        ),
         local_role: localRole,
         trusted: !isUntrusted,
       };
@@ -96,6 +98,15 @@ export function joiningOperations({
       return { ...requestView(request), state: 'denied' };
     },
   };
+}
+
+/** The main address of every controller, then their second addresses, and so on. */
+function invitationAddresses(controllers: readonly ControllerAddress[]): readonly string[] {
+  const ranked = controllers.flatMap(({ https, other_https: others = [] }) =>
+    [https, ...others].map((address, rank) => ({ address, rank })),
+  );
+  const sorted = ranked.toSorted((a, b) => a.rank - b.rank).map(({ address }) => address);
+  return [...new Set(sorted)].slice(0, codeAddressesMax);
 }
 
 function openJoinCodeView(record: JoinCodeRecord): ActiveJoinCodeView {

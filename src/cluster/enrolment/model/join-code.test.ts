@@ -1,8 +1,10 @@
 /** Tests the encoding and decoding of join codes. */
+
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { decodeJoinCode, encodeJoinCode, isServerAddress } from './join-code.ts';
+import { isServerAddress } from '../../../lib/ip-address.ts';
+import { decodeJoinCode, encodeJoinCode } from './join-code.ts';
 
 const example = {
   caFingerprint: new Uint8Array(16).fill(0xca),

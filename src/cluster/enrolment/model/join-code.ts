@@ -1,5 +1,6 @@
 /** The text format of join codes, their stored record, and the rules for redeeming them. */
 // A default import, because the client library loads this file on Node 18, which lacks `crc32`.
+
 import zlib from 'node:zlib';
 import type { Creator } from '../../../accounts/model/roles.ts';
 import {
@@ -12,6 +13,7 @@ import {
   uint32Bytes,
 } from '../../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../../lib/errors.ts';
+import { isServerAddress } from '../../../lib/ip-address.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 import { clusterLimits } from '../../limits.ts';
 
@@ -29,7 +31,7 @@ export interface JoinCode {
   readonly codeId: Uint8Array;
   /** Single-use proof of the invitation. 12 random bytes. */
   readonly secret: Uint8Array;
-  /** One to four controller HTTPS addresses, as `host:port`. */
+  /** One to eight controller HTTPS addresses, as `host:port`. */
   readonly addresses: readonly string[];
 }
 
@@ -42,7 +44,7 @@ export const codeIdBytes = 5;
 /** Length of the random secret. 96 bits cannot be guessed in the five allowed attempts. */
 export const codeSecretBytes = 12;
 /** Maximum number of addresses in a code. Each one makes the code longer. */
-export const codeAddressesMax = 4;
+export const codeAddressesMax = 8;
 /** Default HTTPS port, which is omitted from the code. */
 export const defaultHttpsPort = 7443;
 
@@ -50,18 +52,9 @@ const codePrefix = 'muster1';
 const groups = /.{1,8}/g;
 const checksumBytes = 4;
 const headerBytes = caFingerprintBytes + codeIdBytes + codeSecretBytes;
-/** Maximum input length: four 253-character host names in base32, with dashes. */
-const textLengthMax = 2048;
-/** Matches a host name, IPv4 address or bracketed IPv6 address, followed by a port. */
-const addressPattern =
-  /^(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|\[[0-9A-Fa-f:.]{2,45}\]):([0-9]{1,5})$/;
+/** Maximum input length: eight 253-character host names in base32, with dashes. */
+const textLengthMax = 4096;
 const defaultSuffix = `:${defaultHttpsPort}`;
-
-/** Returns true for `host:port` with a port from 1 to 65535. */
-export function isServerAddress(text: string): boolean {
-  const port = Number(addressPattern.exec(text)?.[1]);
-  return port >= 1 && port <= 65_535;
-}
 
 /**
  * Encodes a join code. The caller must ensure the field sizes, and `isServerAddress` for each

@@ -15,7 +15,7 @@ import { type Static, Type } from '../../../lib/schema.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import { gossipKeyPattern } from '../../gossip/model/wire/key-ring.ts';
 import { clusterLimits } from '../../limits.ts';
-import { codeIdBytes, codeSecretBytes } from './join-code.ts';
+import { codeAddressesMax, codeIdBytes, codeSecretBytes } from './join-code.ts';
 
 const hex = (bytes: number, description: string) =>
   Type.String({ pattern: `^[0-9a-f]{${2 * bytes}}$`, description });
@@ -128,6 +128,8 @@ export const ControllerAddress = Type.Object({
   link: ServerAddress,
   https: ServerAddress,
   gossip: Type.Optional(ServerAddress),
+  /** Further addresses of the HTTPS port: those in `advertise`, then those of other interfaces. */
+  other_https: Type.Optional(Type.Array(ServerAddress, { maxItems: codeAddressesMax - 1 })),
   /** The node's name, for error messages. */
   name: Type.Optional(text(64)),
 });
@@ -207,6 +209,8 @@ export const JoinAnswer = Type.Object({
   ca_pem: pem('certificate of the cluster CA'),
   /** The local address from which the node joined. Gossip prefers it to the node's other addresses. */
   joined_from: Type.Optional(Type.String({ maxLength: 45 })),
+  /** The address through which the node joined. The node itself adds it. */
+  joined_through: Type.Optional(ServerAddress),
   cluster: ClusterName,
   node: Type.Object({
     id: text(64),

@@ -28,6 +28,7 @@ import {
   parseDoctorQuery,
 } from '../../doctor/model/facts.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
+import { joinAddressOf } from '../../identity/node/membership.ts';
 import { decodeNodeTags, encodeNodeTags, nodeTagNames } from '../../nodes/model/node-tags.ts';
 import type { MemberView } from '../api.ts';
 import type { IncomingQuery, Member, MemberChange, Tags } from '../model/serf/serf-types.ts';
@@ -69,18 +70,13 @@ export class Gossip {
   #leaderTag: string | null = null;
 
   constructor(context: NodeContext, callbacks: GossipDeps) {
-    const { clock, log, membership, localAddresses } = context;
+    const { clock, log, localAddresses } = context;
     this.#context = context;
     this.#supervisor = new GossipSupervisor({
       clock,
       log,
       addresses() {
-        const isPreferred = (address: string) => Number(address === membership().joined_from);
-        const { roles } = membership().node;
-        const all = localAddresses.reachable();
-        // A controller publishes its first address, so it must use that one in gossip too.
-        if (roles.includes('controller')) return all;
-        return all.toSorted((a, b) => isPreferred(b) - isPreferred(a));
+        return [...new Set([...joinAddressOf(context), ...localAddresses.reachable()])];
       },
       create: (host, own) =>
         this.#create(host, {

@@ -6,9 +6,11 @@
 import { X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { toMusterError } from '../../../lib/errors.ts';
-import { addressText } from '../../../lib/ip-address.ts';
+import { addressText, withDefaultPort } from '../../../lib/ip-address.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import { listOf } from '../../../platform/config/model/config.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
+import { codeAddressesMax } from '../../enrolment/model/join-code.ts';
 import type { ControllerAddress, JoinAnswer } from '../../enrolment/model/join-messages.ts';
 import { trustedCas } from '../../pki/model/ca-rotation.ts';
 import type { Validity } from '../../pki/model/certificates.ts';
@@ -64,17 +66,46 @@ export async function saveControllerAddress(
 
 /** Returns the addresses at which this node is, or would be, a controller. */
 export function controllerAddressOf({
+  config,
   identity,
   localAddresses,
   ports,
-}: Pick<NodeContext, 'identity' | 'localAddresses' | 'ports'>): ControllerAddress {
-  const [host = ''] = localAddresses.advertised();
+}: Pick<NodeContext, 'config' | 'identity' | 'localAddresses' | 'ports'>): ControllerAddress {
+  const [host = '', ...hosts] = localAddresses.advertised();
+  const all = [host, ...listOf(config, 'advertise'), ...hosts];
+  const [, ...others] = new Set(all.map((each) => withDefaultPort(each, ports.https)));
   return {
     node_id: identity.nodeId,
     link: addressText({ host, port: ports.link }),
     https: addressText({ host, port: ports.https }),
     gossip: addressText({ host, port: ports.gossip }),
+    other_https: others.slice(0, codeAddressesMax - 1),
   };
+}
+
+/** Lists every known address of a controller's HTTPS port, its main address first. */
+export function httpsAddressesOf(
+  { controllers, joined_through: joinedThrough }: JoinAnswer,
+  nodeId: string,
+): readonly string[] {
+  const listOfOne = ({ https, other_https: others = [] }: ControllerAddress) => [https, ...others];
+  const own = controllers.filter(({ node_id: id }) => id === nodeId).flatMap(listOfOne);
+  // An address that no controller advertises, such as a forwarded port, may lead to any of them.
+  const isUnlisted = joinedThrough && !controllers.flatMap(listOfOne).includes(joinedThrough);
+  return isUnlisted ? own.toSpliced(1, 0, joinedThrough) : own;
+}
+
+/**
+ * Returns the local address from which the node joined, which the others can reach, as a list of at most one.
+ * It is empty for a controller, whose first address is published.
+ */
+export function joinAddressOf({
+  localAddresses,
+  membership,
+}: Pick<NodeContext, 'localAddresses' | 'membership'>): readonly string[] {
+  const { node, joined_from: from } = membership();
+  if (node.roles.includes('controller')) return [];
+  return localAddresses.advertised().filter((address) => address === from);
 }
 
 /** Derives the certificates that a member presents and the CAs that it trusts. */

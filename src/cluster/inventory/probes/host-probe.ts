@@ -106,6 +106,9 @@ function isBackedByHardware(directory: string): boolean {
   return lower.some((name) => existsSync(join(directory, name, 'device')));
 }
 
+/** The interfaces of OpenVPN, WireGuard, Tailscale and ZeroTier. */
+const vpnInterfaceNames = /^(tun|tap|utun|wg|tailscale|zt)/;
+
 /** Determines the local addresses, host name and domain from the system and the configuration. */
 export function localAddressesOf(config: Config): LocalAddresses {
   const bind = textOf(config, 'bind');
@@ -116,8 +119,11 @@ export function localAddressesOf(config: Config): LocalAddresses {
   return {
     reachable,
     advertised() {
-      const addresses = reachable();
-      return addresses.length > 0 ? addresses : ['127.0.0.1'];
+      const vpns = isWildcard
+        ? interfaces().filter(({ name }) => vpnInterfaceNames.test(name))
+        : [];
+      const addresses = new Set([...reachable(), ...vpns.map(({ address }) => address)]);
+      return addresses.size > 0 ? [...addresses] : ['127.0.0.1'];
     },
     certifiable() {
       // Put reachable addresses first in case the list is truncated. Include IPv6, which browsers

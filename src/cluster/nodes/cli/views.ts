@@ -311,6 +311,7 @@ export const machineView = viewOf<NodeDetailView>('name', {
       state_verified_at: { title: 'signed state verified', as: timeAndAge },
     }),
   ),
+  addresses: {},
   local_user: { title: 'local user' },
   signed_state: [],
   // Hidden here, because `muster nodes metrics` shows the load of each attempt.

@@ -99,6 +99,7 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       } = queue.dispatcher.node(node.id)?.observations ?? {};
       return {
         ...{ ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads },
+        addresses: queue.dispatcher.node(node.id)?.registration?.addresses ?? [],
         observed: {
           latency_ms: link?.latencyMs ?? null,
           jitter_ms: link?.jitterMs ?? null,

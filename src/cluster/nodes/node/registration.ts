@@ -23,6 +23,7 @@ import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
 import { isolationLevels } from '../../../tasks/model/spec.ts';
+import { joinAddressOf } from '../../identity/node/membership.ts';
 import type { Gpu, MachineProfile } from '../../inventory/model/schemas.ts';
 import type { LendingState } from '../../lending/model/rules.ts';
 import type { NodePolicy } from '../model/policy.ts';
@@ -94,7 +95,12 @@ export function registration(
     policy: runs.policy,
     attempts: runs.attempts,
     heartbeat_ms: timingOf(config).heartbeatMs,
-    addresses: [...localAddresses.advertised()],
+    addresses: [
+      ...new Set([
+        ...joinAddressOf({ localAddresses, membership }),
+        ...localAddresses.advertised(),
+      ]),
+    ],
     https_port: ports.https,
     ...(runs.gatewayPort > 0 && { gateway_port: runs.gatewayPort }),
   };

@@ -10,7 +10,7 @@ import { isPrivateDomain } from '../../../cluster/pki/model/certificates.ts';
 import { isDomainName } from '../../../lib/domain-name.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { ipToBytes } from '../../../lib/ip-address.ts';
+import { ipToBytes, isServerAddress, withDefaultPort } from '../../../lib/ip-address.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
@@ -186,6 +186,8 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
       return ipToBytes(text.replace(/%.+$/, '')) === undefined
         ? 'it must be an IP address of this machine, such as 192.168.1.5'
         : null;
+    case 'hosts':
+      return hostsProblem(text);
     case 'port':
       return /^\d{1,5}$/.test(text) && Number(text) <= 65_535
         ? null
@@ -273,6 +275,16 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
 
 const emailPattern = /^[^\s@,<>"\p{C}]{1,64}@[A-Za-z0-9.-]{1,190}$/u;
 const argumentsMax = 64;
+
+const advertisedMax = 4;
+
+function hostsProblem(text: string): string | null {
+  const items = text === '' ? [] : text.split(',');
+  const isValid = (item: string) => isServerAddress(withDefaultPort(item, 1));
+  return items.length <= advertisedMax && items.every(isValid)
+    ? null
+    : `it must list at most ${advertisedMax} of HOST or HOST:PORT, such as home.example.org:443`;
+}
 
 function mailServerProblem(text: string): string | null {
   if (!isUrl(text, ['smtp:', 'smtps:'])) return 'it must be smtp://HOST or smtps://HOST';

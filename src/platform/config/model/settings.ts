@@ -9,6 +9,8 @@ export type SettingKind =
   | 'address'
   /** 0 to 65535; 0 selects any free port. */
   | 'port'
+  /** Items of the form `HOST` or `HOST:PORT`; comma-separated in an environment variable or flag. */
+  | 'hosts'
   /** A node name: a DNS label. */
   | 'name'
   /** A private domain, which is not part of the public DNS. */
@@ -97,6 +99,14 @@ const table = [
     kind: 'address',
     default: '0.0.0.0',
     description: 'IP address that the servers of this node listen on',
+  },
+  {
+    key: 'advertise',
+    flag: '--advertise',
+    kind: 'hosts',
+    default: '',
+    description:
+      'further addresses at which remote machines reach the HTTPS port while this node is a controller, such as a public name or a forwarded port: `HOST` or `HOST:PORT`',
   },
   {
     key: 'reach',

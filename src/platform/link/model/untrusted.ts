@@ -37,7 +37,7 @@ export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'retained_list_request',
     'retained_files_request',
   ] as const),
-  ...(['terminal_request', 'connection_request', 'service_routes'] as const),
+  ...(['terminal_request', 'connection_request', 'relay_request', 'service_routes'] as const),
   ...(['memory_access_request', 'memory_usage_request', 'region_list_request'] as const),
 ]);
 

@@ -1,15 +1,22 @@
 /** Line-based connections over mutual TLS, and the dialler that opens them. */
+
 import { once } from 'node:events';
-import { connect, type TLSSocket } from 'node:tls';
+import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../../cluster/identity/ports.ts';
 import { checkNodeIdentity, readPeerCertificate } from '../../../cluster/pki/model/certificates.ts';
-import { MusterError, toMusterError } from '../../../lib/errors.ts';
+import { MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
+import { addressText } from '../../../lib/ip-address.ts';
+import { dialTls } from '../../../lib/net/dial-tls.ts';
+import { readHead } from '../../../lib/net/read-head.ts';
 import type {
   DialLine,
   Endpoint,
+  HttpsTarget,
   LineConnection,
   LineHandlers,
 } from '../../../lib/ports/network.ts';
+import { errorsOf, raceStaggered } from '../../../lib/race.ts';
+import { createSystemClock } from '../../../lib/system/clock.ts';
 import { tlsError } from '../../../lib/tls-errors.ts';
 import { LineSplitter } from '../model/line-codec.ts';
 
@@ -31,13 +38,15 @@ export function plainAddress(socket: TLSSocket): string {
 export class TlsConnection implements LineConnection {
   readonly peerNodeId: string;
   readonly address: string;
+  readonly via: HttpsTarget | undefined;
   readonly #socket: TLSSocket;
   readonly #splitter = new LineSplitter();
   #pending = '';
   #problem: MusterError | null = null;
   #isClosing = false;
 
-  constructor(socket: TLSSocket, peerNodeId: string) {
+  constructor(socket: TLSSocket, peerNodeId: string, via?: HttpsTarget) {
+    this.via = via;
     this.#socket = socket;
     this.peerNodeId = peerNodeId;
     this.address = plainAddress(socket);
@@ -101,52 +110,80 @@ export class TlsConnection implements LineConnection {
   }
 }
 
-/** Timeout for connecting and completing the TLS handshake. */
-const dialTimeoutMs = 10_000;
+/**
+ * The ALPN name of a control link on the HTTPS port. Every node completes that handshake, so the leader
+ * confirms the link with one empty line.
+ */
+export const linkProtocol = 'muster-link/1';
+/** How long the link port is tried before the HTTPS port. */
+const headStartMs = 1000;
+const confirmationTimeoutMs = 10_000;
 
 /**
  * Opens links over mutual TLS 1.3. Calls `credentials` for each dial, because certificates are
  * renewed.
  */
 export function createTlsDialer(credentials: () => TlsCredentials): DialLine {
-  return async (target, handlers) => {
-    const { keyPem, certificatePem, caPem } = credentials();
-    const socket = connect({
-      host: target.host,
-      port: target.port,
-      key: keyPem,
-      cert: certificatePem,
-      ca: caPem,
-      minVersion: 'TLSv1.3',
-      rejectUnauthorized: true,
-      // Verify the node id instead of the host name, because a node's address can change.
-      checkServerIdentity:
-        target.nodeId === null ? () => undefined : checkNodeIdentity(target.nodeId),
+  const clock = createSystemClock();
+  return async ({ nodeId, host, port, fallbacks = [] }, handlers) => {
+    const options = memberTlsOptions(credentials(), nodeId);
+    const attempts = [
+      async () => ({ socket: await dialTls({ ...options, host, port }), via: undefined }),
+      ...fallbacks.map((via) => async () => ({ socket: await dialHttpsPort(options, via), via })),
+    ];
+    const { socket, via } = await raceStaggered<{
+      socket: TLSSocket;
+      via: HttpsTarget | undefined;
+    }>(clock, attempts, headStartMs, (late) => late.socket.destroy()).catch((error: unknown) => {
+      throw dialError(errorsOf(error), fallbacks);
     });
-    await awaitHandshake(socket, `${target.host}:${target.port}`);
     const peer = readPeerCertificate(socket.getPeerCertificate());
-    if (!peer.ok) {
+    if (!peer.ok || socket.destroyed) {
       socket.destroy();
-      throw new MusterError('UNAUTHENTICATED', peer.problem, { details: target.host });
+      if (peer.ok) throw new MusterError('UNAVAILABLE', 'the controller closed the connection');
+      throw new MusterError('UNAUTHENTICATED', peer.problem, { details: host });
     }
-    const connection = new TlsConnection(socket, peer.value.nodeId);
+    const connection = new TlsConnection(socket, peer.value.nodeId, via);
     connection.listen(handlers);
+    socket.resume();
     return connection;
   };
 }
 
-async function awaitHandshake(socket: TLSSocket, address: string): Promise<void> {
-  socket.setTimeout(dialTimeoutMs, () => {
-    socket.destroy(new MusterError('TIMEOUT', 'the connection timed out', { details: address }));
-  });
-  try {
-    await once(socket, 'secureConnect');
-  } catch (error) {
-    socket.destroy();
-    throw tlsError(error) ?? toMusterError(error);
-  }
-  socket.setTimeout(0);
-  socket.removeAllListeners('timeout');
+/** The options for mutual TLS with a node, or with any node of the cluster if `nodeId` is null. */
+export function memberTlsOptions(
+  { keyPem: key, certificatePem: cert, caPem: ca }: TlsCredentials,
+  nodeId: string | null,
+): ConnectionOptions {
+  return {
+    key,
+    cert,
+    ca,
+    minVersion: 'TLSv1.3',
+    rejectUnauthorized: true,
+    // Verify the node id instead of the host name, because a node's address can change.
+    checkServerIdentity: nodeId === null ? () => undefined : checkNodeIdentity(nodeId),
+  };
+}
+
+async function dialHttpsPort(
+  options: ConnectionOptions,
+  { proxy, ...to }: HttpsTarget,
+): Promise<TLSSocket> {
+  const socket = await dialTls({ ...options, ...to, ALPNProtocols: [linkProtocol] }, proxy);
+  const confirmation = await readHead(socket, '\n', 1, confirmationTimeoutMs);
+  if (confirmation?.text === '\n') return socket;
+  socket.destroy();
+  throw new MusterError('UNAVAILABLE', 'the node is not the leader, or rejected this node');
+}
+
+/** Returns the error of the link port, with those of the other addresses as its details. */
+function dialError([first, ...others]: readonly unknown[], fallbacks: readonly HttpsTarget[]) {
+  if (fallbacks.length === 0) return toMusterError(first);
+  const details = fallbacks
+    .map((to, at) => `${addressText(to)}: ${toMusterError(others[at]).message}`)
+    .join('; ');
+  return reworded(first, { details });
 }
 
 const probeTimeoutMs = 2000;

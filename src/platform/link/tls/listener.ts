@@ -52,6 +52,7 @@ export class TlsListener implements LineListener {
   );
   #server: Server | null = null;
   #port = 0;
+  #accept: ((connection: LineConnection) => LineHandlers) | null = null;
 
   constructor(options: TlsListenerOptions) {
     this.#options = options;
@@ -85,8 +86,22 @@ export class TlsListener implements LineListener {
       throw toMusterError(error);
     }
     this.#server = server;
+    this.#accept = accept;
     const address = server.address();
     this.#port = typeof address === 'object' && address !== null ? address.port : port;
+  }
+
+  /** Takes over a connection to the HTTPS port. Returns false if the caller must close it. */
+  adopt(socket: TLSSocket): boolean {
+    if (!this.#server || !this.#accept) return false;
+    if (!socket.authorized || socket.getProtocol() !== minVersion) {
+      this.#options.refused(plainAddress(socket), 'no valid node certificate over TLS 1.3');
+      return false;
+    }
+    this.#onConnection(socket);
+    if (!this.#onSecureConnection(socket, this.#accept)) return false;
+    socket.write('\n');
+    return true;
   }
 
   /**

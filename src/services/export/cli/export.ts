@@ -53,8 +53,11 @@ async function forProxy(
   }
   const names = services.filter(({ url }) => url !== null).map(({ name }) => name);
   const nodes = await client.all('GET /nodes');
-  const gateways = nodes.flatMap(({ address: host, gateway_port: port, state }) =>
-    host === null || port === null || state === 'removed' ? [] : addressText({ host, port }),
+  const gateways = nodes.flatMap(
+    ({ address: host, gateway_port: port, state, outbound_only: isOutbound }) =>
+      host === null || port === null || state === 'removed' || isOutbound
+        ? []
+        : addressText({ host, port }),
   );
   if (names.length === 0 || gateways.length === 0) {
     throw new MusterError('NOT_FOUND', 'no reachable services to export', {
