@@ -1,5 +1,4 @@
 /** Tries several ways of connecting, with staggered starts as in Happy Eyeballs (RFC 8305). */
-import type { Clock } from './ports/clock.ts';
 
 /** Delay between the starts of all attempts after the second. */
 const staggerMs = 250;
@@ -11,7 +10,7 @@ const staggerMs = 250;
  * @param discard Receives the results that come too late.
  */
 export function raceStaggered<Result>(
-  clock: Pick<Clock, 'after'>,
+  clock: { after(delayMs: number, callback: () => void): () => void },
   attempts: readonly (() => Promise<Result>)[],
   headStartMs: number,
   discard: (late: Result) => void = () => {},

@@ -2,6 +2,7 @@
 
 import { backupsModule } from '../../cluster/backups/node-module.ts';
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
+import { httpsAddressesOf } from '../../cluster/identity/node/membership.ts';
 import { inventoryModule, probesModule } from '../../cluster/inventory/node-module.ts';
 import { lendingModule } from '../../cluster/lending/node-module.ts';
 import { statusModule } from '../../cluster/nodes/node-module.ts';
@@ -41,6 +42,7 @@ export function createWorkerModules(
 ) {
   const controlLink = linkModule(context, adapters, {
     controllers,
+    httpsAddressesOf: (nodeId) => httpsAddressesOf(context.membership(), nodeId),
     modules: () => [...list, ...nodeModules()],
     later: () => ({
       register: status.register,

@@ -2,7 +2,7 @@
  * The relay protocol, with which the leader connects two gateways that cannot connect to each other.
  *
  * Both nodes connect to the leader's HTTPS port with mutual TLS and send one line. The initiator sends
- * `to NODE_ID`. The leader sends that node a `relay_request`, and the node sends `accept RELAY_ID`. The leader
+ * `to NODE_ID`. The leader sends that node a `relay_request`, which sends `accept RELAY_ID`. The leader
  * replies `+` to both, and then copies bytes. These bytes are an ordinary tunnel, which it cannot decrypt.
  */
 

@@ -1,7 +1,6 @@
 /** Node modules for the connections to the controller: the control link and the HTTP client. */
 
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
-import { httpsAddressesOf } from '../../cluster/identity/node/membership.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
 import type { HttpsTarget } from '../../lib/ports/network.ts';
 import type { ControllerTarget } from '../../tasks/ports/controller-client.ts';
@@ -16,6 +15,8 @@ import { LinkClient, type LinkClientHandlers } from './node.ts';
 interface LinkModuleDeps {
   /** The current addresses of the controllers, most likely first. */
   controllers(): readonly ControllerAddress[];
+  /** Every known address of a controller's HTTPS port, its main address first. */
+  httpsAddressesOf(this: void, nodeId: string): readonly string[];
   /** All modules of the node. Available once they have been constructed. */
   modules(): readonly NodeModule[];
   /**
@@ -29,7 +30,7 @@ interface LinkModuleDeps {
 export function linkModule(
   context: NodeContext,
   { dial }: NodeWorkerDeps,
-  { controllers, modules, later }: LinkModuleDeps,
+  { controllers, httpsAddressesOf, modules, later }: LinkModuleDeps,
 ) {
   const { identity, boot, config, clock, random, log, localAddresses, ports } = context;
   let handlers = mergeLinkHandlers<void>([]);
@@ -65,9 +66,7 @@ export function linkModule(
    * outbound-only tries them only after failures, uses no proxy, and omits the controller's main address.
    */
   function fallbacksOf(nodeId: string, failures: number): readonly HttpsTarget[] {
-    const all = httpsAddressesOf(context.membership(), nodeId).flatMap(
-      (address) => splitHostPort(address) ?? [],
-    );
+    const all = httpsAddressesOf(nodeId).flatMap((address) => splitHostPort(address) ?? []);
     if (!isOutbound()) return failures < 2 || nodeId === identity.nodeId ? [] : all.slice(1);
     return all.map((to) => {
       const url = context.proxyUrlFor(to);

@@ -5,6 +5,7 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
+import { relayedGateway } from '../../gateway/model/relay.ts';
 import {
   type LinkRoute,
   replicaId,

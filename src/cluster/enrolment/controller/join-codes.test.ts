@@ -200,7 +200,7 @@ test('a join code with invalid addresses, roles or lifetime cannot be created', 
   const bad = [
     { addresses: [] },
     { addresses: ['nas'] },
-    { addresses: Array<string>(5).fill('nas:7443') },
+    { addresses: Array<string>(9).fill('nas:7443') },
     { addresses, roles: ['worker', 'controller'] as const },
     { addresses, ttlMs: 0 },
     { addresses, ttlMs: Number.NaN },

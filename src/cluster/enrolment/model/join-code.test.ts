@@ -95,7 +95,7 @@ test('invalid input returns an error message and never throws', () => {
 });
 
 test('a join code with a valid checksum but invalid addresses is rejected', () => {
-  for (const addresses of [[], ['a b'], ['x:0'], ['x:65536'], Array(5).fill('x:1'), ['x/y:1']]) {
+  for (const addresses of [[], ['a b'], ['x:0'], ['x:65536'], Array(9).fill('x:1'), ['x/y:1']]) {
     const decoded = decodeJoinCode(encodeJoinCode({ ...example, addresses }));
     assert.equal(decoded.ok, false, addresses.join());
   }

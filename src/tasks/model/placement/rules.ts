@@ -323,7 +323,8 @@ export const rules: readonly Rule[] = [
 ];
 
 /** The feature of a task that does not work on an outbound-only node, or null. */
-function directReachNeed({ features }: Demand): string | null {
+function directReachNeed({ features, nodeCount }: Demand): string | null {
+  if (nodeCount > 1) return 'a multi-node job';
   const usesMemory = features.includes('memory_inputs') || features.includes('memory_outputs');
   return usesMemory ? 'remote memory' : null;
 }
