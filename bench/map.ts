@@ -11,13 +11,39 @@ import { record } from './support/results.ts';
 
 const tasks = 1000;
 const concurrency = 2;
-const rounds = 5;
+const rounds = 3;
 
-/**
- * `muster map` over 1,000 × `true`, compared with GNU parallel. Runs two at a time, unsandboxed.
- */
+const bubblewrap = [
+  'bwrap',
+  '--unshare-all',
+  '--ro-bind',
+  '/',
+  '/',
+  '--proc',
+  '/proc',
+  '--dev',
+  '/dev',
+] as const;
+const comparisons = [
+  {
+    where: 'without a sandbox',
+    flags: ['--isolation', 'none'],
+    peerName: 'GNU parallel',
+    peer: ['parallel', `-j${concurrency}`, 'true'],
+    min: 2,
+  },
+  {
+    where: 'in the sandbox',
+    flags: [],
+    peerName: 'bubblewrap',
+    peer: ['xargs', '-n1', `-P${concurrency}`, ...bubblewrap, 'true'],
+    min: 0.6,
+  },
+];
+
+/** `muster map` over 1,000 × `true`, two at a time, compared with GNU parallel and with bare bubblewrap. */
 export async function run(): Promise<void> {
-  const missing = missingPackages(['parallel']);
+  const missing = missingPackages(['bubblewrap', 'parallel']);
   const installError = missing.length > 0 ? await installPackages(missing) : undefined;
   if (installError !== undefined) throw new Error(installError);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
@@ -26,7 +52,7 @@ export async function run(): Promise<void> {
   spawnSync(process.execPath, [...subprocessArguments('__program', entry), 'linux-x64', muster]);
   const node = await startNode('127.0.0.75', { MUSTER_WORKER_CPUS: String(concurrency) });
   const items = Array.from({ length: tasks }, (_, index) => `${index}\n`).join('');
-  const timed = (program: string, ...args: readonly string[]) => {
+  const timed = ([program = '', ...args]: readonly string[]) => {
     const startMs = performance.now();
     const env = {
       PATH: '/usr/bin:/bin',
@@ -40,19 +66,19 @@ export async function run(): Promise<void> {
     return performance.now() - startMs;
   };
   try {
-    const ratios = Array.from({ length: rounds }, () => {
-      const peerMs = timed('parallel', `-j${concurrency}`, 'true');
-      const ms = timed(muster, 'map', '--isolation', 'none', 'true');
-      console.log(`${tasks} × true: ${ms.toFixed(0)} ms; GNU parallel: ${peerMs.toFixed(0)} ms`);
-      return peerMs / ms;
-    });
-    console.log(`${spread(ratios)} × as fast as GNU parallel, median of ${rounds} rounds`);
-    record(
-      '`muster map` throughput for 1,000 runs of `true`, relative to GNU parallel',
-      median(ratios),
-      '×',
-      { min: 1 },
-    );
+    for (const { where, flags, peerName, peer, min } of comparisons) {
+      const ratios = Array.from({ length: rounds }, () => {
+        const peerMs = timed(peer);
+        const ms = timed([muster, 'map', ...flags, 'true']);
+        console.log(
+          `${tasks} × true ${where}: ${ms.toFixed(0)} ms; ${peerName}: ${peerMs.toFixed(0)} ms`,
+        );
+        return peerMs / ms;
+      });
+      console.log(`${spread(ratios)} × as fast as ${peerName}, median of ${rounds} rounds`);
+      const name = `\`muster map\` throughput for 1,000 runs of \`true\` ${where}, relative to ${peerName}`;
+      record(name, median(ratios), '×', { min });
+    }
   } finally {
     await node.stop();
     rmSync(directory, { recursive: true });
