@@ -122,7 +122,7 @@ describe('machines outside the LAN', { skip }, () => {
     assert.deepEqual(await memberNames(hub), ['hub alive', 'near alive']);
     assert.deepEqual(await memberNames(office), []);
     assert.match(await hub.expect('nodes', 'list'), /far +online, outbound-only/);
-    assert.match(await hub.expect('nodes', 'show', 'vpn'), /192\.168\.3\.2.*100\.64\.27\.2/);
+    assert.match(await hub.expect('nodes', 'show', 'vpn'), /100\.64\.27\.2,192\.168\.3\.2/);
   });
 
   test('tasks with files and terminals run on them', async () => {
