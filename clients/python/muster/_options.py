@@ -47,6 +47,14 @@ class TaskOptions(TypedDict, total=False):
     timeout_seconds: float
     #: How many times a failed attempt is repeated.
     retries: int
+    #: The time between SIGTERM and SIGKILL.
+    grace_seconds: float
+    #: A directory in the working directory that is saved regularly and restored for the next attempt.
+    checkpoint: str
+    #: Lets urgent tasks stop the task, which is then queued again.
+    preemptible: bool
+    #: A shell command that builds an environment, which each node caches.
+    setup: str
     allow_untrusted: bool
     #: Further fields of the API's task specification. See ``TaskSpec`` at ``https://NODE:7443/docs``.
     spec: Mapping[str, Any]
@@ -84,6 +92,13 @@ def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
             spec[name] = [os.fspath(each) for each in list_of(name, value)]
         elif name == "timeout_seconds":
             spec["timeout_ms"] = round(value * 1000)
+        elif name == "grace_seconds":
+            spec["grace_ms"] = round(value * 1000)
+        elif name == "checkpoint" and isinstance(value, (str, os.PathLike)):
+            spec[name] = {**spec.get(name, {}), "path": os.fspath(value)}
+        elif name == "sync" and not isinstance(value, Mapping):
+            suggestion = "upload up to 1,000 files with inputs=[...], or use: muster run --sync"
+            raise MusterError("INVALID_ARGUMENT", "the Python client cannot sync a directory", None, suggestion)
         elif name == "retries":
             spec["max_retries"] = value
         else:

@@ -52,9 +52,15 @@ class Task:
 
     @property
     def exit_code(self) -> Optional[int]:
-        """The exit code, or the negated signal number if a signal killed the task. None if it has neither."""
+        """The exit code, or the negated signal number if a signal killed the task. None if it has neither.
+
+        It is 0 only for a completed task. If the command of any other task exited with 0, it is 8 after a timeout and
+        1 otherwise, as with ``muster run``. ``info["exit_code"]`` always holds the command's own code.
+        """
         if self.state not in ENDED:
             return None
+        if self.info["exit_code"] == 0 and self.state != "completed":
+            return _TIMED_OUT if self.state == "timeout" else 1
         if self.info["exit_code"] is not None:
             return int(self.info["exit_code"])
         if self.info["signal"]:
@@ -106,8 +112,8 @@ class Task:
         wanted = task["spec"].get("outputs", []) if patterns is None else list_of("patterns", patterns)
         saved = _files.download(self._api, task, wanted, Path(directory))
         if task["outputs_missing"] and patterns is None:
-            suggestion = f"its node keeps its files for one day: muster fetch {self.id}"
-            raise MusterError("NOT_FOUND", f"outputs of task {self.id} are missing", self.reason, suggestion)
+            # The reason includes the command that fetches the files from the node.
+            raise MusterError("NOT_FOUND", f"outputs of task {self.id} are missing", self.reason)
         return saved
 
     def cancel(self, signal: str = "SIGTERM") -> None:

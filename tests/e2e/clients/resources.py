@@ -29,9 +29,10 @@ class Tasks(unittest.TestCase):
         self.assertEqual(Path("copy/out/a b%.txt").stat().st_mode & 0o777, 0o750)
 
     def test_many_outputs_are_unpacked(self):
-        task = cluster.tasks.submit(["sh", "-c", "mkdir o; for i in $(seq 1200); do echo $i >o/$i; done"], outputs=["o/*"])
-        self.assertEqual(len(task.download("many")), 1200)
+        task = cluster.tasks.submit(["sh", "-c", "mkdir o; for i in $(seq 2600); do echo $i >o/$i; done"], outputs=["o/*"])
+        self.assertEqual(len(task.download("many")), 2600)
         self.assertEqual(task.read_output("o/7"), b"7\n")
+        self.assertIn("packed_files", task.info["outputs"][0])
 
     def test_outputs_do_not_follow_a_link_out_of_the_directory(self):
         os.makedirs("target")
@@ -45,7 +46,19 @@ class Tasks(unittest.TestCase):
         self.assertRaises(FileNotFoundError, submit, ["true"], inputs=["missing"])
         self.assertRaisesRegex(muster.MusterError, "must be a list", submit, ["true"], outputs="out")
         self.assertRaisesRegex(muster.MusterError, "gpus", submit, ["true"], gpus=1)
+        self.assertRaisesRegex(muster.MusterError, "muster run --sync", submit, ["true"], sync=True)
         self.assertRaisesRegex(muster.MusterError, "missing", submit(["true"], outputs=["out"]).download)
+
+    def test_only_a_completed_task_has_exit_code_0(self):
+        self.assertEqual(cluster.tasks.submit(["true"], outputs=["out"]).wait(), 1)
+        command = ["sh", "-c", "trap 'exit 0' TERM; sleep 600 & wait"]
+        task = cluster.tasks.submit(command, checkpoint="state", timeout_seconds=1)
+        self.assertNotEqual(task.wait(), 0)
+
+    def test_a_retry_resumes_from_the_checkpoint(self):
+        command = ["sh", "-c", "cat state/step || { echo 1 >state/step; exit 1; }"]
+        task = cluster.tasks.submit(command, checkpoint="state", retries=1, grace_seconds=5, preemptible=True)
+        self.assertEqual((task.wait(), task.stdout()), (0, b"1\n"))
 
     def test_waiting_times_out_and_a_task_can_be_found_and_cancelled(self):
         task = cluster.tasks.submit(["sleep", "600"], name="python-sleeper")
