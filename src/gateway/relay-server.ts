@@ -9,7 +9,7 @@ import { gatewayLimits } from './limits.ts';
 import { relayConnectedLine, relayLineBytesMax, relayTimeoutMs } from './model/relay.ts';
 import type { Relay, RelayDeps } from './ports.ts';
 
-/** Connects gateways to each other. It opens no connection itself. */
+/** Relays a tunnel between two gateways. Both gateways connect to this server, which never dials. */
 export class RelayServer implements Relay {
   readonly #clock: Clock;
   readonly #deps: RelayDeps;

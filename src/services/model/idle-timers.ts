@@ -7,7 +7,7 @@
 import { activityIntervalMs } from '../../gateway/model/idle.ts';
 import { gatewaySettingsOf, type ServiceRecord } from './service.ts';
 
-/** Allows for a gateway's check of open connections, once per second, and for the delivery of its report. */
+/** Time for a gateway to notice an open connection (it checks once per second) and to deliver its report. */
 const reportDelayMs = 2500;
 
 interface Decision {

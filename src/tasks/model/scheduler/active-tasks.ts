@@ -469,7 +469,7 @@ export class ActiveTasks {
       record.outcome = withoutResult(record.outcome, verdict);
   }
 
-  /** Holds a rank whose attempt has ended. If it was the last, retries or ends the job. See gang.ts. */
+  /** Keeps an ended rank pending. When the last rank has ended, retries or ends the job. See gang.ts. */
   #holdRank(at: Moment, ended: ActiveTask, state: AttemptEnd, reason: string | null): void {
     const ranks = this.gangOf(ended);
     const order = ranks.filter(({ record }) => isHeld(record)).length;

@@ -100,7 +100,7 @@ const portCount = 5000;
 export function rendezvousOf(leader: Rank, nodes: readonly Readonly<FleetNode>[]): Rendezvous[] {
   let offset = 0;
   for (const byte of Buffer.from(leader.id)) offset = (offset * 31 + byte) % portCount;
-  // The step has no common factor with `portCount`, and skips a block of ports that one program holds.
+  // The step is coprime to `portCount`, so ports do not repeat, and large enough to skip a range in use.
   const port = firstPort + ((offset + leader.attempt * 1013) % portCount);
   const addresses = nodes.map(({ registration }) => registration?.addresses[0] ?? '127.0.0.1');
   return addresses.map((own, rank) => {
