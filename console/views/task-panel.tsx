@@ -12,7 +12,7 @@ import { ConfirmButton } from '../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { Panel, PropertyList } from '../components/panel.tsx';
 import { State } from '../components/state.tsx';
-import { duration, escapeInvisible, sanitise, size } from '../model/format.ts';
+import { duration, escapeInvisible, sanitise, size, timestamp } from '../model/format.ts';
 import { endStates } from '../model/task-query.ts';
 import { editAndRun } from './submit-panel.tsx';
 import { titleOf } from './task-columns.tsx';
@@ -54,7 +54,8 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
       {task.estimate ? <p class="muted">Estimate: {estimateText(task.estimate)}</p> : null}
       {task.checkpoint ? (
         <p class={task.checkpoint.problem === null ? 'muted' : 'warning'}>
-          Checkpoint {sanitise(checkpointText(task.checkpoint))}
+          Checkpoint{' '}
+          {sanitise(checkpointText(task.checkpoint, (iso) => timestamp(iso, Date.now())))}
         </p>
       ) : null}
       <TaskActions task={task} onChanged={refresh} />

@@ -174,7 +174,7 @@ export function errorFromResponse(httpStatus: number, body: string, target: stri
 export function fileError(error: unknown, local: string | Buffer): MusterError {
   const code = error instanceof Error && 'code' in error ? error.code : '';
   if (code === 'ENOENT') {
-    return new MusterError('NOT_FOUND', 'no such file', { details: String(local) });
+    return new MusterError('NOT_FOUND', 'no such file or directory', { details: String(local) });
   }
   if (code === 'ELOOP') {
     const details = String(local);

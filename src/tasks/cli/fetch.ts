@@ -1,7 +1,7 @@
 /** Handlers for `muster fetch` and `muster tasks outputs`. */
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { resolveArrayId } from '../../cli/find-array.ts';
-import { viewOf } from '../../cli/render/column.ts';
+import { localTime, viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
@@ -116,7 +116,7 @@ export async function fetchFiles(
     for (const glob of missing) await cli.note(`muster: no file matches ${printable(glob)} yet`);
     return;
   }
-  // Until a task has completed, it may have only a checkpoint. Afterwards, that may be empty.
+  // A checkpoint alone is a valid result, because a task that has not completed may have no outputs.
   const isEnough = checkpoint !== undefined && patterns.length === 0 && !task.outputs_missing;
   if ((unmatched.length === 0 || isEnough) && count > 0) return;
   if (!task.outputs_missing) throw noSuchOutput(task, unmatched);
@@ -141,7 +141,7 @@ async function fetchSaved(
   { globs, directory }: Selection,
 ): Promise<readonly OutputFile[]> {
   if (checkpoint === undefined) return [];
-  await cli.note(`muster: checkpoint ${printable(checkpointText(checkpoint))}`);
+  await cli.note(`muster: checkpoint ${printable(checkpointText(checkpoint, localTime))}`);
   const { path, problem, saved_at: savedAt } = checkpoint;
   const glob = exactPattern(path);
   if (

@@ -12,7 +12,7 @@ import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { TaskView } from '../api/tasks.ts';
 import type { TaskState } from '../model/states.ts';
-import { disconnectReporter, printStatus } from './notices.ts';
+import { disconnectReporter, printStatus, requeueNotice } from './notices.ts';
 import type { RunOptions } from './spec.ts';
 
 /** If the task has not started within this time, the CLI prints why it is waiting. */
@@ -123,6 +123,8 @@ export class TaskFollower {
         `muster: attempt ${event.attempt} is running on ${event.node ?? 'another node'}`,
       );
     }
+    const notice = requeueNotice(this.#state, event);
+    if (notice) printStatus(this.#cli, notice);
     this.#state = event.state;
     // For a running task, `reason` holds its progress or why it is paused.
     if (event.state === 'running' && event.reason !== null && this.#attach === undefined) {

@@ -5,7 +5,9 @@ import { type Cli, commandName } from '../../cli/cli.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
+import type { StateEventView } from '../api/logs.ts';
 import type { TaskView } from '../api/tasks.ts';
+import type { TaskState } from '../model/states.ts';
 
 /** Prints a status message to stderr, but only if it is a terminal. */
 export function printStatus(cli: Cli, text: string): void {
@@ -60,6 +62,21 @@ export function endNotice(task: TaskView): string | undefined {
   // Avoid repeating the state in a reason such as `cancelled by key:ci`.
   if (cause?.startsWith(state)) return `muster: task ${id}: ${cause}`;
   return `muster: task ${id}: ${state}${cause ? ` (${cause})` : ''}`;
+}
+
+/** Explains why a running task is waiting again. Returns undefined for any other change of state. */
+export function requeueNotice(
+  previous: TaskState | undefined,
+  { state, attempt, reason }: StateEventView,
+): string | undefined {
+  if (previous !== 'running' || (state !== 'pending' && state !== 'queued')) return undefined;
+  return `muster: attempt ${attempt} ended${reason ? ` (${reason})` : ''}; the task will run again`;
+}
+
+/** Explains the exit code 127 of a setup command. Returns undefined for any other result. */
+export function setupHint({ reason }: Pick<TaskView, 'reason'>): string | undefined {
+  if (!reason?.startsWith('the setup command failed: exit code 127')) return undefined;
+  return 'muster: the setup command cannot use programs in home directories; install the program in /usr/local/bin on the nodes, or upload it with --input';
 }
 
 /** Suggests `sh -c` for a command such as `'ls | wc -l'`. Returns undefined for other commands. */

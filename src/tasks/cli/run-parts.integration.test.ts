@@ -8,7 +8,7 @@ import { type TestContext, test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
 import { taskLimits } from '../limits.ts';
 import { collectInputs, splitInput } from './inputs.ts';
-import { forgottenFiles, taskExitCode } from './notices.ts';
+import { forgottenFiles, requeueNotice, taskExitCode } from './notices.ts';
 import { normalizeGlob, prepareDirectory, selectOutputs } from './outputs.ts';
 import { parseVariables, taskEnvironment, taskSpec } from './spec.ts';
 
@@ -279,4 +279,15 @@ test('the exit code is the command’s, 128 + n for a signal, 8 for a timeout, e
   assert.equal(code('failed', 0), 1);
   assert.equal(code('cancelled', null), 1);
   assert.equal(code('cancelled', null, 'SIGINT'), 130);
+});
+
+test('only a running task that waits again gets a notice, with the reason', () => {
+  const event = { state: 'pending', attempt: 1, node: 'a', reason: 'timed out after 1s' } as const;
+  assert.equal(
+    requeueNotice('running', event),
+    'muster: attempt 1 ended (timed out after 1s); the task will run again',
+  );
+  assert.equal(requeueNotice(undefined, event), undefined);
+  assert.equal(requeueNotice('pending', { ...event, state: 'queued' }), undefined);
+  assert.equal(requeueNotice('running', { ...event, state: 'timeout' }), undefined);
 });

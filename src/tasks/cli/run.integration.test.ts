@@ -123,6 +123,11 @@ test('the exit code is the command’s, and other outcomes are explained on stde
       /: timeout \(killed by SIGTERM\)\n$/,
     ],
     [{ state: 'cancelled', exit_code: null, reason: 'by key:ci' }, 1, /: cancelled \(by key:ci\)/],
+    [
+      { state: 'failed', exit_code: 127, reason: 'the setup command failed: exit code 127' },
+      127,
+      /cannot use programs in home directories.*--input/,
+    ],
     [{ state: 'failed', exit_code: null, reason: 'lost 20 times' }, 1, /lost 20 times/],
   ];
   for (const [one, expected, pattern] of cases) {

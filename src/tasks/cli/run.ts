@@ -13,6 +13,7 @@ import {
   forgottenFiles,
   printPolicyWarnings,
   printStatus,
+  setupHint,
   shellHint,
   signalExitCode,
   taskExitCode,
@@ -98,7 +99,7 @@ export async function run(
     await cli.note(`muster: ${printable(end.reason)}`);
   if (spec.checkpoint)
     await (await import('../checkpoints/cli.ts')).printCheckpointNotice(cli, client, end.id);
-  const hint = end.exit_code === 127 ? shellHint(command) : undefined;
+  const hint = end.exit_code === 127 ? (setupHint(end) ?? shellHint(command)) : undefined;
   if (hint) await cli.note(hint);
   // Skip the hint about forgotten files for a remote caller, whose files are not on this machine.
   else if (end.state === 'failed' && end.exit_code && cli.remoteCaller === null && !spec.sync) {

@@ -5,6 +5,7 @@ import {
   columnsOf,
   columnsWithin,
   type Fields,
+  localTime,
   timeAndAge,
   type View,
   viewOf,
@@ -126,7 +127,9 @@ export const taskView = viewOf<TaskView>('id', {
     text: (task) =>
       task.outputs.map((file) => `${file.path} (${formatSize(file.size_bytes)})`).join(', ') || '-',
   },
-  checkpoint: { value: ({ checkpoint }) => (checkpoint ? checkpointText(checkpoint) : null) },
+  checkpoint: {
+    value: ({ checkpoint }) => (checkpoint ? checkpointText(checkpoint, localTime) : null),
+  },
   usage: columnsWithin(
     ({ usage }) => usage ?? {},
     columnsOf<NonNullable<TaskView['usage']>>({

@@ -198,7 +198,7 @@ export class Uploads {
     throw new MusterError('STORAGE_FULL', 'your files exceed the storage quota on the controller', {
       details: `${excess}; files count while a task needs them and for 30 minutes afterwards`,
       suggestion:
-        "wait, or ask an admin to raise files.account_max in the controller's muster.toml",
+        "store less data, wait, or ask an admin to raise files.account_max in the controller's muster.toml",
     });
   }
 
@@ -209,7 +209,7 @@ export class Uploads {
     const bytesMax = accountBytesMax ?? blobs.usage.freeBytes;
     if (usedBytes <= bytesMax) return null;
     const bound = accountBytesMax === null ? 'free space' : 'limit';
-    return `your files use ${formatSize(usedBytes)}, ${bound}: ${formatSize(bytesMax)}`;
+    return `your files need at least ${formatSize(usedBytes)} with this upload, ${bound}: ${formatSize(bytesMax)}`;
   }
 
   /**

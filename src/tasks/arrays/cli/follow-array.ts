@@ -223,9 +223,9 @@ async function printSummary(
   if (state === 'completed') return;
   const rest = count - done - failed;
   const others = rest > 0 ? `, ${rest} did not finish` : '';
-  await cli.note(
-    `muster: ${failed} of ${count} failed${others}; retry them with: ${commandName()} tasks retry ${id}`,
-  );
+  const summary =
+    failed > 0 ? `${failed} of ${count} failed${others}` : `${rest} of ${count} did not finish`;
+  await cli.note(`muster: ${summary}; retry them with: ${commandName()} tasks retry ${id}`);
 }
 
 async function printResult(
