@@ -53,7 +53,10 @@ const honest = new TestWorker(cluster, await cluster.join('honest'));
 const hostile = await cluster.join('liar');
 after(() => honest.http.close());
 
-/** Endpoints that stream or block, or that only relay the response of a node. */
+/**
+ * Endpoints that stream or block, or that only relay the response of a node.
+ * retained-files.integration.test.ts covers hostile listings of files.
+ */
 const endless = /stream|attach|wait|logs|upgrade|retained-files/;
 
 /**

@@ -153,6 +153,13 @@ export class TestWorker {
     return data;
   }
 
+  /** Responds to the next request of this type with an error. */
+  async reject(kind: 'retained_list_request', code: string): Promise<void> {
+    const { message_id: id = '' } = await this.next(kind);
+    const data = { original_message_id: id, code, message: 'rejected' };
+    this.#send({ message_type: 'error', data });
+  }
+
   #send(outgoing: OutgoingMessage): void {
     const envelope = {
       sender_id: this.#member.nodeId,

@@ -6,10 +6,13 @@ import { createHash } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { utimes } from 'node:fs/promises';
 import { test } from 'node:test';
+import { extremeValue } from '../../../tests/fuzz/extreme-value.ts';
 import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { Random } from '../../lib/testing/random.ts';
 import type { TaskView } from '../api/tasks.ts';
+import { RetainedFileList } from '../model/outcome.ts';
 
 const { cluster, client } = await startCluster();
 const ownerKey = await cluster.key('submitter');
@@ -150,6 +153,36 @@ test('another submitter can neither read a checkpoint nor resume from it', async
   assert.equal((await start(otherKey, resume)).status, 403);
   assert.equal((await call('DELETE', `tasks/${id}`)).status, 200);
   assert.match((await start(ownerKey, resume)).text, /has no checkpoint/);
+});
+
+test('a hostile node can neither break the listing of a running task nor sign its owner out', async () => {
+  const worker = new TestWorker(cluster, await cluster.join('liar'));
+  await client.call('POST', '/api/v1/tasks', { key: ownerKey, json: { command: ['true'] } });
+  const key = await worker.run();
+  const statusAfter = async (response: Promise<unknown>, file = '') => {
+    const path = `tasks/${key.task_id}/retained-files${file}`;
+    return (await Promise.all([call('GET', path), response]))[0].status;
+  };
+  const kind = 'retained_list_request';
+  await until('the task runs', async () => {
+    const { state }: TaskView = (await call('GET', `tasks/${key.task_id}`)).json.data;
+    return state === 'running';
+  });
+  const random = new Random(1);
+  for (let round = 0; round < 20; round++) {
+    const status = await statusAfter(worker.respond(kind, extremeValue(RetainedFileList, random)));
+    assert.equal(status, 200);
+  }
+  const empty = { files: [], files_total: 0 };
+  for (const file of ['', '/x']) {
+    for (const invalid of [null, empty, { ...empty, stream_bytes: -1 }])
+      assert.equal(await statusAfter(worker.respond(kind, invalid), file), 503);
+    for (const code of ['UNAUTHENTICATED', 'toString'])
+      assert.equal(await statusAfter(worker.reject(kind, code), file), 503, code);
+  }
+  worker.end(key);
+  await call('GET', `tasks/${key.task_id}/wait`);
+  worker.disconnect();
 });
 
 test('retained files are only for the owner and operators, and are deleted with the task', async () => {

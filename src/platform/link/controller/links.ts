@@ -155,12 +155,21 @@ export class Links {
   }
 
   /** Rejects with the node's error, or with UNAVAILABLE if the node does not respond. */
-  request<Kind extends LinkRequestType>(
+  async request<Kind extends LinkRequestType>(
     nodeId: string,
     kind: Kind,
     data: DataOf<Kind>,
   ): Promise<LinkResponse<Kind>> {
-    return this.#requests.request(nodeId, kind, data, (draft) => this.sendTo(nodeId, draft));
+    try {
+      return await this.#requests.request(nodeId, kind, data, (draft) =>
+        this.sendTo(nodeId, draft),
+      );
+    } catch (error) {
+      // The error is relayed to a client, for which this code means that its own session has ended.
+      if (!(error instanceof MusterError) || error.code !== 'UNAUTHENTICATED') throw error;
+      const name = this.#nameOf(nodeId) ?? 'the node';
+      throw new MusterError('UNAVAILABLE', `${name} sent an invalid response`, { cause: error });
+    }
   }
 
   /** Handles a message if it is the response to a pending request, and returns whether it was. */
