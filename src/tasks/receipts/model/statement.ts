@@ -87,10 +87,13 @@ function publicFields(spec: TaskSpec) {
     secrets = {},
     volumes = [],
     setup,
+    checkpoint,
+    nodes,
   } = spec;
   return {
     ...{ command, entrypoint, image, workdir, outputs, resources, stdin, caches },
-    ...{ network, host_network, mounts, links, setup },
+    // A restored checkpoint can replace the inputs that the receipt lists.
+    ...{ network, host_network, mounts, links, setup, checkpoint, nodes },
     env_names: Object.keys(env).toSorted(),
     secret_names: Object.keys(secrets).toSorted(),
     volume_names: Array.isArray(volumes)
