@@ -230,6 +230,15 @@ test('implicit network access and an overlong command do not escape a rule', () 
     assert.notEqual(policy.forTask({ command: [], ...spec }, 'local', 'admin').rejection, null);
 });
 
+test('a rule can restrict setup commands and the resources of a whole multi-node job', () => {
+  const policy = policyOf(rule('admit', 'task.setup == "" && task.nodes * task.gpus <= 2'));
+  const isAdmitted = (spec: Partial<TaskSpec>) =>
+    policy.forTask({ command: [], resources: { gpus: 1 }, ...spec }, 'local', 'admin').rejection ===
+    null;
+  const specs = [{}, { nodes: 2 }, { nodes: 3 }, { setup: 'make' }];
+  assert.deepEqual(specs.map(isAdmitted), [true, true, false, false]);
+});
+
 const balanced = hypercorePolicy(
   {
     max_latency_ms: 200,

@@ -67,6 +67,7 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
         : [...entrypoint, ...command],
     policyLimits.commandEntriesMax,
   ),
+  setup: field('string', 'Setup command, or `""`.', ({ setup = '' }) => setup),
   image: field(
     'string',
     'Full image name, such as `docker.io/library/python:3`. An image file starts with `./`. `""` without an image.',
@@ -123,6 +124,16 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
     'int',
     'Memory reserved on each shared GPU, or 0.',
     ({ resources }) => resources?.gpu_memory_bytes ?? 0,
+  ),
+  nodes: field(
+    'int',
+    'Number of nodes of a multi-node job, or 1. The resource fields apply to each node.',
+    ({ nodes = 1 }) => nodes,
+  ),
+  preemptible: field(
+    'bool',
+    'Whether urgent tasks may stop the task.',
+    (spec) => spec.preemptible === true,
   ),
   timeout_ms: field(
     'int',
