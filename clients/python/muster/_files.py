@@ -142,6 +142,9 @@ def _outputs(
             # A task with many outputs stores them in one archive.
             with tarfile.open(fileobj=file, mode="r:") as archive:
                 for member in archive:
+                    # Nodes never write sparse members, whose size the archive does not bound.
+                    if member.issparse():
+                        raise MusterError("INTERNAL", f"the archive {path} is damaged", "it contains a sparse file")
                     content = archive.extractfile(member) if member.type == tarfile.REGTYPE else None
                     if content is not None and _matches(patterns, member.name):
                         yield member.name, member.mode, content

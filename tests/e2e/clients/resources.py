@@ -1,15 +1,20 @@
 """Checks tasks with files, job arrays, services and the executor. Run by clients.test.ts, in an empty directory."""
 
 import concurrent.futures
+import io
 import os
+import tarfile
 import threading
 import time
 import unittest
+from hashlib import sha256
 from pathlib import Path
+from types import SimpleNamespace
 
 import joblib
 
 import muster
+from muster import _files
 
 cluster = muster.connect()
 unittest.addModuleCleanup(cluster.close)
@@ -40,6 +45,17 @@ class Tasks(unittest.TestCase):
         task = cluster.tasks.submit(["sh", "-c", "mkdir up; echo x >up/escaped"], outputs=["up"])
         self.assertRaisesRegex(muster.MusterError, "outside target", task.download, "target")
         self.assertFalse(Path("escaped").exists())
+
+    def test_a_sparse_member_of_an_archive_is_rejected(self):
+        content = io.BytesIO()
+        with tarfile.open(fileobj=content, mode="w", format=tarfile.PAX_FORMAT) as archive:
+            member = tarfile.TarInfo("bomb")
+            member.pax_headers = {"GNU.sparse.map": "0,0", "GNU.sparse.size": str(1 << 26)}
+            archive.addfile(member)
+        data = content.getvalue()
+        output = {"path": "o.tar", "packed_files": 1, "size_bytes": len(data), "sha256": sha256(data).hexdigest()}
+        api = SimpleNamespace(open=lambda _: io.BytesIO(data))
+        self.assertRaisesRegex(muster.MusterError, "damaged", _files.read, api, {"id": "t", "outputs": [output]}, "bomb")
 
     def test_bad_input_is_reported(self):
         submit = cluster.tasks.submit
