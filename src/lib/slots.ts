@@ -1,4 +1,4 @@
-/** A semaphore that serves waiting callers in order. */
+/** Semaphores that serve waiting callers in order. */
 
 export class Slots {
   #free: number;
@@ -29,5 +29,33 @@ export class Slots {
       this.#waiting.delete(next);
       next();
     }
+  }
+}
+
+/** A separate semaphore for each key. It holds no memory for a key that is not in use. */
+export class KeyedSlots {
+  readonly #count: number;
+  readonly #byKey = new Map<string, { readonly slots: Slots; users: number }>();
+
+  constructor(count: number) {
+    this.#count = count;
+  }
+
+  /** Whether a caller holds or awaits a slot of this key. */
+  isInUse(key: string): boolean {
+    return this.#byKey.has(key);
+  }
+
+  /** See `Slots.take`. */
+  async take(key: string, signal?: AbortSignal): Promise<Disposable> {
+    const entry = this.#byKey.get(key) ?? { slots: new Slots(this.#count), users: 0 };
+    this.#byKey.set(key, entry);
+    entry.users += 1;
+    using held = new DisposableStack();
+    held.defer(() => {
+      if (--entry.users === 0) this.#byKey.delete(key);
+    });
+    held.use(await entry.slots.take(signal));
+    return held.move();
   }
 }

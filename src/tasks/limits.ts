@@ -102,10 +102,17 @@ export const taskLimits = {
    */
   snapshotFilesMax: 2500,
   /** Checkpoints and downloads from running tasks that one node reads at once. Further ones wait. */
-  snapshotsMax: 16,
+  snapshotsMax: 20,
+  /** Checkpoints of one account that one node saves at once. Further ones wait. */
+  accountSnapshotsMax: 4,
   /**
-   * Files in the checkpoints of all finished tasks. At the limit, the oldest of these checkpoints is
-   * deleted.
+   * Size of the files in a checkpoint that repeat another of its files. They cost no storage quota, but
+   * each one is read and restored. A checkpoint with more is not saved.
+   */
+  checkpointRepeatedBytesMax: 64 * 2 ** 30,
+  /**
+   * Files in the checkpoints of all finished tasks. At the limit, the oldest checkpoint of the account
+   * with the most files is deleted.
    */
   finishedCheckpointFilesMax: 200_000,
   /**

@@ -1,22 +1,34 @@
 /** Tests saving checkpoints from real directories into a real blob store, without a network. */
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
-import { chown, link, mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import {
+  chown,
+  link,
+  mkdir,
+  mkdtemp,
+  rename,
+  rm,
+  symlink,
+  truncate,
+  writeFile,
+} from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { buffer, text } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import type { AttemptKey, DriverExit } from '../../drivers/ports.ts';
+import { KeyedSlots } from '../../lib/slots.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { Uploads } from '../controller/uploads.ts';
 import { FileAttemptDirectories } from '../files/attempt-directories.ts';
 import { FileBlobs } from '../files/blob-store.ts';
+import { taskLimits } from '../limits.ts';
 import { checkSpec } from '../model/check-spec.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import type { WorkerDeps } from '../node/worker-deps.ts';
-import { TestCluster } from '../testing/cluster.ts';
+import { newRecord, TestCluster } from '../testing/cluster.ts';
 import { Checkpoints } from './controller.ts';
 import { CheckpointSaver } from './node.ts';
 
@@ -68,8 +80,10 @@ async function setup(t: TestContext) {
   const silent = () => {};
   /** A test can advance the clock, so that no file is too recent for its hash to be cached. */
   const aheadMs = { value: 0 };
+  const saveSlots = new KeyedSlots(1);
   const saver = new CheckpointSaver(
     {
+      saveSlots,
       directories,
       // The saver uses no other method.
       files: { storeFile } as WorkerDeps['files'],
@@ -107,6 +121,7 @@ async function setup(t: TestContext) {
     deps,
     assignment,
     aheadMs,
+    saveSlots,
     released,
     sent,
     save,
@@ -159,6 +174,28 @@ test('a checkpoint above the quota is reported, and the previous one is kept', a
   );
   assert.equal(checkpoints.view(cluster.task(assignment.taskId))?.problem, problem);
   assert.deepEqual([stored(), released], [[hashOf('good')], [hashOf('new')]]);
+});
+
+test('hard links cannot make a node read and restore far more than the quota', async (t) => {
+  const { ckpt, save, sent } = await setup(t);
+  await writeFile(join(ckpt, 'first'), '');
+  await truncate(join(ckpt, 'first'), 64 << 20);
+  for (let at = 0; at < 1100; at++) await link(join(ckpt, 'first'), join(ckpt, `link${at}`));
+  assert.match((await save()) ?? '', /copies or hard links of other files/);
+  assert.deepEqual(sent, []);
+});
+
+test('a save waits for the saves of its own account, but not for those of another', async (t) => {
+  const { ckpt, save, stored, saveSlots } = await setup(t);
+  await writeFile(join(ckpt, 'step'), '1');
+  using _ = await saveSlots.take('another');
+  const own = await saveSlots.take('');
+  const saving = save();
+  await new Promise(setImmediate);
+  own[Symbol.dispose]();
+  assert.equal(saveSlots.isInUse(''), true);
+  await saving;
+  assert.deepEqual([stored(), saveSlots.isInUse('')], [[hashOf('1')], false]);
 });
 
 test('a file that a killed process was overwriting does not replace the checkpoint', async (t) => {
@@ -233,6 +270,26 @@ test('a checkpoint survives a restart of the controller, and is pruned after its
   assert.deepEqual([restarted.referencedFiles(), released], [[], [hashOf('1')]]);
 });
 
+test('an account with many checkpoints cannot displace those of another', async (t) => {
+  const { deps, cluster } = await setup(t);
+  t.mock.method(deps.store, 'tasksOf', async (ids: string[]) => ids.map((id) => newRecord(id)));
+  const checkpoints = new Checkpoints({ ...deps, releaseFiles: () => {} });
+  const finish = async (id: string, owner: string, count: number) => {
+    cluster.handle({ type: 'submit', tasks: [{ ...newRecord(id, spec), owner }] });
+    cluster.commit();
+    const links = Array.from({ length: count }, (_, at) => ({ path: `${at}`, target: '.' }));
+    const content = { files: [], links };
+    await checkpoints.save({ task_id: id, attempt: 1, content, abandoned: [] }, 'a');
+    cluster.end(id);
+  };
+  await finish('oldest', 'user:ann', 1);
+  const { finishedCheckpointFilesMax: filesMax, snapshotFilesMax: count } = taskLimits;
+  for (let at = 0; at < filesMax / count; at++) await finish(`flood${at}`, 'user:bob', count);
+  await checkpoints.prune();
+  const kept = ['oldest', 'flood0', 'flood1'].filter((id) => checkpoints.find(id));
+  assert.deepEqual(kept, ['oldest', 'flood1']);
+});
+
 test('settings that a checkpoint cannot honour are rejected', () => {
   const cases: readonly Partial<TaskSpec>[] = [
     { verify: 2 },
@@ -240,6 +297,7 @@ test('settings that a checkpoint cannot honour are rejected', () => {
     { allow_untrusted: true },
     { lifetime: 'service' },
     { checkpoint: { path: '.' } },
+    { checkpoint: { path: '.muster-uploads/seed-0' } },
     { checkpoint: { path: 'ckpt-{}' } },
     { checkpoint: { path: '.cache' }, caches: ['pip'] },
   ];

@@ -1,5 +1,6 @@
 /** Stores the latest checkpoint of each task, and releases the files of replaced checkpoints. */
 import { MusterError } from '../../lib/errors.ts';
+import { FairShare } from '../../lib/fair-share.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
@@ -29,7 +30,10 @@ interface CheckpointRecord extends CheckpointContent, Pick<TaskRecord, 'owner' |
 interface CheckpointsDeps {
   readonly store: Store;
   readonly clock: Clock;
-  readonly dispatcher: Pick<DispatcherView, 'task' | 'node' | 'activeTasks' | 'membersOf'>;
+  readonly dispatcher: Pick<
+    DispatcherView,
+    'task' | 'node' | 'accountOf' | 'activeTasks' | 'membersOf'
+  >;
   readonly uploads: Pick<Uploads, 'stat'>;
   /** Deletes these files unless something references them. */
   releaseFiles(hashes: readonly string[]): void;
@@ -165,22 +169,22 @@ export class Checkpoints {
       await this.#delete([taskId]);
   }
 
-  /** Deletes the checkpoints of tasks that have left the history, and the oldest ones above the limit. */
+  /** Deletes the checkpoints of tasks that have left the history, and those that exceed the limit. */
   async prune(): Promise<void> {
     const neededBefore = this.#neededIds();
     const finished = this.#records
       .all()
       .filter(([id]) => !neededBefore.has(id))
-      .toSorted(([, a], [, b]) => (b.savedAt ?? 0) - (a.savedAt ?? 0));
+      .toSorted(([, a], [, b]) => (a.savedAt ?? 0) - (b.savedAt ?? 0));
     const obsolete: string[] = [];
-    let count = 0;
+    const shares = new FairShare<string>(taskLimits.finishedCheckpointFilesMax);
     for (let at = 0; at < finished.length; at += lookupsMax) {
       const page = finished.slice(at, at + lookupsMax);
       const stored = await this.#deps.store.tasksOf(page.map(([id]) => id));
-      for (const [id, { files, links }] of page) {
+      for (const [id, { owner, files, links }] of page) {
+        const account = this.#deps.dispatcher.accountOf(owner);
         const isStored = stored.some((task) => task.id === id);
-        if (isStored) count += files.length + links.length;
-        if (!isStored || count > taskLimits.finishedCheckpointFilesMax) obsolete.push(id);
+        obsolete.push(...(isStored ? shares.take(account, id, files.length + links.length) : [id]));
       }
     }
     const needed = this.#neededIds();

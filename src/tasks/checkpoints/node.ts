@@ -10,6 +10,7 @@ import type { DriverExit } from '../../drivers/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
 import { formatSize } from '../../lib/size.ts';
+import type { KeyedSlots } from '../../lib/slots.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { FileRef } from '../model/spec.ts';
@@ -26,6 +27,11 @@ import {
 } from './model/checkpoint.ts';
 
 type Deps = Pick<WorkerDeps, 'directories' | 'files' | 'checkpoints' | 'clock' | 'log' | 'send'>;
+
+interface SaverDeps extends Deps {
+  /** Limits concurrent saves by account, so that one account cannot occupy all snapshots of the node. */
+  readonly saveSlots: KeyedSlots;
+}
 
 /** A periodic save prefers a directory that has been unchanged for this long. */
 const quietMs = 1000;
@@ -73,7 +79,7 @@ class BusyError extends MusterError {
 
 /** Saves the checkpoint directory of one running attempt. */
 export class CheckpointSaver {
-  readonly #deps: Deps;
+  readonly #deps: SaverDeps;
   readonly #assignment: Assignment;
   readonly #directory: string;
   readonly #path: string;
@@ -96,7 +102,7 @@ export class CheckpointSaver {
   #isStopped = false;
 
   /** @param startedAt When the process started, in wall-clock ms. */
-  constructor(deps: Deps, assignment: Assignment, directory: string, startedAt: number) {
+  constructor(deps: SaverDeps, assignment: Assignment, directory: string, startedAt: number) {
     this.#deps = deps;
     this.#assignment = assignment;
     this.#directory = directory;
@@ -170,7 +176,9 @@ export class CheckpointSaver {
    * @param exit Null while the process runs.
    */
   async #save(exit: DriverExit | null): Promise<boolean> {
-    const { checkpoints, directories, clock } = this.#deps;
+    const { checkpoints, directories, clock, saveSlots } = this.#deps;
+    using _ = await saveSlots.take(this.#assignment.account ?? '');
+    if (exit === null && this.#isStopped) return true;
     const stored = await checkpoints.fetch(this.#assignment);
     const readAt = clock.wallNow();
     const query = { pattern: exactPattern(this.#path), isCheckpoint: true };
@@ -246,6 +254,9 @@ export class CheckpointSaver {
     });
     const problem = contentProblem(contentWith([]));
     if (problem !== undefined) throw new MusterError('INVALID_ARGUMENT', problem);
+    // Hard links are detected before anything is read, and copies as soon as their hash is known.
+    const [countLink, countCopy] = [repetitionCounter(), repetitionCounter()];
+    for (const { version, sizeBytes } of found.files) countLink(version, sizeBytes);
     const storedHashes = new Set(stored.files.map(({ sha256 }) => sha256));
     const hashes: string[] = [];
     const known = new Map<string, string>();
@@ -261,6 +272,7 @@ export class CheckpointSaver {
         sha256 = await files.storeFile(read, sizeBytes, this.#assignment.taskId);
         this.#uploaded.add(sha256);
       }
+      countCopy(sha256, sizeBytes);
       hashes.push(sha256);
       // Timestamps are coarse, so a recent file can be written again without getting a new version.
       if (modifiedAt < readAt - quietMs) known.set(version, sha256);
@@ -311,6 +323,23 @@ export class CheckpointSaver {
     this.#snapshotId = undefined;
     if (id !== undefined) await this.#deps.directories.closeSnapshot(id).catch(() => {});
   }
+}
+
+/** Returns a function that records a file, and throws once too many bytes repeat an earlier file. */
+function repetitionCounter(): (identity: string, sizeBytes: number) => void {
+  const { checkpointRepeatedBytesMax: bytesMax } = taskLimits;
+  const seen = new Set<string>();
+  let repeatedBytes = 0;
+  return (identity, sizeBytes) => {
+    if (seen.has(identity)) repeatedBytes += sizeBytes;
+    seen.add(identity);
+    if (repeatedBytes <= bytesMax) return;
+    throw new MusterError(
+      'PAYLOAD_TOO_LARGE',
+      `more than ${formatSize(bytesMax)} of the files are copies or hard links of other files`,
+      { suggestion: 'replace them with symbolic links' },
+    );
+  };
 }
 
 /**

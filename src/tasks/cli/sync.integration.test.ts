@@ -1,12 +1,16 @@
 /** Tests `--sync` and `--setup` with the real CLI and a real node. */
 import assert from 'node:assert/strict';
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { createHash } from 'node:crypto';
+import { mkdirSync, readdirSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { Readable } from 'node:stream';
 import { after, before, test } from 'node:test';
 import { missingPackages } from '../../../tests/setup/system-packages.js';
 import { until } from '../../../tests/support/until.ts';
 import { connect, syncDirectory, type TaskView } from '../../client/client.ts';
+import { tarEnd, tarHeader } from '../../lib/tar.ts';
 import { specWithoutSecrets } from '../controller/task-views.ts';
+import type { TaskSpec } from '../model/spec.ts';
 import { syncNode, writeTree } from '../testing/sync-node.ts';
 
 const node = syncNode(71);
@@ -189,6 +193,62 @@ test(
     assert.match((await succeed(root, ...withSetup(setup), 'true')).stderr, /building/);
   },
 );
+
+test('the timeout also ends the setup command of a task with a terminal', sandboxed, async (t) => {
+  const client = await connectLocally();
+  t.after(() => client.close());
+  const spec = { command: ['sh'], terminal: true, network: false, timeout_ms: 1000 };
+  const { id } = await client.submitTask({ ...spec, setup: 'sleep 600' });
+  const state = async () => (await client.request('GET /tasks/:id', { id })).state;
+  await until('the task times out', async () => (await state()) === 'timeout');
+});
+
+test('a link in an archive redirects no checkpoint, cache or environment', sandboxed, async (t) => {
+  const client = await connectLocally();
+  t.after(() => client.close());
+  const outside = project({ keep: 'kept' });
+  const run = async (name: string, fields: Partial<TaskSpec>) => {
+    const link = { name: Buffer.from(name), link: Buffer.from(outside), sizeBytes: 0, mode: 0o777 };
+    const archive = Buffer.concat([tarHeader({ ...link, type: '2' }), tarEnd]);
+    const sha256 = createHash('sha256').update(archive).digest('hex');
+    await client.putBlob(sha256, archive.length, Readable.from([archive]));
+    const sync = { archives: [{ sha256, size_bytes: archive.length }] };
+    const { id } = await client.submitTask({ command: ['true'], network: false, sync, ...fields });
+    return await client.request('GET /tasks/:id/wait', { id, timeout_ms: 50_000 });
+  };
+  const save = { command: ['touch', 'a/ckpt/new'], checkpoint: { path: 'a/ckpt' } };
+  const { id } = await run('unused', save);
+  const resume = { checkpoint: { path: 'a/ckpt', resume_from: id } };
+  assert.equal((await run('a/ckpt', resume)).state, 'completed');
+  assert.match((await run('a', resume)).reason ?? '', /in the place of the checkpoint/);
+  assert.match((await run('.cache', { caches: ['pip'] })).reason ?? '', /symbolic link/);
+  const setup = 'mkdir -p lib/new; touch lib/new/file';
+  assert.equal((await run('unused', { setup })).state, 'completed');
+  assert.match((await run('lib', { setup })).reason ?? '', /both a directory and a file or link/);
+  assert.deepEqual(readdirSync(outside), ['keep']);
+});
+
+test('a service starts after its setup command', sandboxed, async () => {
+  const root = project({ 'uv.lock': 'service' });
+  const flags = withSetup(build).slice(1);
+  await succeed(root, 'deploy', 'built', ...flags, ...shell('test -s env/id && sleep 600'));
+  assert.match((await succeed(root, 'services', 'list')).stdout, /built.*running/);
+  await succeed(root, 'services', 'stop', 'built');
+});
+
+test('a dependency file that is a symbolic link also causes rebuilds', sandboxed, async () => {
+  const root = project({ 'cpu.lock': 'cpu', 'gpu.lock': 'gpu', 'deps/list': 'one' });
+  const builtFrom = async (target: string) => {
+    rmSync(join(root, 'requirements.txt'), { force: true });
+    symlinkSync(target, join(root, 'requirements.txt'));
+    return (await succeed(root, ...withSetup('cp requirements.txt env'), 'cat', 'env')).stdout;
+  };
+  assert.equal(await builtFrom('cpu.lock'), 'cpu');
+  assert.equal(await builtFrom('gpu.lock'), 'gpu');
+  assert.equal(await builtFrom('deps/list'), 'one');
+  writeTree(root, { 'deps/list': 'two' });
+  assert.equal(await builtFrom('deps/list'), 'two');
+});
 
 test(
   'a restart of the daemon during the setup command replaces the attempt',

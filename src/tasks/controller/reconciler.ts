@@ -12,6 +12,7 @@ import type { Moment } from '../model/timing.ts';
 /** The read-only methods of the dispatcher. */
 export type DispatcherView = Pick<
   Dispatcher,
+  | 'accountOf'
   | 'activeTasks'
   | 'membersOf'
   | 'node'

@@ -25,6 +25,7 @@ export const workOutputs = {
   extracted: Type.Object({
     entries: Count,
     dependencyDigest: Type.String({ pattern: '^[0-9a-f]{1,64}$' }),
+    dependsOnAll: Type.Boolean(),
   }),
   environment: Type.Object({
     sizeBytes: Count,

@@ -12,11 +12,11 @@ import { isTemporaryName } from '../checkpoints/model/checkpoint.ts';
 import { taskLimits } from '../limits.ts';
 import { reuseObstacle } from '../receipts/model/reuse.ts';
 import { checkPortOptions, checkProjectNetwork } from './check-network.ts';
-import { checkMountPoints, syntaxProblem } from './mount-points.ts';
+import { checkMountPoints, syntaxProblem, uploadsDirectory } from './mount-points.ts';
 import { checkMultiNode } from './multi-node.ts';
 import { needsSandbox } from './placement/demand.ts';
 import { parseNodeSelector } from './placement/selector.ts';
-import { inputOfImage, type TaskSpec } from './spec.ts';
+import { inputOfImage, progressFile, type TaskSpec } from './spec.ts';
 import { hostMountsOf, volumesOf, writesToShare } from './storage-spec.ts';
 
 /** Excludes `__proto__`, which is unsafe as an object key. */
@@ -128,6 +128,8 @@ function checkCheckpoint(spec: TaskSpec): Violation | undefined {
     return invalid('the path cannot contain placeholders; each task has its own checkpoint');
   if (path.split('/').some(isTemporaryName))
     return invalid('names that end in .tmp are never saved; choose another directory');
+  if ([uploadsDirectory, progressFile].includes(path.split('/')[0] ?? ''))
+    return invalid(`${quote(path)} is reserved; choose another directory`);
   if (spec.lifetime === 'service') return invalid('a service keeps its data in a volume instead');
   if (spec.verify !== undefined)
     return invalid(

@@ -294,3 +294,19 @@ function lending(overrides: Partial<Lending>): Lending {
     ...overrides,
   };
 }
+
+test('a concealed setup command is paused for the owner, but is not reported as started', () => {
+  const worker = new TestWorker();
+  worker.assign('t');
+  worker.done();
+  const started = { taskId: 't', attempt: 1, startedAtWallMs: 5, runningForMs: 0 };
+  const { executor } = worker;
+  executor.handle(0, { type: 'started', ...started, isConcealed: true });
+  assert.deepEqual(worker.attempts(), ['t/1 starting']);
+  const lent = { ...lending({}), closedReason: 'in use', whenClosed: 'pause' } as const;
+  executor.handle(0, { type: 'lent', lent });
+  const types = () => executor.drain().map(({ type }) => type);
+  assert.deepEqual(types(), ['pause']);
+  executor.handle(0, { type: 'started', ...started });
+  assert.deepEqual([types(), worker.attempts()], [['send'], ['t/1 running']]);
+});

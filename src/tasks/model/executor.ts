@@ -58,6 +58,8 @@ interface TrackedAttempt {
   readonly assignment: Assignment;
   readonly demand: Demand;
   phase: Phase;
+  /** Whether the attempt runs, but is still reported as `starting`. See the `started` input. */
+  isConcealed: boolean;
   /** Why the attempt is being stopped, or null if it is not. See `attemptResult`. */
   ending: Ending | null;
   /**
@@ -133,8 +135,10 @@ export class Executor {
    */
   attempts(): DataOf<'register'>['attempts'] {
     const attempts: DataOf<'register'>['attempts'] = [];
-    for (const { assignment, phase, stale, restarts } of this.#tracked.values()) {
+    for (const tracked of this.#tracked.values()) {
+      const { assignment, stale, restarts } = tracked;
       const { taskId, attempt, gpus } = assignment;
+      const phase = reportedPhase(tracked);
       const state = phase === 'exited' ? 'running' : phase;
       const gpuFields = gpus === undefined ? {} : { gpus: [...gpus] };
       if (!stale)
@@ -413,6 +417,7 @@ export class Executor {
       assignment,
       demand,
       phase: 'starting',
+      isConcealed: false,
       ending: null,
       acceptAtMs: Number.POSITIVE_INFINITY,
       killAtMs: Number.POSITIVE_INFINITY,
@@ -533,9 +538,26 @@ export class Executor {
 
   #started(nowMs: number, input: Extract<ExecutorInput, { type: 'started' }>): void {
     const tracked = this.#current(input);
-    if (tracked?.phase !== 'starting') return;
-    tracked.phase = 'running';
+    if (tracked === undefined || reportedPhase(tracked) !== 'starting') return;
+    if (tracked.phase === 'starting') this.#beginRunning(nowMs, tracked, input);
+    tracked.isConcealed = input.isConcealed ?? false;
+    if (tracked.isConcealed) return;
     tracked.acceptAtMs = Number.POSITIVE_INFINITY;
+    if (tracked.stale) return;
+    const data = {
+      task_id: input.taskId,
+      attempt: input.attempt,
+      started_at: input.startedAtWallMs,
+    };
+    this.#send({ message_type: 'task_progress', data });
+  }
+
+  #beginRunning(
+    nowMs: number,
+    tracked: TrackedAttempt,
+    input: Extract<ExecutorInput, { type: 'started' }>,
+  ): void {
+    tracked.phase = 'running';
     const timeoutMs = tracked.assignment.spec.timeout_ms ?? Number.POSITIVE_INFINITY;
     const leftMs = timeoutMs - input.runningForMs;
     if (tracked.ending?.status !== 'timeout') tracked.timeoutAtMs = nowMs + leftMs;
@@ -548,13 +570,6 @@ export class Executor {
     // been renewed since then, so send it the current deadline.
     this.#renewOne(nowMs, tracked);
     this.#applyLending(nowMs, tracked);
-    if (tracked.stale) return;
-    const data = {
-      task_id: input.taskId,
-      attempt: input.attempt,
-      started_at: input.startedAtWallMs,
-    };
-    this.#send({ message_type: 'task_progress', data });
   }
 
   #exited(input: { readonly taskId: string; readonly attempt: number }): void {
@@ -736,8 +751,13 @@ function demandOfAssignment({ spec, account = '', role = 'submitter' }: Assignme
   return demandOf(spec, null, { account, role });
 }
 
+function reportedPhase({ phase, isConcealed }: TrackedAttempt): Phase {
+  return phase === 'running' && isConcealed ? 'starting' : phase;
+}
+
 function replicaStatus(tracked: TrackedAttempt): LocalReplicaStatus {
-  const { assignment, restarts, phase, ending, result, isRestartable, restartBlocker } = tracked;
+  const { assignment, restarts, ending, result, isRestartable, restartBlocker } = tracked;
+  const phase = reportedPhase(tracked);
   if (result === null) {
     const isUp = ending === null && (phase === 'starting' || phase === 'running');
     return {
@@ -798,6 +818,11 @@ export type ExecutorInput =
       readonly runningForMs: number;
       /** Whether a previous daemon paused the process. */
       readonly isPaused?: boolean;
+      /**
+       * Whether the process is a setup command that must get no requests and no terminal. The timeout, the
+       * lease and the owner's rules apply from now on, but only the next `started` is reported.
+       */
+      readonly isConcealed?: boolean;
     }
   /** The inputs could not be fetched, or the process could not be started. */
   | {

@@ -54,6 +54,8 @@ export function setupVariables({ setup }: TaskSpec): Readonly<Record<string, str
 /** The facts about an attempt, apart from its spec, on which an environment depends. */
 export interface SetupFacts {
   readonly account: string;
+  /** A key with a lower role must not build an environment for the other tasks of its account. */
+  readonly role: string | undefined;
   readonly isolationLevel: number;
   readonly imageId: string | undefined;
   /** The digest of the synced files that pass `setupDependencyTest`. */
@@ -76,6 +78,7 @@ export function setupIdentities(spec: TaskSpec, facts: SetupFacts) {
     env: Object.fromEntries(env),
     hasNetwork: hasSetupNetwork(spec),
     inputs: inputs.filter(({ path }) => isDependency(path)),
+    regions: Object.entries(spec.memory_inputs ?? {}).filter(([path]) => isDependency(path)),
   });
   const byAllFiles = canonicalJson({ byLockFiles, inputs, archives: spec.sync?.archives });
   return { byLockFiles, byAllFiles };

@@ -8,7 +8,7 @@
 import type { Readable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
-import { Slots } from '../../lib/slots.ts';
+import { KeyedSlots } from '../../lib/slots.ts';
 import { taskLimits } from '../limits.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
@@ -27,8 +27,8 @@ type Deps = Pick<WorkerDeps, 'directories' | 'environments'>;
 
 export class EnvironmentBuilder {
   readonly #deps: Deps;
-  /** One lock per environment that is being built, with the number of attempts that hold or await it. */
-  readonly #locks = new Map<string, { readonly slots: Slots; users: number }>();
+  /** One lock per environment that is being built. */
+  readonly #locks = new KeyedSlots(1);
 
   constructor(deps: Deps) {
     this.#deps = deps;
@@ -53,15 +53,10 @@ export class EnvironmentBuilder {
 
   async #buildOnce(request: EnvironmentRequest): Promise<Readable> {
     const name = request.identities.byLockFiles;
-    const lock = this.#locks.get(name) ?? { slots: new Slots(1), users: 0 };
-    this.#locks.set(name, lock);
-    if (++lock.users > 1) request.reportProgress('waiting for the setup command of another task');
-    try {
-      using _ = await lock.slots.take(request.abort);
-      return (await this.#open(request)) ?? (await this.#build(request));
-    } finally {
-      if (--lock.users === 0) this.#locks.delete(name);
-    }
+    if (this.#locks.isInUse(name))
+      request.reportProgress('waiting for the setup command of another task');
+    using _ = await this.#locks.take(name, request.abort);
+    return (await this.#open(request)) ?? (await this.#build(request));
   }
 
   async #build(request: EnvironmentRequest): Promise<Readable> {

@@ -106,6 +106,7 @@ async function extractSynced(
   const downloads: Promise<string>[] = [];
   let entriesMax: number = taskLimits.syncEntriesMax;
   let digest = 0n;
+  let dependsOnAll = false;
   for (const [index, { sha256, size_bytes: sizeBytes }] of archives.entries()) {
     for (const next of archives.slice(downloads.length, index + 1 + prefetchedArchives)) {
       const download = files.fetchBlob(next.sha256, next.size_bytes);
@@ -123,8 +124,9 @@ async function extractSynced(
     const extracted = await timer.measure('inputs', extract, sizeBytes);
     entriesMax = Math.max(0, entriesMax - extracted.entries);
     digest ^= BigInt(`0x${extracted.dependencyDigest}`);
+    dependsOnAll ||= extracted.dependsOnAll;
   }
-  return digest.toString(16);
+  return dependsOnAll ? archives.map(({ sha256 }) => sha256).join() : digest.toString(16);
 }
 
 /** Runs after the setup command, so that a checkpoint never becomes part of a cached environment. */
@@ -186,7 +188,13 @@ export async function prepareAttempt(deps: WorkerDeps, preparation: Preparation)
     if (abort.aborted) await driver.signal(settings.key, 'SIGTERM');
   };
   if (spec.setup !== undefined) {
-    const facts = { account, isolationLevel, imageId: image, dependencyDigest };
+    const facts = {
+      account,
+      role: assignment.role,
+      isolationLevel,
+      imageId: image,
+      dependencyDigest,
+    };
     const setup = {
       ...preparation,
       assignment: { ...assignment, spec: setupSpecOf(spec) },

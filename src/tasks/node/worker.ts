@@ -10,8 +10,10 @@
 import { type Duplex, Readable } from 'node:stream';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
+import { KeyedSlots } from '../../lib/slots.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import { CheckpointSaver } from '../checkpoints/node.ts';
+import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
 import type { AttemptSummary } from '../model/link-messages.ts';
@@ -111,6 +113,7 @@ export class Worker {
   readonly #activeAttempts = new Map<string, ActiveAttempt>();
   readonly #saved: SavedReplicas;
   readonly #builder: EnvironmentBuilder;
+  readonly #saveSlots = new KeyedSlots(taskLimits.accountSnapshotsMax);
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
   #cancelTimer: () => void = () => {};
@@ -306,13 +309,6 @@ export class Worker {
 
   lease(sentMs: number): void {
     this.#handle({ type: 'lease', sentMs });
-    // The executor renews only the leases of attempts that were reported as started.
-    for (const { assignment, onSetupExit } of this.#activeAttempts.values()) {
-      if (onSetupExit === null) continue;
-      const leftMs = this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0;
-      if (Number.isFinite(leftMs) && leftMs > 0)
-        void this.#deps.driver.renewLease(assignment, leftMs).catch(() => {});
-    }
   }
 
   message(message: LinkMessage): void {
@@ -616,7 +612,7 @@ export class Worker {
     const { spec } = activeAttempts.assignment;
     const isSetup = activeAttempts.onSetupExit !== null;
     // An attempt that is reported as started gets requests or a terminal, which are not for its setup.
-    if (isSetup && (spec.terminal || spec.lifetime === 'service')) return;
+    const isConcealed = isSetup && (spec.terminal === true || spec.lifetime === 'service');
     // The attempt may have been paused between its setup command and its own command.
     const followsSetup = activeAttempts.hasStarted;
     if (followsSetup && activeAttempts.pauses.ranMs !== null)
@@ -626,7 +622,8 @@ export class Worker {
     const { totalMs, ranMs } = activeAttempts.pauses;
     const runningForMs = ranMs ?? Math.max(0, ageMs - totalMs);
     const isPaused = ranMs !== null;
-    this.#handle({ type: 'started', taskId, attempt, startedAtWallMs, runningForMs, isPaused });
+    const state = { startedAtWallMs, runningForMs, isPaused, isConcealed };
+    this.#handle({ type: 'started', taskId, attempt, ...state });
     if (isSetup) return;
     this.#saverOf(activeAttempts, startedAtWallMs)?.start();
     if (reportsReadiness(activeAttempts.assignment.spec))
@@ -638,7 +635,8 @@ export class Worker {
   #saverOf(active: ActiveAttempt, startedAt: number): CheckpointSaver | null {
     const { assignment, directory } = active;
     if (assignment.spec.checkpoint === undefined || directory === null) return null;
-    active.checkpoint ??= new CheckpointSaver(this.#deps, assignment, directory, startedAt);
+    const deps = { ...this.#deps, saveSlots: this.#saveSlots };
+    active.checkpoint ??= new CheckpointSaver(deps, assignment, directory, startedAt);
     return active.checkpoint;
   }
 

@@ -51,6 +51,8 @@ export interface Extracted {
   readonly entries: number;
   /** The XOR of the hashes of the files on which the setup command depends, in hex. */
   readonly dependencyDigest: string;
+  /** Whether one of those files is a link to a file that the digest does not cover. */
+  readonly dependsOnAll: boolean;
 }
 
 /** An archive of the files that a setup command has added. */

@@ -16,6 +16,7 @@ import {
   symlinkSync,
   writeSync,
 } from 'node:fs';
+import { posix } from 'node:path';
 import { MusterError } from '../../../lib/errors.ts';
 import { readTar, type TarEntry } from '../../../lib/tar-reader.ts';
 import { taskLimits } from '../../limits.ts';
@@ -48,6 +49,7 @@ export async function extractArchive(
   const isDependency = setup === undefined ? () => false : setupDependencyTest(setup);
   let digest = 0n;
   let entries = 0;
+  let dependsOnAll = false;
   let file: OpenFile | undefined;
   try {
     for await (const part of readTar(archive, { requiresEnd: true })) {
@@ -55,8 +57,14 @@ export async function extractArchive(
         const path = relativePath(part.name);
         const fd = path === '' ? undefined : tree.create(path, part);
         entries += 1;
-        if (fd !== undefined) {
-          const isHashed = isDependency(Buffer.from(path, 'latin1').toString());
+        const isHashed = isDependency(textOf(path));
+        if (isHashed && (part.type === '1' || part.type === '2')) {
+          const target = posix.join(part.type === '2' ? posix.dirname(path) : '', part.link);
+          digest ^= BigInt(
+            `0x${createHash('sha256').update(`${path}\0\0${target}`).digest('hex')}`,
+          );
+          dependsOnAll ||= !isDependency(textOf(target));
+        } else if (fd !== undefined) {
           const hash = isHashed ? createHash('sha256').update(`${path}\0`) : undefined;
           file = { fd, entry: part, hash, offsetBytes: 0, writtenBytes: 0 };
         }
@@ -77,7 +85,8 @@ export async function extractArchive(
   } finally {
     if (file) closeSync(file.fd);
   }
-  return { entries: entries + tree.implicitDirectories, dependencyDigest: digest.toString(16) };
+  const dependencyDigest = digest.toString(16);
+  return { entries: entries + tree.implicitDirectories, dependencyDigest, dependsOnAll };
 }
 
 function write(file: OpenFile, chunk: Uint8Array): void {
@@ -156,8 +165,12 @@ function isTaken(error: unknown): boolean {
   return error instanceof Error && 'code' in error && error.code === 'EEXIST';
 }
 
+function textOf(path: string): string {
+  return Buffer.from(path, 'latin1').toString();
+}
+
 function quoted(path: string): string {
-  return JSON.stringify(Buffer.from(path.slice(0, 200), 'latin1').toString());
+  return JSON.stringify(textOf(path.slice(0, 200)));
 }
 
 function invalidArchive(details: string): MusterError {

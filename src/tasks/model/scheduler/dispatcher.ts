@@ -274,6 +274,10 @@ export class Dispatcher {
     return this.#fleet.get(nodeId);
   }
 
+  accountOf(owner: string): string {
+    return this.#ownerOf(owner).account;
+  }
+
   /** Returns what placement would check for a task with this spec and owner, including the policies. */
   demandFor(spec: TaskSpec, owner: string): Demand {
     const known = this.#ownerOf(owner);
@@ -305,6 +309,11 @@ export class Dispatcher {
   /** Returns why the task alone exceeds a quota of its owner's account, or null. */
   exceededQuota(spec: TaskSpec, owner: string): string | null {
     return this.#shares.exceededBy(this.#ownerOf(owner).account, () => demandOf(spec));
+  }
+
+  /** Whether the task must wait until other tasks of its account have ended. */
+  isHeldByQuota({ account, demand }: Readonly<ActiveTask>): boolean {
+    return this.#shares.reachedLimitOf(account, demand) !== null;
   }
 
   countRejectedByPolicy(): number {
