@@ -56,7 +56,7 @@ import {
 } from '../compose/model/coordination.ts';
 import type { ProjectRecord } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
-import { chooseEvictions, type Evictable } from '../model/gpu-eviction.ts';
+import { chooseEvictions, type Evictable, evictableBy } from '../model/gpu-eviction.ts';
 import { IdleTimers } from '../model/idle-timers.ts';
 import { isRoutedPort, publishedPortsOf } from '../model/published-ports.ts';
 import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
@@ -292,11 +292,13 @@ export class Services implements Reconciler {
     });
     const holders = withGpus.filter(({ replica }) => replica.isPlaced);
     if (!holders.some(({ service }) => gatewaySettingsOf(service).idle_ms !== null)) return;
-    let evictable = holders.flatMap(({ service, replica: { record, demand } }): Evictable[] => {
+    let evictable = holders.flatMap(({ service, replica }): Evictable[] => {
+      const { record, demand, account } = replica;
       const usedAtMs =
         record.cancelReason === null ? this.#idleTimers.unusedSince(service, nowMs) : -Infinity;
       if (usedAtMs === undefined || record.nodeId === null) return [];
-      return [{ id: record.id, serviceId: service.id, nodeId: record.nodeId, demand, usedAtMs }];
+      const { id, nodeId } = record;
+      return [{ id, serviceId: service.id, account, nodeId, demand, usedAtMs }];
     });
     for (const { service, replica } of withGpus) {
       if (replica.record.state !== 'queued') continue;
@@ -304,7 +306,7 @@ export class Services implements Reconciler {
         service.id,
         Math.min(nowMs + evictionRetryMs, this.#again.get(service.id) ?? Infinity),
       );
-      const others = evictable.filter(({ serviceId }) => serviceId !== service.id);
+      const others = evictableBy(replica, service.id, tasks, evictable);
       const victims = chooseEvictions(replica.demand, [...tasks.nodes()], others);
       // Each waiting replica needs capacity of its own.
       evictable = evictable.filter((one) => !victims.includes(one));

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { newRecord, TestCluster } from '../../tasks/testing/cluster.ts';
-import { chooseEvictions } from './gpu-eviction.ts';
+import { chooseEvictions, evictableBy } from './gpu-eviction.ts';
 
 /** 0 GiB requests a whole GPU. */
 const specOf = (gibibytes: number): TaskSpec => ({
@@ -27,7 +27,8 @@ function evicted(
     const nodeId = dispatcher.task(taskId)?.nodeId;
     assert.ok(nodeId, `${taskId} is placed`);
     const demand = dispatcher.demandFor(specOf(size), 'local');
-    return usedAtMs === null ? [] : { id: taskId, serviceId: taskId, nodeId, demand, usedAtMs };
+    const ids = { id: taskId, serviceId: taskId, account: 'local', nodeId };
+    return usedAtMs === null ? [] : { ...ids, demand, usedAtMs };
   });
   const demand = dispatcher.demandFor(specOf(gibibytes), 'local');
   return chooseEvictions(demand, [...dispatcher.nodes()], evictable).map(({ id }) => id);
@@ -86,4 +87,25 @@ test('nothing is evicted if the replica fits already, or would still not fit', (
     ),
     [],
   );
+});
+
+test('an account that has reached its quota evicts only its own replicas', () => {
+  const cluster = new TestCluster();
+  cluster.join('node', { gpus: 1, cpus: 16 });
+  cluster.add(specOf(0));
+  const group = { id: 'service', generation: 0 };
+  cluster.handle({ type: 'submit', tasks: [{ ...newRecord('waiting', specOf(0)), group }] });
+  cluster.commit();
+  const [waiting] = cluster.dispatcher.membersOf(group.id);
+  assert.ok(waiting);
+  const { account, demand } = waiting;
+  const idle = [account, 'other'].map((id) => {
+    return { id, serviceId: id, account: id, nodeId: 'node', demand, usedAtMs: 0 };
+  });
+  const victims = () =>
+    evictableBy(waiting, group.id, cluster.dispatcher, idle).map(({ id }) => id);
+  assert.deepEqual(victims(), [account, 'other']);
+  const limits = new Map([[account, { name: 'ann', weight: 1, maxRunning: null, maxGpus: 1 }]]);
+  cluster.handle({ type: 'limits', limits });
+  assert.deepEqual(victims(), [account]);
 });

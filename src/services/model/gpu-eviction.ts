@@ -3,16 +3,33 @@ import type { Candidate } from '../../tasks/model/placement/candidate.ts';
 import type { Demand } from '../../tasks/model/placement/demand.ts';
 import { fitsWithout } from '../../tasks/model/placement/fits-without.ts';
 import { rules } from '../../tasks/model/placement/rules.ts';
+import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
+import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
 
 /** A replica that is stopping, or that could be stopped. */
 export interface Evictable {
   /** The id of the replica's task. */
   readonly id: string;
   readonly serviceId: string;
+  readonly account: string;
   readonly nodeId: string;
   readonly demand: Demand;
   /** When its service was last used, in monotonic ms. -Infinity if the replica is already stopping. */
   readonly usedAtMs: number;
+}
+
+/** Returns the replicas that may be stopped for a waiting replica of a service. */
+export function evictableBy(
+  waiting: Readonly<ActiveTask>,
+  serviceId: string,
+  tasks: Pick<Dispatcher, 'isHeldByQuota'>,
+  replicas: readonly Evictable[],
+): readonly Evictable[] {
+  // Another account's replica frees no quota, so the waiting replica still could not start.
+  const isAtQuota = tasks.isHeldByQuota(waiting);
+  return replicas.filter(
+    (one) => one.serviceId !== serviceId && (!isAtQuota || one.account === waiting.account),
+  );
 }
 
 /** The placement rules that stopping a replica can satisfy. `fitsWithout` evaluates them. */
