@@ -24,6 +24,7 @@ import { events } from './observability/events/api.ts';
 import { requests } from './observability/requests/api.ts';
 import type { Input, Output } from './platform/http/api/endpoint.ts';
 import { policies } from './policy/api.ts';
+import { pools } from './pools/api.ts';
 import { services } from './services/api.ts';
 import { projects } from './services/compose/api.ts';
 import { failurePlans } from './services/failure-plan/api.ts';
@@ -62,6 +63,7 @@ export const apiResources = {
   nodes,
   orphans,
   policies,
+  pools,
   programs,
   projects,
   promotion,

@@ -14,6 +14,7 @@ import { memoryMessages } from './memory/model/link-messages.ts';
 import { alertMessages } from './observability/alerts/model/link-messages.ts';
 import { nodeLogMessages } from './observability/logs/model/link-messages.ts';
 import { coreMessages } from './platform/link/model/core-messages.ts';
+import { poolMessages } from './pools/model/link-messages.ts';
 import { secretMessages } from './services/secrets/model/link-messages.ts';
 import { volumeMessages } from './services/volumes/model/link-messages.ts';
 import { taskMessages } from './tasks/model/link-messages.ts';
@@ -34,6 +35,7 @@ export const messageGroups = [
   memoryMessages,
   nodeLogMessages,
   pkiMessages,
+  poolMessages,
   secretMessages,
   taskMessages,
   terminalMessages,

@@ -34,6 +34,7 @@ const navItems = [
   ['events', '◷', 'Events'],
   ['alerts', '△', 'Alerts'],
   ['usage', '◔', 'Usage'],
+  ['pools', '⊕', 'Pools'],
   ['policies', '§', 'Policies'],
   ['settings', '⚙', 'Settings'],
 ] as const;
@@ -41,6 +42,7 @@ const navItems = [
 const Members = lazy(async () => (await import('./members.tsx')).Members);
 const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
 const Policies = lazy(async () => (await import('./policies.tsx')).Policies);
+const Pools = lazy(async () => (await import('./pools.tsx')).Pools);
 const Projects = lazy(async () => (await import('./projects/projects.tsx')).Projects);
 const RequestPage = lazy(async () => (await import('./request.tsx')).RequestPage);
 const Usage = lazy(async () => (await import('./usage.tsx')).Usage);
@@ -89,7 +91,7 @@ export function Shell() {
           <a
             key={key}
             href={`/${key}`}
-            class={['memory', 'projects', 'usage', 'policies'].includes(key) ? 'wide' : ''}
+            class={['memory', 'projects', 'usage', 'pools', 'policies'].includes(key) ? 'wide' : ''}
             aria-current={(secondaryPages[view]?.[1] ?? view) === key ? 'page' : undefined}
           >
             <span aria-hidden="true">{icon}</span>
@@ -146,6 +148,8 @@ function View({ view, id }: { readonly view: string; readonly id: string | undef
       return <Terminal />;
     case 'usage':
       return <Usage />;
+    case 'pools':
+      return <Pools />;
     case 'policies':
       return <Policies />;
     case 'members':

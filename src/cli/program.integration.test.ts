@@ -80,11 +80,12 @@ test('every command group uses the verbs create, list, show and remove', async (
     exceptions.push(pathOf(command));
   }
   // These accept the standard verbs as aliases. `mem` mirrors the memory client libraries, and
-  // `controllers add` creates nothing: it changes the role of existing nodes.
+  // `controllers add` creates nothing: it changes the role of existing nodes. `pools add` also updates.
   assert.deepEqual(exceptions, [
     'muster mem alloc',
     'muster mem stat',
     'muster mem free',
+    'muster pools add',
     'muster controllers add',
   ]);
 });

@@ -34,6 +34,7 @@ export const files: readonly (readonly [
     () => import('../cluster/cli/commands.ts'),
   ],
   ['Cluster:', 'nodes', () => import('../cluster/nodes/cli/commands.ts')],
+  ['Cluster:', 'pools', () => import('../pools/cli/commands.ts')],
   ['Cluster:', 'usage', () => import('../tasks/usage/cli.ts')],
   ['Cluster:', 'policy', () => import('../policy/cli/commands.ts')],
   ['Cluster:', 'controllers promote', () => import('../cluster/controllers/cli/commands.ts')],

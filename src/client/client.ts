@@ -65,6 +65,7 @@ export type {
   TableUpdate,
 } from '../platform/http/model/live-table.ts';
 export type { PolicyTestView, PolicyView } from '../policy/api.ts';
+export type { PoolView } from '../pools/api.ts';
 export type { AccessLogEntryView, ServiceView } from '../services/api.ts';
 export type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
 export type { GrantView } from '../services/grants/api.ts';

@@ -58,6 +58,8 @@ export const clusterLimits = {
    * earliest removals are dropped from the list first.
    */
   removedNodesSentMax: 4096,
+  /** Ended ephemeral workers whose names the task history still shows. The oldest are forgotten. */
+  endedWorkersMax: 1000,
   /**
    * Previous CAs that the cluster still recognises. API keys that refer to an older CA must be
    * recreated.

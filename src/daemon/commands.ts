@@ -166,3 +166,6 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
   };
   return await examineMachine(machine, tools);
 }
+
+export { readProvider, saveProvider } from '../pools/provider-files.ts';
+export { removeData };

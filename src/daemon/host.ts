@@ -12,7 +12,7 @@ import { remoteUpgradeObstacle, runUpgradeStep } from '../install/remote-upgrade
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
-import { serviceUids } from '../lib/system/service-users.ts';
+import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
 import { type Config, loadConfig, textOf } from '../platform/config/model/config.ts';
@@ -56,8 +56,10 @@ export interface Host {
  * Connects to the privileged process if the node was started as root, and otherwise returns an
  * in-process implementation. Rejects with INVALID_CONFIG, INVALID_ARGUMENT or UNAVAILABLE.
  */
-export function openHost(home: string, args: DaemonArguments): Promise<Host> {
-  return process.getuid?.() === serviceUids.daemon ? remoteHost(home, args) : localHost(home, args);
+export async function openHost(home: string, args: DaemonArguments): Promise<Host> {
+  // A pool's provider can start an ephemeral worker as the daemon's user, in a directory of its own.
+  const hasRoot = process.getuid?.() === serviceUids.daemon && (await isDivided(home));
+  return await (hasRoot ? remoteHost(home, args) : localHost(home, args));
 }
 
 async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Host> {

@@ -10,7 +10,7 @@ import {
   stopOnSignals,
 } from '../lib/system/current-process.ts';
 import { openLog } from '../observability/logs/pino-log.ts';
-import { textOf } from '../platform/config/model/config.ts';
+import { isEphemeral, textOf } from '../platform/config/model/config.ts';
 import { type DaemonArguments, ownHome, readArguments } from './config.ts';
 import { type Host, openHost } from './host.ts';
 import type { DaemonReport } from './model/start-report.ts';
@@ -60,7 +60,11 @@ async function run(
     report,
     join: joinTarget(args.isJoining),
   });
-  stopOnSignals(() => void node.stop());
+  if (isEphemeral(config)) {
+    // The signal can arrive twice: from `muster join`, and from Slurm or a terminal.
+    for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const)
+      process.on(signal, () => node.end(`the worker received ${signal}`));
+  } else stopOnSignals(() => void node.stop());
   let exitCode = 0;
   void host.lost.then(() => {
     log.error('stopping, because the privileged process did not restart');

@@ -97,6 +97,11 @@ export class RunningNode {
     return this.#node.worker?.status.exposure() ?? null;
   }
 
+  /** Hands back the work of an ephemeral worker, which then leaves its cluster and stops. */
+  end(reason: string): void {
+    this.#node.worker?.ephemeral.end(reason);
+  }
+
   async start(): Promise<void> {
     const { context } = this.#deps;
     const { membership, ports, log, identity } = context;

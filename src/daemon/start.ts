@@ -26,6 +26,7 @@ import { createRateLimitedLog, createTappedLog, LocalLog } from '../observabilit
 import {
   type Config,
   configuredReach,
+  isEphemeral,
   outboundCauseOf,
   textOf,
 } from '../platform/config/model/config.ts';
@@ -84,6 +85,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     const stored = isJoining
       ? await (await import('../cluster/enrolment/node.ts')).assertNotMember(readStored(), wallNow)
       : await readStored();
+    if (isEphemeral(config) && (stored || join === null)) throw notNewWorker(config);
     const isController = stored?.node.roles.includes('controller') ?? join === null;
     if (isController && configuredReach(config) === 'outbound') throw outboundController(config);
     if (stored && isController) await assertNoRunningClone(stored);
@@ -188,6 +190,13 @@ async function becomeMember(
 
 function outboundNotice(cause: OutboundCause): string {
   return `this node is outbound-only because ${outboundCauseTexts[cause]}: it runs tasks and services, but has no remote memory or multi-node jobs`;
+}
+
+function notNewWorker(config: Config): MusterError {
+  return new MusterError('INVALID_CONFIG', 'only a new node can be an ephemeral worker', {
+    details: `${config['ephemeral.enabled'].origin}: ephemeral.enabled is "on"`,
+    suggestion: 'remove the setting, or run: muster join CODE --ephemeral',
+  });
 }
 
 function outboundController({ reach }: Config): MusterError {

@@ -21,18 +21,20 @@ import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
 import { redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
-import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeContext } from '../platform/node/context.ts';
+import { localProviders } from '../pools/local-providers.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import { FileEnvironments } from '../tasks/files/environment-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
 import type { Host } from './host.ts';
+import type { WorkerAdapters } from './node/worker-modules.ts';
 
 export async function createWorkerDeps(
   home: string,
   context: NodeContext,
   host: Host,
-): Promise<NodeWorkerDeps> {
+): Promise<WorkerAdapters> {
   const { clock, random, log, credentials, identity } = context;
   const { env } = process;
   const { attemptsDirectory, taskPath } = host.facts;
@@ -45,6 +47,7 @@ export async function createWorkerDeps(
   return {
     ...workloads,
     transferCap,
+    providers: localProviders(home, identity.nodeId, env, clock),
     probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
     gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),

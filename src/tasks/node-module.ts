@@ -7,7 +7,7 @@ import { policyOf } from '../cluster/nodes/node/registration.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { toMusterError } from '../lib/errors.ts';
-import { textOf } from '../platform/config/model/config.ts';
+import { isEphemeral, textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
@@ -25,6 +25,7 @@ const cacheMs = 24 * 3600 * 1000;
 /** Replaces `cacheMs` while disk space is low. */
 const lowDiskCacheMs = 60_000;
 const cacheSweepMs = 3600 * 1000;
+const ephemeralFailureDelayMs = 250;
 
 interface TasksDeps {
   readonly link: LinkClient;
@@ -46,6 +47,7 @@ export function tasksModule(
     gpus,
     directories,
     environments,
+    failureDelayMs: isEphemeral(config) ? ephemeralFailureDelayMs : 0,
     replicaStore: adapters.replicaStore,
     onServingChanged,
     files: client,

@@ -253,6 +253,19 @@ export const stages = [
     isOptIn: true,
     startsMuster: true,
     wants: [
+      // For slurm.test.ts.
+      'munge',
+      'slurm-client',
+      'slurmctld',
+      'slurmd',
+      // For kubernetes.test.ts.
+      'busybox',
+      'containerd',
+      'etcd-server',
+      'kubernetes-client',
+      'kubernetes-node',
+      'kubernetes-server',
+      'runc',
       // For mlflow.test.ts.
       'mlflow',
       // For torchrun.test.ts.

@@ -18,6 +18,7 @@ const machineCommands = [
   'share',
   'shares',
   'lend',
+  'pools',
 ];
 
 /** Returns whether a command only calls the API and prints, and can therefore run in-process. */

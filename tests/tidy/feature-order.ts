@@ -13,6 +13,7 @@ export const featureOrder: readonly string[] = [
   'cluster',
   'tasks',
   'policy',
+  'pools',
   'memory',
   'gateway',
   'services',

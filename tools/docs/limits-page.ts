@@ -14,6 +14,7 @@ import { memoryLimits } from '../../src/memory/limits.ts';
 import { observabilityLimits } from '../../src/observability/limits.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
 import { policyLimits } from '../../src/policy/limits.ts';
+import { poolLimits } from '../../src/pools/limits.ts';
 import { serviceLimits } from '../../src/services/limits.ts';
 import { taskLimits } from '../../src/tasks/limits.ts';
 import { webLimits } from '../../src/web/limits.ts';
@@ -34,6 +35,7 @@ const sections: readonly Section[] = [
   },
   { title: 'Tasks', source: 'src/tasks/limits.ts', values: taskLimits },
   { title: 'Policies', source: 'src/policy/limits.ts', values: policyLimits },
+  { title: 'Pools', source: 'src/pools/limits.ts', values: poolLimits },
   { title: 'Drivers and images', source: 'src/drivers/limits.ts', values: driverLimits },
   { title: 'Services', source: 'src/services/limits.ts', values: serviceLimits },
   { title: 'Gateway', source: 'src/gateway/limits.ts', values: gatewayLimits },

@@ -12,7 +12,7 @@ import type { ClusterCa } from '../pki/controller.ts';
 import { joining } from './api.ts';
 import type { DialBack, JoinRequestInfo, RenewalRequest } from './controller/admission.ts';
 import { Enrolment } from './controller/enrolment.ts';
-import { JoinOperations, joiningOperations } from './controller/operations.ts';
+import { invitationAddresses, JoinOperations, joiningOperations } from './controller/operations.ts';
 import type { ClusterFacts, ControllerAddress } from './model/join-messages.ts';
 
 export interface EnrolmentAdapters {
@@ -107,5 +107,6 @@ export function enrolmentModule(
     },
   };
   const join = new JoinOperations(enrolment, programs);
-  return { ...module, enrolment, join, controllers, certify };
+  const joinAddresses = () => invitationAddresses(controllerAddresses());
+  return { ...module, enrolment, join, joinAddresses, controllers, certify };
 }

@@ -11,7 +11,7 @@ import type { RandomSource } from '../../lib/ports/random.ts';
 import { errorsOf, raceStaggered } from '../../lib/race.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
-import { configuredReach, textOf } from '../../platform/config/model/config.ts';
+import { configuredReach, isEphemeral, textOf } from '../../platform/config/model/config.ts';
 import { platformLimits } from '../../platform/limits.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
 import type { JoinClient } from '../../tasks/ports/controller-client.ts';
@@ -40,7 +40,7 @@ export interface Applicant {
   /** IP addresses of this machine. */
   readonly addresses: readonly string[];
   /** Absent for a node that accepts connections and needs no test. */
-  readonly reach?: Pick<JoinApplication, 'outbound' | 'dial_back'>;
+  readonly reach?: Pick<JoinApplication, 'outbound' | 'ephemeral' | 'dial_back'>;
 }
 
 /**
@@ -66,6 +66,7 @@ export async function joinCluster(
     addresses: localAddresses.advertised().slice(0, platformLimits.nodeAddressesMax),
     reach: {
       ...(reach === 'outbound' && { outbound: 'setting' }),
+      ...(isEphemeral(config) && { ephemeral: true }),
       ...(listener && { dial_back: { port: listener.port, token } }),
     },
   };

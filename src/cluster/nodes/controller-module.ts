@@ -77,6 +77,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       if (isChanged) links.get(node.id)?.send(clusterInfoFor(node.id));
       if (node.state !== 'removed') return;
       metrics.forget(node.id);
+      if (node.isEphemeral) return;
       // The other nodes must reject the removed node from now on.
       broadcastClusterInfo();
     },

@@ -3,6 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
 import { matches } from '../../lib/validate.ts';
+import { isEphemeral } from '../../platform/config/model/config.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { stableNameOf } from '../controllers/model/stable-name.ts';
@@ -257,7 +258,8 @@ export class NodeCertificate {
   /** Returns true if the certificate no longer matches the CA, or the node's name or trust. */
   #isOutdated(): boolean {
     const certificate = new X509Certificate(this.#context.membership().certificate_pem);
-    const hasOutdatedTrust = isClientOnly(certificate) !== this.#isUntrusted();
+    const needsClientOnly = this.#isUntrusted() || isEphemeral(this.#context.config);
+    const hasOutdatedTrust = isClientOnly(certificate) !== needsClientOnly;
     return hasOutdatedTrust || this.#isSignedByOldCa() || this.#hasOutdatedName();
   }
 

@@ -1,6 +1,7 @@
 /** Command definitions for starting, stopping, installing and upgrading the local node. */
 import { Option } from 'commander';
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
+import { poolLimits } from '../../pools/limits.ts';
 
 /**
  * Adds the daemon's flags to a command that starts one. The values are passed through unparsed; the
@@ -49,10 +50,25 @@ export function define(program: MusterCommand, run: Run): void {
       ['muster join muster1-…', 'use a code from `muster nodes invite`'],
       ['muster join 192.168.1.10', 'contact a node directly, without discovery'],
       ['muster join 192.168.1.10 --detach', 'keep running in the background'],
+      ['muster join muster1-… --ephemeral --wall-time 1h', 'work for at most an hour, then leave'],
     ]),
   )
     .option('-y, --yes', 'do not prompt if exactly one cluster is found')
     .option('--new-identity', 'join with a new identity, after this node was removed')
+    .addOption(
+      new Option(
+        '--ephemeral',
+        'run a temporary worker in the foreground, which leaves the cluster when it ends',
+      ).conflicts(['detach', 'moved', 'newIdentity', 'reach']),
+    )
+    .duration('--wall-time <duration>', 'with --ephemeral: end within this time', {
+      minMs: poolLimits.wallTimeMsMin,
+      maxMs: poolLimits.wallTimeMsMax,
+    })
+    .duration(
+      '--idle-timeout <duration>',
+      'with --ephemeral: end after this long without a task, or never with 0 (default: 5m)',
+    )
     .action(run(async () => (await import('../../cluster/enrolment/cli/join.ts')).join));
 
   leaf(program, 'down', 'stop the local node; its tasks keep running', [

@@ -5,6 +5,7 @@ import type { DoctorReport } from '../../cluster/doctor/model/diagnose.ts';
 import type { OwnerChange } from '../../cluster/lending/model/approval.ts';
 import type { ExpectedSignature, PinnedKey, SignedFields } from '../../install/model/signature.ts';
 import type { Config } from '../../platform/config/model/config.ts';
+import type { ProviderDefinition } from '../../pools/model/definition.ts';
 import type { BackupView } from '../api.ts';
 import type { DaemonReport } from '../model/start-report.ts';
 import type { MigratedStore, StoreMigration } from '../model/store-migration.ts';
@@ -47,6 +48,12 @@ interface CommandsModule {
     apply: () => Promise<Result>,
   ): Promise<Result>;
   removeState(home: string): Promise<void>;
+  /** Deletes a data directory whose node has stopped. */
+  removeData(home: string): Promise<void>;
+  /** Records the owner's consent to run a pool's provider on this node. Null withdraws it. */
+  saveProvider(home: string, pool: string, definition: ProviderDefinition | null): Promise<void>;
+  /** Returns null if this node has no provider for the pool. */
+  readProvider(home: string, pool: string): Promise<ProviderDefinition | null>;
   /** Returns the key that verifies upgrades of an installed executable, or null if none is pinned. */
   readPinnedKey(executable: string): Promise<PinnedKey | null>;
   pinKey(executable: string, key: string): Promise<void>;

@@ -169,8 +169,13 @@ async function readReports(
   return false;
 }
 
+/** Returns a daemon's log, or an empty string if it cannot be read. */
+export function readLog(logPath: string): Promise<string> {
+  return readFile(logPath, { encoding: 'utf8', flag: safeFlags }).catch(() => '');
+}
+
 async function notReady(code: ErrorCode, message: string, logPath: string): Promise<never> {
-  const text = await readFile(logPath, { encoding: 'utf8', flag: safeFlags }).catch(() => '');
+  const text = await readLog(logPath);
   const tail = text.trimEnd().split('\n').slice(-logTailLines).join(' | ');
   throw new MusterError(code, message, {
     details: `${logPath}: ${tail || 'empty'}`,

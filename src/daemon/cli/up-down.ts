@@ -144,7 +144,7 @@ function secretsOf({ gossipKey }: StartOptions, target?: string): Record<string,
   };
 }
 
-function printVerificationCode(
+export function printVerificationCode(
   cli: Cli,
   { digits, cluster }: { digits: string; cluster: string },
 ): void {

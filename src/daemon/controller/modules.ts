@@ -39,6 +39,7 @@ import { requestsModule } from '../../observability/requests/controller-module.t
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { policyModule } from '../../policy/controller-module.ts';
+import { poolsModule } from '../../pools/controller-module.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
 import { grantsModule } from '../../services/grants/controller-module.ts';
@@ -241,7 +242,7 @@ export function createControllerModules(
   const trustedWorkers = () =>
     enrolment
       .listNodes()
-      .filter(({ state, isUntrusted }) => state === 'active' && !isUntrusted)
+      .filter((node) => node.state === 'active' && !node.isUntrusted && !node.isEphemeral)
       .filter(({ id, roles }) => id !== context.node().id && roles.includes('worker'))
       .toSorted((a, b) => Number(!b.outbound) - Number(!a.outbound) || a.joinedAt - b.joinedAt);
   const { links } = queue;
@@ -341,6 +342,7 @@ export function createControllerModules(
     link,
     // `gossip` starts after `link`, because it distributes encryption keys over the control links.
     gossip,
+    pools: poolsModule(context, { enrolment, queue, joinAddresses: joining.joinAddresses }),
   };
   const list: readonly ControllerModule[] = Object.values(modules);
   return modules;

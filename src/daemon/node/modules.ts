@@ -19,9 +19,9 @@ import type { Upgrader } from '../../install/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Platform } from '../../lib/executable.ts';
 import { startInOrder, stopInReverse } from '../../lib/lifecycle.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import { createWorkerModules, type WorkerModules } from './worker-modules.ts';
+import { createWorkerModules, type WorkerAdapters, type WorkerModules } from './worker-modules.ts';
 
 /** The controller, as seen by the node that it runs on. */
 export interface ControllerHandle extends Certifier {
@@ -35,7 +35,7 @@ export interface NodeModulesDeps {
   /** Null if the controller runs on another machine. */
   controller(): ControllerHandle | null;
   /** Loads the adapters that only a worker needs. */
-  workerDeps(): Promise<NodeWorkerDeps>;
+  workerDeps(): Promise<WorkerAdapters>;
   /** Starts the agent RPC server. Returns null if it is disabled. */
   openAgentServer(
     agent: AgentOperations,
@@ -62,7 +62,11 @@ export type NodeModules = ReturnType<typeof createNodeModules>;
  * Constructs all modules without starting them. A module that depends on one constructed after it
  * gets that dependency through a `later` callback.
  */
-export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
+export function createNodeModules(
+  context: NodeContext,
+  deps: NodeModulesDeps,
+  leave: () => Promise<unknown>,
+) {
   const { controller, stopDaemon } = deps;
   /** Null before the worker starts, and on a node without the worker role. */
   let worker: WorkerModules | null = null;
@@ -128,7 +132,11 @@ export function createNodeModules(context: NodeContext, deps: NodeModulesDeps) {
     async start() {
       if (!context.membership().node.roles.includes('worker')) return;
       const adapters = await deps.workerDeps();
-      worker = createWorkerModules(context, adapters, { controllers, nodeModules: () => list });
+      worker = createWorkerModules(context, adapters, {
+        controllers,
+        nodeModules: () => list,
+        leave,
+      });
       await startInOrder(workerList());
     },
     stop: () => stopInReverse(workerList()),

@@ -4,6 +4,7 @@ import type { PromotionRequest, PromotionView } from '../../cluster/controllers/
 import type { NetworkView } from '../../cluster/discovery/api.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
 import { MusterError, reworded } from '../../lib/errors.ts';
+import { isEphemeral } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { LocalWork } from '../../tasks/node/local-replicas.ts';
 import type { BackupView, LeaveView, ShutdownView } from '../api.ts';
@@ -29,7 +30,7 @@ export class Node implements Host {
   constructor(context: NodeContext, deps: Deps) {
     this.#context = context;
     this.#deps = deps;
-    this.modules = createNodeModules(context, deps);
+    this.modules = createNodeModules(context, deps, () => this.leave({ force: true }));
   }
 
   /** Null before the worker starts, and on a node without the worker role. */
@@ -91,6 +92,11 @@ export class Node implements Host {
 
   async restart(): Promise<ShutdownView> {
     await this.started();
+    if (isEphemeral(this.#context.config)) {
+      throw new MusterError('CONFLICT', 'an ephemeral worker cannot restart', {
+        suggestion: 'stop it, and start a new one',
+      });
+    }
     await this.#deps.checkRestart();
     return this.#stopSoon(() => this.#deps.upgrader.restart());
   }

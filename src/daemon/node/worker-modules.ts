@@ -14,9 +14,14 @@ import { nodeLogModule } from '../../observability/logs/node-module.ts';
 import { controllerClientModule, linkModule } from '../../platform/link/node-module.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
+import { ephemeralModule } from '../../pools/node/ephemeral.ts';
+import { providersModule } from '../../pools/node/providers.ts';
+import type { Providers } from '../../pools/ports.ts';
 import { volumeJobsModule } from '../../services/volumes/node-module.ts';
 import { tasksModule } from '../../tasks/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
+
+export type WorkerAdapters = NodeWorkerDeps & { readonly providers: Providers };
 
 interface WorkerModulesDeps {
   /** The current addresses of the controllers, in the order in which to try them. */
@@ -26,6 +31,8 @@ interface WorkerModulesDeps {
    * and events.
    */
   nodeModules(): readonly NodeModule[];
+  /** Leaves the cluster and stops the daemon. */
+  leave(this: void): Promise<unknown>;
 }
 
 /** All worker modules by name. The keys are in start order. */
@@ -37,15 +44,15 @@ export type WorkerModules = ReturnType<typeof createWorkerModules>;
  */
 export function createWorkerModules(
   context: NodeContext,
-  adapters: NodeWorkerDeps,
-  { controllers, nodeModules }: WorkerModulesDeps,
+  adapters: WorkerAdapters,
+  { controllers, nodeModules, leave }: WorkerModulesDeps,
 ) {
   const controlLink = linkModule(context, adapters, {
     controllers,
     httpsAddressesOf: (nodeId) => httpsAddressesOf(context.membership(), nodeId),
     modules: () => [...list, ...nodeModules()],
     later: () => ({
-      register: status.register,
+      register: () => ({ ...status.register(), ...ephemeral.registration() }),
       heartbeat: status.heartbeat,
       message: (message) => worker.message(message),
       lease: (sentMs) => worker.lease(sentMs),
@@ -78,6 +85,8 @@ export function createWorkerModules(
     lendingState: lending.stateForRegistration,
   });
 
+  const ephemeral = ephemeralModule(context, { link, worker, leave });
+
   // Modules start in this order and stop in reverse.
   const modules = {
     controllerClient,
@@ -96,6 +105,8 @@ export function createWorkerModules(
     nodeLog: nodeLogModule(context, { client }),
     backups: backupsModule(context, adapters, { client }),
     watcher: watcherModule(context, adapters),
+    providers: providersModule(context, adapters),
+    ephemeral,
     status,
     // `controlLink` starts last, because it registers with the controller and reports the state of
     // all the other modules.

@@ -31,6 +31,7 @@ import { CommitLoop, type Turn } from '../../platform/store/controller/commit-lo
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
 import { originOf } from '../model/origin.ts';
 import { priorityOf } from '../model/placement/demand.ts';
+import type { ElasticCapacity } from '../model/placement/elastic-capacity.ts';
 import { type Explanation, impossibleTask, tooFewNodes } from '../model/placement/explanation.ts';
 import { explainExcluded } from '../model/placement/place.ts';
 import { type ClusterPolicy, PolicyRejection } from '../model/placement/task-policy.ts';
@@ -598,6 +599,10 @@ export class Queue {
   /** Replaces the per-account limits that admins have set. */
   setAccountLimits(granted: ReadonlyMap<string, AccountLimits>): void {
     this.#input({ type: 'limits', limits: granted });
+  }
+
+  setElasticCapacity(capacity: ElasticCapacity): void {
+    this.#dispatcher.elasticCapacity = capacity;
   }
 
   /** Replaces the cluster's policies. Null means that there are none. */

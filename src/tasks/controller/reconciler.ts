@@ -14,6 +14,7 @@ export type DispatcherView = Pick<
   Dispatcher,
   | 'accountOf'
   | 'activeTasks'
+  | 'waitingDemands'
   | 'membersOf'
   | 'node'
   | 'nodes'

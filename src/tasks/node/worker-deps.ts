@@ -18,6 +18,11 @@ import type { Environments } from '../ports/environments.ts';
 import type { ReplicaStore } from '../ports/replica-store.ts';
 
 export interface WorkerDeps {
+  /**
+   * Delay before an unsuccessful exit is handled. Slurm and systemd signal all processes of a job at once,
+   * so a task can die just before its worker learns that it is being stopped. Default: none.
+   */
+  readonly failureDelayMs?: number;
   readonly driver: WorkerDriver;
   readonly gpus: Pick<GpuProbe, 'access'>;
   readonly directories: AttemptDirectories;

@@ -119,6 +119,7 @@ export class Worker {
   #cancelTimer: () => void = () => {};
   #lastActivityAt: number | null = null;
   #isStopped = true;
+  #isHandingBack = false;
   /** Aborted by `stop`. */
   #stopping = new AbortController();
 
@@ -141,7 +142,7 @@ export class Worker {
       changed: (capabilities) => {
         log.info('driver capabilities changed', { capabilities });
         this.#capabilities = capabilities;
-        this.#handle({ type: 'lent', lent: this.#deps.lend(capabilities) });
+        this.updateLending(this.#deps.lend(capabilities));
         this.#deps.register();
       },
     });
@@ -201,6 +202,13 @@ export class Worker {
     for (const assignment of this.#executor?.returned ?? []) {
       await directories.retire(assignment, { output: true, work: false }).catch(() => undefined);
     }
+  }
+
+  /** Stops every attempt gracefully and accepts no new ones. Their tasks are requeued without a retry. */
+  handBack(closedReason: string): void {
+    this.#handle({ type: 'shutdown' });
+    this.updateLending({ capacity: noResources, closedReason, whenClosed: 'return' });
+    this.#isHandingBack = true;
   }
 
   get capabilities(): DriverCapabilities | null {
@@ -304,7 +312,7 @@ export class Worker {
 
   /** Applies a change in the resources that the owner lends. */
   updateLending(lent: CurrentLending): void {
-    this.#handle({ type: 'lent', lent });
+    if (!this.#isHandingBack) this.#handle({ type: 'lent', lent });
   }
 
   lease(sentMs: number): void {
@@ -739,6 +747,9 @@ export class Worker {
   }
 
   async #exited(key: AttemptKey, exit: DriverExit): Promise<void> {
+    const { failureDelayMs = 0, clock } = this.#deps;
+    if (failureDelayMs > 0 && exit.exitCode !== 0 && !this.#isHandingBack)
+      await new Promise<void>((resolve) => clock.after(failureDelayMs, resolve));
     const activeAttempts = this.#find(key);
     if (activeAttempts?.onSetupExit) return activeAttempts.onSetupExit(exit);
     activeAttempts?.health?.stop();

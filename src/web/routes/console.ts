@@ -21,6 +21,7 @@ const consolePaths = [
   '/requests',
   '/alerts',
   '/policies',
+  '/pools',
   '/usage',
   '/members',
   '/settings',

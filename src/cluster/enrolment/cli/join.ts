@@ -20,13 +20,18 @@ export async function join(
   options: JoinOptions,
 ): Promise<number> {
   const args = daemonArguments(options);
+  const isEphemeral = options['ephemeral'] === true;
+  if (!isEphemeral && (options['wallTime'] ?? options['idleTimeout']) !== undefined) {
+    throw new MusterError('INVALID_ARGUMENT', '--wall-time and --idle-timeout need --ephemeral', {
+      suggestion: 'add --ephemeral, or omit these flags',
+    });
+  }
   const target = argument ?? (cli.env['MUSTER_JOIN'] || (await chooseCluster(cli, args, options)));
   if (target === undefined) return 1;
-  return startNode(cli, options, {
-    args: ['--join', ...args],
-    timeoutMs: joinTimeoutMs,
-    join: target,
-  });
+  const plan = { args: ['--join', ...args], timeoutMs: joinTimeoutMs, join: target };
+  if (!isEphemeral) return startNode(cli, options, plan);
+  const { runEphemeralWorker } = await import('../../../pools/cli/ephemeral.ts');
+  return runEphemeralWorker(cli, options, plan);
 }
 
 /**

@@ -27,6 +27,7 @@ import type { Authority } from '../../identity/ports.ts';
 import { clusterLimits } from '../../limits.ts';
 import { lanNames } from '../../pki/model/certificates.ts';
 import { joinStatement, renewalStatement } from '../model/approval.ts';
+import type { PoolWorkerGrant } from '../model/join-code.ts';
 import {
   type ClusterFacts,
   factsFor,
@@ -62,7 +63,10 @@ export interface DialBack {
 }
 
 /** The parts of a join request that decide whether the node is outbound-only. */
-export type ReachClaim = Pick<JoinApplication, 'addresses' | 'outbound' | 'dial_back'>;
+export type ReachClaim = Pick<
+  JoinApplication,
+  'addresses' | 'outbound' | 'ephemeral' | 'dial_back'
+>;
 
 /** Dependencies of `Enrolment` and its components. */
 export interface EnrolmentDeps {
@@ -105,6 +109,8 @@ export interface Grant {
   readonly localRole: LocalRole;
   /** Also applies to a node that rejoins, so that joining again can lower trust but never raise it. */
   readonly isUntrusted?: boolean;
+  /** Admits the node only as an ephemeral worker, with the worker's id as its name. */
+  readonly poolWorker?: PoolWorkerGrant;
 }
 
 /** A certificate signing request, signed with the requesting member's identity key. */
@@ -198,16 +204,21 @@ export class Admission {
     const { nodeId } = application;
     if (this.#registry.revocations.hasNode(nodeId)) throw removedNode(nodeId);
     const known = this.#registry.get(nodeId);
+    if (known?.state === 'removed') throw removedNode(nodeId);
+    const { poolWorker } = grant;
+    const isEphemeral = application.reach.ephemeral === true;
+    const isConsistent = known === undefined || isEphemeral === (known.isEphemeral === true);
+    if (!isConsistent || (isEphemeral ? !outbound : poolWorker)) throw wrongKindOfNode();
     if (!known && this.#registry.active().length >= clusterLimits.nodesMax) throw clusterFull();
-    const roles = known?.roles ?? grant.roles;
+    const roles = known?.roles ?? grant.roles.filter((role) => !isEphemeral || role === 'worker');
     if (outbound) checkOutboundRoles(roles, outbound);
     const now = this.#deps.clock.wallNow();
     const others = this.#registry.active().filter((node) => node.id !== nodeId);
-    const name = known?.name ?? this.freeName(application.name, nodeId);
-    const addresses = unclaimedAddresses(application.addresses, others);
+    const name = known?.name ?? this.freeName(poolWorker?.id ?? application.name, nodeId);
+    const addresses = isEphemeral ? [] : unclaimedAddresses(application.addresses, others);
     const isUntrusted = known?.isUntrusted === true || grant.isUntrusted === true;
     const isLosingTrust = isUntrusted && known !== undefined && !known.isUntrusted;
-    const subject = { nodeId, name, addresses, isClientOnly: isUntrusted };
+    const subject = { nodeId, name, addresses, isClientOnly: isUntrusted || isEphemeral };
     const issued = await this.#deps.authority.issue(application.certificateRequest, subject);
     const node: NodeRecord = {
       ...known,
@@ -226,6 +237,9 @@ export class Admission {
       draining: known?.draining ?? false,
       localRole: isLosingTrust ? 'none' : (known?.localRole ?? grant.localRole),
       ...(isUntrusted && { isUntrusted, localUser: undefined }),
+      // Without a sandbox, as in a pod, tasks can use the worker's keys.
+      ...(isEphemeral && { isEphemeral, localRole: 'none' }),
+      ...(poolWorker && { poolWorker: poolWorker.id, labels: { pool: poolWorker.pool } }),
       ...((outbound ?? known?.outbound) && {
         outbound,
         hasNoGossipKey: outbound !== undefined && (!known || known.hasNoGossipKey === true),
@@ -273,7 +287,7 @@ export class Admission {
     const node = await this.checkRenewal(nodeId, request);
     const others = this.#registry.active().filter((other) => other.id !== nodeId);
     const accepted = unclaimedAddresses(addresses, others);
-    const isClientOnly = node.isUntrusted === true;
+    const isClientOnly = node.isUntrusted === true || node.isEphemeral === true;
     const subject = { nodeId, name: node.name, addresses: accepted, names, isClientOnly };
     const issued = await this.#deps.authority.issue(request.csr_pem, subject);
     const renewed: NodeRecord = {
@@ -323,6 +337,14 @@ function removedNode(nodeId: string): MusterError {
   return new MusterError('PERMISSION_DENIED', 'this node was removed from the cluster', {
     details: `node id ${nodeId}`,
     suggestion: 'join with a new identity: muster join --new-identity',
+  });
+}
+
+function wrongKindOfNode(): MusterError {
+  return new MusterError('CONFLICT', 'the node cannot join in this mode', {
+    details:
+      'the code of a pool admits only an ephemeral worker, which needs a new identity and is outbound-only',
+    suggestion: 'run: muster join --ephemeral',
   });
 }
 

@@ -120,6 +120,11 @@ export class Enrolment {
     return this.#codes.open();
   }
 
+  /** Deletes a join code in any state. */
+  discardJoinCode(id: string): Promise<void> {
+    return this.#exclusive.run(() => this.#codes.discard(id));
+  }
+
   /** Revokes a join code. Rejects with NOT_FOUND unless it is still usable. */
   endJoinCode(id: string, audit: AuditedCommit): Promise<JoinCodeRecord> {
     return this.#exclusive.run(() => this.#codes.end(id, audit));
@@ -378,7 +383,7 @@ export class Enrolment {
     const name = cleanNodeName(requestedName);
     await this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
-      if (node.isUntrusted) return;
+      if (node.isUntrusted || node.poolWorker !== undefined) return;
       const free = this.#admission.freeName(name, nodeId);
       const isNumbered =
         node.name.startsWith(`${name}-`) && /^\d+$/.test(node.name.slice(name.length + 1));
@@ -391,7 +396,7 @@ export class Enrolment {
   applyConfiguredReach(nodeId: string, reach: 'direct' | 'outbound'): Promise<void> {
     return this.#exclusive.run(async () => {
       const node = this.#member(nodeId);
-      const isOutbound = reach === 'outbound';
+      const isOutbound = reach === 'outbound' || node.isEphemeral === true;
       if (isOutbound === (node.outbound !== undefined) || this.#isController(nodeId)) return;
       const outbound = isOutbound ? 'setting' : undefined;
       await this.#registry.commit({ ...node, outbound, hasNoGossipKey: false }, commitWith());
@@ -408,7 +413,9 @@ export class Enrolment {
           suggestion: giveUpRoleHint(node),
         });
       }
-      await this.#registry.revoke(node, this.#deps.clock.wallNow(), audit);
+      const now = this.#deps.clock.wallNow();
+      if (node.isEphemeral) await this.#registry.retire(node, now, audit);
+      else await this.#registry.revoke(node, now, audit);
     });
   }
 

@@ -66,7 +66,8 @@ export class JoinCodes {
     checkTrustAllows(isUntrusted, options);
     const now = this.#deps.clock.wallNow();
     const { usable, expired } = await this.#partition(now);
-    if (usable.length >= clusterLimits.joinCodesMax) {
+    const { poolWorker } = options;
+    if (!poolWorker && usable.length >= clusterLimits.joinCodesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many active join codes', {
         details: `${usable.length} join codes are neither used nor expired`,
         suggestion: 'revoke some (muster nodes invites), or wait until they expire',
@@ -92,6 +93,7 @@ export class JoinCodes {
       roles: options.roles ?? defaultRoles,
       localRole: options.localRole ?? defaultLocalRoleFor(isUntrusted),
       ...(isUntrusted && { isUntrusted }),
+      ...(poolWorker && { poolWorker }),
       ...(options.maker && { maker: options.maker }),
     };
     await audit.commit(this.#deps.store, [
@@ -101,7 +103,12 @@ export class JoinCodes {
     return { id: record.id, code, expiresAt: record.expiresAt };
   }
 
-  /** Returns the usable join codes, newest first. */
+  /** Deletes a join code in any state. */
+  async discard(id: string): Promise<void> {
+    await this.#deps.store.commit([{ kind: 'document.delete', collection, id }]);
+  }
+
+  /** Returns the usable join codes, newest first. The codes of pool workers are omitted. */
   async open(): Promise<readonly JoinCodeRecord[]> {
     const { usable } = await this.#partition(this.#deps.clock.wallNow());
     return usable.toSorted((a, b) => b.createdAt - a.createdAt);
@@ -163,6 +170,8 @@ export class JoinCodes {
       source,
     };
     if (record && verdict === 'good') {
+      // The record of an ephemeral worker can be purged before its code expires.
+      if (record.usedBy !== null && !this.#registry.get(record.usedBy)) throw verdictError('used');
       const used = { ...record, usedBy: application.nodeId };
       const audit: AuditRecord = { ...auditFields, result: 'ok', details: application.name };
       const commit = commitWith(put(used), auditWrite(audit));
@@ -200,6 +209,7 @@ export class JoinCodes {
       usable: records.filter(
         (record) =>
           record.usedBy === null &&
+          record.poolWorker === undefined &&
           now < record.expiresAt &&
           record.wrongTries < clusterLimits.joinCodeAttemptsMax &&
           this.#isCreatorAuthorised(record),

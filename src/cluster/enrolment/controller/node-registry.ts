@@ -3,6 +3,7 @@ import type { AuditedCommit } from '../../../platform/store/controller/collectio
 import type { Store, Write } from '../../../platform/store/ports.ts';
 import { keyRotationDue } from '../../gossip/controller/key-rotation.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
+import { clusterLimits } from '../../limits.ts';
 import { RevocationList, type RevocationRecord } from '../../pki/model/certificates.ts';
 
 /**
@@ -97,6 +98,21 @@ export class NodeRegistry {
       this.revocations.forget(id);
     }
     this.revocations.add(revocation);
+    this.#publish(removed);
+  }
+
+  /** Removes an ephemeral worker. The newest records are kept, so that tasks still show their node. */
+  async retire(node: NodeRecord, removedAt: number, audit: AuditedCommit): Promise<void> {
+    const removed: NodeRecord = { ...node, state: 'removed', removedAt };
+    const forgotten = this.all()
+      .filter(({ state, isEphemeral }) => state === 'removed' && isEphemeral)
+      .toSorted((a, b) => (b.removedAt ?? 0) - (a.removedAt ?? 0))
+      .slice(clusterLimits.endedWorkersMax - 1);
+    await audit.commit(this.#store, [
+      put('nodes', node.id, removed),
+      ...forgotten.map(({ id }) => remove('nodes', id)),
+    ]);
+    for (const { id } of forgotten) this.#nodes.delete(id);
     this.#publish(removed);
   }
 

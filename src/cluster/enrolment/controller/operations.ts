@@ -101,7 +101,7 @@ export function joiningOperations({
 }
 
 /** The main address of every controller, then their second addresses, and so on. */
-function invitationAddresses(controllers: readonly ControllerAddress[]): readonly string[] {
+export function invitationAddresses(controllers: readonly ControllerAddress[]): readonly string[] {
   const ranked = controllers.flatMap(({ https, other_https: others = [] }) =>
     [https, ...others].map((address, rank) => ({ address, rank })),
   );

@@ -117,6 +117,12 @@ function checksumOf(bytes: Uint8Array): Uint8Array {
 /** Default lifetime of a join code. */
 export const joinCodeMsDefault = 10 * 60 * 1000;
 
+/** The pool worker that a join code is for. */
+export interface PoolWorkerGrant {
+  readonly pool: string;
+  readonly id: string;
+}
+
 /** A stored join code (collection `join_codes`, keyed by id). Times are wall-clock ms. */
 export interface JoinCodeRecord {
   /** The code id in hex. */
@@ -136,6 +142,8 @@ export interface JoinCodeRecord {
   readonly localRole: LocalRole;
   /** Whether the joining node is untrusted. Absent means false. */
   readonly isUntrusted?: boolean;
+  /** Set in the code of a pool worker. See `Grant`. */
+  readonly poolWorker?: PoolWorkerGrant;
   /** The creator. Absent if the code was created locally on a controller. */
   readonly maker?: Creator;
 }

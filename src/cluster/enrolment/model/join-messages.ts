@@ -27,6 +27,9 @@ const Outbound = Type.Enum([...outboundCauses], { description: 'why the node is 
 
 const application = {
   outbound: Type.Optional(Outbound),
+  ephemeral: Type.Optional(
+    Type.Boolean({ description: 'whether the cluster forgets the node when it stops' }),
+  ),
   dial_back: Type.Optional(
     Type.Object(
       {

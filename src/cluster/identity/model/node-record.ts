@@ -54,6 +54,13 @@ export interface NodeRecord {
   readonly outbound?: OutboundCause | undefined;
   /** True if the node has always been outbound-only, so that its removal needs no key rotation. */
   readonly hasNoGossipKey?: boolean;
+  /**
+   * True for an ephemeral worker. Its certificate is valid only for clients, which other nodes grant
+   * nothing, so its removal needs no revocation.
+   */
+  readonly isEphemeral?: boolean;
+  /** The id of the pool worker that this node is. It comes from the join code. */
+  readonly poolWorker?: string;
   /** User-assigned labels. Absent if there are none. */
   readonly labels?: Readonly<Record<string, string>>;
   /** Set by an admin for policies, in a unit of the admin's choice. Absent if there is none. */

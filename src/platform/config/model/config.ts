@@ -432,8 +432,13 @@ export function outboundCauseOf(config: Config, { outbound }: JoinAnswer): Outbo
   return outbound ?? (config.reach.text === 'outbound' ? 'setting' : null);
 }
 
-/** The `reach` setting, or undefined if it is `auto`. */
-export function configuredReach({ reach: { text } }: Config): 'direct' | 'outbound' | undefined {
+export function isEphemeral(config: Config): boolean {
+  return config['ephemeral.enabled'].text === 'on';
+}
+
+/** The `reach` setting, or undefined if it is `auto`. An ephemeral worker is always outbound-only. */
+export function configuredReach(config: Config): 'direct' | 'outbound' | undefined {
+  const text = isEphemeral(config) ? 'outbound' : config.reach.text;
   return text === 'direct' || text === 'outbound' ? text : undefined;
 }
 

@@ -117,6 +117,30 @@ const table = [
       '`outbound` for a worker that accepts no connections, as behind NAT, or `direct` if all nodes can connect to it; `auto` detects this when the node joins, and afterwards keeps the current mode',
   },
   {
+    key: 'ephemeral.enabled',
+    kind: { oneOf: ['on', 'off'] },
+    default: 'off',
+    description:
+      'whether the node is an ephemeral worker, which leaves the cluster when it stops; `muster join --ephemeral` sets this',
+  },
+  {
+    key: 'ephemeral.wall_time',
+    kind: 'duration',
+    description: 'time after its start by which an ephemeral worker has ended; default: no limit',
+  },
+  {
+    key: 'ephemeral.idle_timeout',
+    kind: 'duration',
+    default: '5m',
+    description: 'time without a task after which an ephemeral worker ends; 0 disables it',
+  },
+  {
+    key: 'ephemeral.disconnect_timeout',
+    kind: 'duration',
+    default: '2m',
+    description: 'time without a controller after which an ephemeral worker ends',
+  },
+  {
     key: 'socket_group',
     kind: 'name',
     description:

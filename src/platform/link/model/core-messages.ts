@@ -41,6 +41,8 @@ export const coreMessages = defineMessages({
       name: Type.Optional(text(platformLimits.nodeNameLengthMax)),
       /** The `reach` setting. If absent, the node keeps its current mode. */
       reach: Type.Optional(Type.Enum(['direct', 'outbound'])),
+      /** The time for which an ephemeral worker can still run tasks. Absent means no limit. */
+      remaining_ms: Type.Optional(SafeCount),
       device_info: DeviceInfo,
       hardware_specs: HardwareSpecs,
       /** The full hardware and OS profile. */

@@ -185,6 +185,7 @@ export function noSuch(
     | 'group'
     | 'key'
     | 'node'
+    | 'pool'
     | 'project'
     | 'schedule'
     | 'service'

@@ -25,6 +25,10 @@ export interface Candidate {
   readonly isUntrusted?: boolean;
   /** Whether the node accepts no connections from other machines. Default false. */
   readonly isOutbound?: boolean;
+  /** Whether the node leaves the cluster when it stops. Default false. */
+  readonly isEphemeral?: boolean;
+  /** The time for which an ephemeral worker can still run tasks. Default: no limit. */
+  readonly remainingMs?: number;
   /**
    * Why the node's owner is not lending it to the cluster right now, or null if it accepts tasks.
    */

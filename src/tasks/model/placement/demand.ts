@@ -41,6 +41,8 @@ export interface Demand extends PolicyDemand {
   readonly gpus: GpuDemand | null;
   /** Required free disk space. Never less than `taskLimits.diskFreeBytesMin`. */
   readonly diskBytes: number;
+  /** The time limit of an attempt, or 0 if it has none. */
+  readonly timeoutMs: number;
   readonly driver: string;
   /** The spec fields that the node must support. */
   readonly features: readonly Feature[];
@@ -169,6 +171,7 @@ export function demandOf(
     nodeCount: spec.nodes ?? 1,
     gpus: gpuDemandOf(spec.resources ?? {}, where),
     diskBytes: Math.max(taskLimits.diskFreeBytesMin, spec.resources?.disk_bytes ?? 0),
+    timeoutMs: spec.timeout_ms ?? 0,
     driver: spec.driver ?? 'exec',
     features: featuresOf(spec),
     volumes: mountedVolumesOf(spec),
@@ -261,6 +264,7 @@ export function demandKey(demand: Demand, priority: number): string {
     gpus?.memoryBytes,
     gpus?.computeCapability,
     demand.diskBytes,
+    demand.timeoutMs,
     demand.driver,
     demand.features.join(),
     demand.volumes.join(),

@@ -1,11 +1,12 @@
 /** The placement rules: the filters that a node must pass to run a task. */
 
 import { missingShare } from '../../../cluster/lending/model/shares.ts';
+import { formatDuration } from '../../../lib/duration.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
 import { containerRefusal, privilegeRefusal } from './container-demand.ts';
-import type { Demand } from './demand.ts';
+import type { Demand, Feature } from './demand.ts';
 import { networkRefusal, roleRefusal } from './node-policy.ts';
 import type { GpuDemand } from './resources.ts';
 
@@ -77,6 +78,13 @@ export const rules: readonly Rule[] = [
         ? 'the node is outbound-only, which is enough for the task'
         : `the node is outbound-only, and ${need} needs direct connections between nodes`;
     },
+  },
+  {
+    name: 'lifetime',
+    isPermanent: true,
+    passes: (node, demand) => lifetimeRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      lifetimeRefusal(node, demand) ?? 'the node stays long enough for the task',
   },
   {
     name: 'role',
@@ -327,6 +335,27 @@ function directReachNeed({ features, nodeCount }: Demand): string | null {
   if (nodeCount > 1) return 'a multi-node job';
   const usesMemory = features.includes('memory_inputs') || features.includes('memory_outputs');
   return usesMemory ? 'remote memory' : null;
+}
+
+/** Features that keep data on a node, or that other nodes depend on. */
+const lastingFeatures: readonly Feature[] = [
+  'volumes',
+  'ports',
+  'links',
+  'project_network',
+  'nodes',
+];
+
+/** Returns why an ephemeral worker cannot run the task, or null if it can. */
+function lifetimeRefusal(
+  { isEphemeral, remainingMs = Number.POSITIVE_INFINITY }: Candidate,
+  { features, timeoutMs }: Demand,
+): string | null {
+  if (isEphemeral !== true) return null;
+  const feature = features.find((name) => lastingFeatures.includes(name));
+  if (feature !== undefined) return `an ephemeral worker runs no work with ${feature}`;
+  if (timeoutMs <= remainingMs) return null;
+  return `the timeout is ${formatDuration(timeoutMs)}, and the wall time leaves ${formatDuration(remainingMs)}`;
 }
 
 /** The rules that can be evaluated for a node that has not registered yet. */

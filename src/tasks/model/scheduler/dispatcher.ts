@@ -30,6 +30,7 @@ import {
   placementRole,
   priorityOf,
 } from '../placement/demand.ts';
+import { type ElasticCapacity, noElasticCapacity } from '../placement/elastic-capacity.ts';
 import type { Explanation } from '../placement/explanation.ts';
 import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
 import { type Estimate, kindOf } from '../placement/run-history.ts';
@@ -166,6 +167,8 @@ export class Dispatcher {
   readonly #peers: PeerContact;
   #wrongResults: WrongResult[] = [];
   readonly #metering = new Metering();
+  /** The pools that can add nodes. They affect only explanations, never placement. */
+  elasticCapacity: ElasticCapacity = noElasticCapacity;
 
   /** @param ownNodeId The id of the node on which the controller runs. */
   constructor(
@@ -247,6 +250,19 @@ export class Dispatcher {
 
   activeTasks(): Iterable<Readonly<TaskRecord>> {
     return this.#tasks.values().map((task) => task.record);
+  }
+
+  /** Counts the queued tasks of each kind that wait only for a node, oldest kind first. */
+  waitingDemands(): readonly { readonly demand: Demand; readonly count: number }[] {
+    const kinds = new Map<string, { readonly demand: Demand; count: number }>();
+    for (const { record, account, demand, demandKey: key, awaitsLookup } of this.#tasks.values()) {
+      if (record.state !== 'queued' || awaitsLookup) continue;
+      if (this.#shares.reachedLimitOf(account, demand) !== null) continue;
+      const kind = kinds.get(key) ?? { demand, count: 0 };
+      kind.count += 1;
+      kinds.set(key, kind);
+    }
+    return [...kinds.values()];
   }
 
   /** Returns the unfinished tasks of a group. */
@@ -333,6 +349,8 @@ export class Dispatcher {
   explainUnsatisfiable(spec: TaskSpec, owner: string): Explanation | null {
     const demand = this.demandFor(spec, owner);
     if (couldEverFit(this.#fleet.values(), demand)) return null;
+    const shapes = this.elasticCapacity.shapes();
+    if (couldEverFit(shapes, demand)) return null;
     const nodes = [...this.#fleet.values()];
     // For a node that has not registered yet, only its names, labels and trust are known. Assume
     // that it can run the task unless one of those rules it out.
@@ -343,7 +361,7 @@ export class Dispatcher {
         !demand.policy?.permanentRefusal(node) &&
         demand.where?.missing(node, false) === undefined,
     );
-    return mayYetFit ? null : explain(nodes, demand);
+    return mayYetFit ? null : explain([...nodes, ...shapes], demand);
   }
 
   /** Counts the nodes that could run the spec, including those whose capabilities are still unknown. */
@@ -364,6 +382,18 @@ export class Dispatcher {
     wallMs: number,
     spec: TaskSpec,
     task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
+  ): Explanation {
+    const found = this.#explainNodes(wallMs, spec, task);
+    const isHeldByAccount = found.nodes.some(({ rules }) => rules[0]?.rule === 'account');
+    if (isHeldByAccount || found.nodes.some(({ fits }) => fits)) return found;
+    const notes = this.elasticCapacity.describe(this.demandFor(spec, task.owner ?? ''));
+    return { ...found, summary: [found.summary, ...notes].join('; ') };
+  }
+
+  #explainNodes(
+    wallMs: number,
+    spec: TaskSpec,
+    task: Partial<Pick<TaskRecord, 'id' | 'owner'>>,
   ): Explanation {
     const owner = this.#ownerOf(task.owner ?? '');
     const active = this.#tasks.get(task.id ?? '');

@@ -143,6 +143,7 @@ export interface Member {
   readonly draining: boolean;
   readonly isUntrusted?: boolean;
   readonly outbound?: OutboundCause | undefined;
+  readonly isEphemeral?: boolean;
   /** If absent, the node is a worker. */
   readonly roles?: readonly string[];
   readonly labels?: Readonly<Record<string, string>>;
@@ -182,6 +183,12 @@ export class FleetNode implements RankedNode, LivenessFacts {
   draining: boolean;
   isUntrusted: boolean;
   isOutbound: boolean;
+  readonly isEphemeral: boolean;
+  /** The time for which the node can still run tasks, as of its last heartbeat. */
+  remainingMs = Number.POSITIVE_INFINITY;
+  #endsAtMs = Number.POSITIVE_INFINITY;
+  /** Whether a task has been assigned to the node since this controller started. */
+  hasHadTask = false;
   /** Heartbeats and registrations on the current link since gossip reported a failure. */
   #contactsDespiteGossip = 0;
   /** True if gossip cannot reach this node, which is known to work. */
@@ -313,6 +320,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.silentMs = timing.silentMs;
     this.leaseUntilMs = nowMs + timing.reconnectMs;
     this.isOutbound = member.outbound !== undefined;
+    this.isEphemeral = member.isEphemeral ?? false;
     this.isUntrusted = member.isUntrusted ?? false;
     this.trustedLeaseUntilMs = this.leaseUntilMs;
   }
@@ -382,6 +390,8 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.wasActiveAtClose = false;
     this.lostOnLink.clear();
     this.registration = data;
+    this.remainingMs = data.remaining_ms ?? Number.POSITIVE_INFINITY;
+    this.#endsAtMs = Number.POSITIVE_INFINITY;
     this.revision += 1;
     this.wasLastAttemptLost = false;
     const scale = Math.max(1, data.heartbeat_ms / timing.heartbeatMs);
@@ -501,6 +511,11 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.lastContactMs = nowMs;
     this.lastContactWallMs = wallMs;
     this.leaseUntilMs = nowMs + this.leaseMs;
+    if (Number.isFinite(this.remainingMs)) {
+      this.#endsAtMs = Math.min(this.#endsAtMs, nowMs + this.remainingMs);
+      this.remainingMs = Math.max(0, this.#endsAtMs - nowMs);
+      this.changed();
+    }
     if (this.gossip !== 'failed' && this.gossip !== 'unsure') return;
     if (++this.#contactsDespiteGossip < contactsToOverruleGossip) return;
     this.#isGossipBlind = true;
@@ -543,6 +558,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
 
   hold(taskId: string, demand: Demand, sentMs: number | null): void {
     this.tasks.set(taskId, sentMs);
+    this.hasHadTask = true;
     this.#memoryBytes.set(taskId, demand.resources.memoryBytes);
     this.#countGroup(demand, 1);
     this.#touchCaches(demand);

@@ -1,0 +1,55 @@
+/** Controller module for pools. It also removes the ephemeral workers that ended without leaving. */
+
+import { errorText } from '../lib/errors.ts';
+import { type Repeater, repeat } from '../lib/repeat.ts';
+import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import { commitWith } from '../platform/store/controller/collection.ts';
+import { pools as poolEndpoints } from './api.ts';
+import { poolOperations } from './controller/operations.ts';
+import { Pools, type PoolsDeps } from './controller/pools.ts';
+import { poolLimits } from './limits.ts';
+
+const sweepMs = 5000;
+
+export function poolsModule(
+  { store, clock, random, log }: ControllerContext,
+  deps: Pick<PoolsDeps, 'enrolment' | 'queue' | 'joinAddresses'>,
+) {
+  const { enrolment, queue } = deps;
+  const pools = new Pools({
+    ...{ ...deps, store, clock, random, log },
+    request: (nodeId, request) => queue.links.request(nodeId, 'pool_call_request', request),
+  });
+  queue.setElasticCapacity(pools);
+  let sweeper: Repeater | undefined;
+
+  async function removeEndedWorkers(): Promise<number> {
+    const ended = [...queue.dispatcher.nodes()].filter(
+      ({ isEphemeral, removed, stopping, session, lastContactMs }) =>
+        isEphemeral &&
+        !removed &&
+        ((stopping && session === null) ||
+          clock.now() - lastContactMs > poolLimits.workerSilenceMsMax),
+    );
+    for (const { id } of ended) await enrolment.removeNode(id, commitWith());
+    return sweepMs;
+  }
+
+  const module: ControllerModule = {
+    async start() {
+      await pools.start();
+      sweeper = repeat(clock, removeEndedWorkers, (error) => {
+        log.warn('cannot remove an ended worker', { problem: errorText(error) });
+        return sweepMs;
+      });
+    },
+    async stop() {
+      await sweeper?.stop();
+      await pools.stop();
+    },
+    addEndpoints: (endpoints) =>
+      endpoints.add(poolEndpoints, poolOperations(pools, { ...deps, clock })),
+    onMemberChanged: (node) => pools.onMemberChanged(node),
+  };
+  return { ...module, pools };
+}

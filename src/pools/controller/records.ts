@@ -1,0 +1,33 @@
+/** The stored records of pools and their workers. Times are wall-clock ms. */
+import type { PoolOffer } from '../model/definition.ts';
+import type { PoolFacts, WorkerState } from '../model/scale.ts';
+
+/** Collection `pools`, keyed by name. */
+export interface PoolRecord {
+  readonly name: string;
+  /** The node that runs the provider. */
+  readonly nodeId: string;
+  readonly offer: PoolOffer;
+  readonly isUntrusted: boolean;
+  readonly state: PoolFacts['state'];
+  readonly createdAt: number;
+  /** Consecutive failed workers. */
+  readonly failures: number;
+  readonly lastFailure: {
+    readonly worker: string;
+    readonly reason: string;
+    readonly output: string;
+    readonly at: number;
+  } | null;
+}
+
+/** Collection `pool_workers`, keyed by id. It is durable before the provider is called. */
+export interface WorkerRecord {
+  readonly id: string;
+  readonly pool: string;
+  readonly state: WorkerState;
+  readonly createdAt: number;
+  /** Null for a worker that the provider lists but that the store had no record of. */
+  readonly joinCodeId: string | null;
+  readonly hasHadTask: boolean;
+}

@@ -1,0 +1,59 @@
+/** Describes a pool's future worker as a node, so that the placement rules decide what fits the pool. */
+
+import { networkFeatures } from '../../drivers/network/model/network-mode.ts';
+import { ociFeatures } from '../../drivers/oci/model/oci-features.ts';
+import { type Candidate, noResources } from '../../tasks/model/placement/candidate.ts';
+import { features } from '../../tasks/model/placement/demand.ts';
+import { NodeGpus } from '../../tasks/model/placement/node-gpus.ts';
+import { isolationLevels } from '../../tasks/model/spec.ts';
+import { wallTimeMarginMs } from './allocation.ts';
+import type { PoolOffer } from './definition.ts';
+
+export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): Candidate {
+  const { architecture, sandbox, wall_time_ms: wallTimeMs, gpu_memory_bytes: gpuBytes } = offer;
+  const gpus = new NodeGpus();
+  gpus.recordMeasurement(
+    Array.from({ length: offer.gpus }, (_, id) => ({
+      id,
+      uuid: `${pool}-${id}`,
+      model: '',
+      // With an unknown size, a task can reserve a whole GPU but not a part of its memory.
+      ...(gpuBytes === null ? { is_memory_unified: true } : { memory_total_bytes: gpuBytes }),
+    })),
+  );
+  return {
+    id: `pool ${pool}`,
+    name: `pool ${pool}`,
+    labels: new Set([`pool=${pool}`]),
+    online: true,
+    draining: false,
+    isUntrusted,
+    isOutbound: true,
+    isEphemeral: true,
+    // The second margin is for the time that a worker takes to start.
+    ...(wallTimeMs !== null && { remainingMs: wallTimeMs - 2 * wallTimeMarginMs(wallTimeMs) }),
+    closedReason: null,
+    capacity: { milliCpus: offer.cpus * 1000, memoryBytes: offer.memory_bytes },
+    reserved: noResources,
+    memoryFreeBytes: Number.POSITIVE_INFINITY,
+    diskFreeBytes: Number.POSITIVE_INFINITY,
+    gpus,
+    platform: 'linux',
+    os: 'linux',
+    architecture,
+    tags: new Set([...offer.tags, 'linux', architecture, 'worker']),
+    drivers: new Set(['exec']),
+    features: new Set(features),
+    isolationLevels: new Set(sandbox ? [isolationLevels.sandbox] : [isolationLevels.none]),
+    policy: sandbox
+      ? {
+          min_role: 'submitter',
+          host_network: 'operators',
+          network_features: [...networkFeatures],
+          oci_features: [...ociFeatures],
+        }
+      : { min_role: 'submitter', host_network: 'everyone', network_features: [] },
+    attemptCount: 0,
+    wasLastAttemptLost: false,
+  };
+}

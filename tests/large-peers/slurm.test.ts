@@ -1,0 +1,103 @@
+/** Runs a pool on a real Slurm cluster, as an unprivileged user. */
+import assert from 'node:assert/strict';
+import { randomBytes } from 'node:crypto';
+import { mkdir, writeFile } from 'node:fs/promises';
+import { hostname } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { observe } from '../support/pools.ts';
+import { until } from '../support/until.ts';
+import { address, privateNetwork } from './support/private-network.ts';
+
+const network = await privateNetwork((at) => ({ SLURM_CONF: join(at, 'slurm.conf') }));
+const { directory, run, muster } = network;
+const { json, pool, submit, running, empty, nodeNames } = observe(network);
+after(async () => {
+  await run('scancel', '--user=nobody').catch(() => {});
+  await until('no job is left', async () => (await run('squeue', '--noheader')) === '').finally(
+    () => network.stop(),
+  );
+});
+
+const [host] = hostname().split('.');
+const configuration = `ClusterName=test
+SlurmctldHost=${host}(${address})
+AuthInfo=socket=${directory}/munge.sock
+SlurmUser=root
+StateSaveLocation=${directory}/state
+SlurmdSpoolDir=${directory}/spool
+SlurmctldPidFile=${directory}/slurmctld.pid
+SlurmdPidFile=${directory}/slurmd.pid
+ProctrackType=proctrack/linuxproc
+TaskPlugin=task/none
+MpiDefault=none
+SelectType=select/cons_tres
+SelectTypeParameters=CR_Core
+SchedulerParameters=sched_min_interval=2,batch_sched_delay=0,sched_interval=1
+SlurmdParameters=config_overrides
+ReturnToService=2
+NodeName=${host} NodeAddr=${address} CPUs=8 RealMemory=8000
+PartitionName=batch Nodes=${host} MaxTime=120 State=UP
+`;
+
+test('Slurm and Muster start', async () => {
+  await writeFile(join(directory, 'slurm.conf'), configuration);
+  await writeFile(join(directory, 'munge.key'), randomBytes(1024), { mode: 0o600 });
+  for (const name of ['state', 'spool']) await mkdir(join(directory, name));
+  const files = ['key', 'pid', 'seed'].map((name) => `--${name}-file=${directory}/munge.${name}`);
+  const socket = `--socket=${directory}/munge.sock`;
+  network.serve('munged', 'munged', '--foreground', '--force', socket, ...files);
+  await network.ready('munged', async () => (await run('munge', '--no-input', socket)) !== '');
+  network.serve('slurmctld', 'slurmctld', '-D', '-i');
+  network.serve('slurmd', 'slurmd', '-D', '-N', host ?? '');
+  await muster('up', '--detach', '--name', 'login', '--bind', address);
+  await network.ready('slurmd', async () =>
+    (await run('sinfo', '-h', '-o', '%T')).includes('idle'),
+  );
+});
+
+const add = (...args: readonly string[]) =>
+  muster(
+    ...['pools', 'add', 'hpc', '--provider', 'slurm', '--max', '2', '--memory', '700m'],
+    ...['--idle-timeout', '20s', '--', ...args],
+  );
+const onPool = ['--on', 'pool=hpc'];
+
+test('a rejected submission pauses the pool, which shows the error of sbatch', async () => {
+  await add('--partition', 'missing');
+  const id = await submit(...onPool, '--', 'true');
+  await until('the pool is paused', async () => (await pool('hpc')).state === 'paused');
+  assert.match(await muster('pools', 'show', 'hpc'), /invalid partition/i);
+  await muster('tasks', 'cancel', id);
+  await empty('hpc');
+});
+
+test('workers run as Slurm jobs, and scancel costs their tasks no retry', async () => {
+  await add('--partition', 'batch');
+  await muster('pools', 'resume', 'hpc');
+  const first = await submit(...onPool, '--', 'sleep', '600');
+  const { node: worker, started_at: startedAt } = await running(first);
+  const [{ created_at: createdAt } = assert.fail()] = (await pool('hpc')).workers;
+  console.log(
+    `from sbatch to the first task: ${Date.parse(startedAt ?? '') - Date.parse(createdAt)} ms`,
+  );
+  const node = await json('nodes', 'show', worker ?? '');
+  assert.deepEqual([node.cpus, node.memory_bytes], [1, 700 * 2 ** 20]);
+  assert.doesNotMatch(await network.commandLines(), /muster1-/);
+  assert.doesNotMatch(await run('scontrol', 'show', 'jobs'), /muster1-/);
+
+  const second = await submit(...onPool, '--', 'true');
+  await muster('tasks', 'wait', second);
+  const name = (await run('squeue', '-h', '-o', '%j'))
+    .split('\n')
+    .find((it) => it.startsWith(`${worker}.`));
+  const cancelledAt = Date.now();
+  await run('scancel', `--name=${name}`);
+  const { started_at: againAt } = await running(first, 2);
+  console.log(`from scancel to the next attempt: ${Date.parse(againAt ?? '') - cancelledAt} ms`);
+  assert.equal((await json('tasks', 'show', first)).attempts[0].state, 'returned');
+
+  await muster('pools', 'remove', 'hpc');
+  assert.equal(await run('squeue', '--noheader'), '');
+  assert.deepEqual(await nodeNames(), ['login']);
+});
