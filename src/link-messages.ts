@@ -17,6 +17,7 @@ import { coreMessages } from './platform/link/model/core-messages.ts';
 import { poolMessages } from './pools/model/link-messages.ts';
 import { secretMessages } from './services/secrets/model/link-messages.ts';
 import { volumeMessages } from './services/volumes/model/link-messages.ts';
+import { sleepMessages } from './sleep/model/link-messages.ts';
 import { taskMessages } from './tasks/model/link-messages.ts';
 import { terminalMessages } from './tasks/terminals/model/link-messages.ts';
 
@@ -37,6 +38,7 @@ export const messageGroups = [
   pkiMessages,
   poolMessages,
   secretMessages,
+  sleepMessages,
   taskMessages,
   terminalMessages,
   upgradeMessages,

@@ -1,5 +1,6 @@
 /** Status badges for nodes, tasks, services and other resources. */
 import type { NodeView } from '../../src/client/client.ts';
+import { asleepCause } from '../../src/cluster/nodes/model/liveness.ts';
 import { sanitise } from '../model/format.ts';
 
 export type Level = 'ok' | 'warning' | 'danger' | 'off';
@@ -51,7 +52,8 @@ export function NodeState({ node }: { readonly node: NodeView }) {
     node.draining && 'draining',
     isNotLending && 'not lending',
   ].filter(Boolean);
-  return <State state={node.state} {...(notes.length > 0 && { note: notes.join(', ') })} />;
+  const state = node.cause === asleepCause ? 'asleep' : node.state;
+  return <State state={state} {...(notes.length > 0 && { note: notes.join(', ') })} />;
 }
 
 export function State({ state, note }: { readonly state: string; readonly note?: string }) {

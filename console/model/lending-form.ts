@@ -10,6 +10,7 @@ type Rules = LendingView['rules'];
 export interface LendingForm {
   readonly hours: string;
   readonly idle: string;
+  readonly sleepAfter: string;
   readonly battery: string;
   readonly temperature: string;
   readonly cpus: string;
@@ -23,6 +24,7 @@ export function lendingFormOf(rules: Rules): LendingForm {
   return {
     hours: rules.hours ?? '',
     idle: withUnit(rules.idle_ms, timeUnits),
+    sleepAfter: withUnit(rules.sleep_after_ms ?? null, timeUnits),
     battery: text(rules.battery_min),
     temperature: text(rules.temperature_max),
     cpus: text(rules.cpus),
@@ -45,7 +47,7 @@ export function lendingChangeOf(form: LendingForm, rules: Rules): LendingChangeR
     if (text !== '' && value === null) {
       return { ok: false, field: rule, problem: `invalid value ${JSON.stringify(text)}` };
     }
-    if (value !== rules[rule]) change[rule] = value;
+    if (value !== (rules[rule] ?? null)) change[rule] = value;
   }
   const hours = form.hours.trim() === '' ? null : form.hours.trim();
   if (hours !== rules.hours) change['hours'] = hours;
@@ -56,6 +58,7 @@ export function lendingChangeOf(form: LendingForm, rules: Rules): LendingChangeR
 
 const numericFields = [
   ['idle', 'idle_ms', durationOf],
+  ['sleepAfter', 'sleep_after_ms', durationOf],
   ['battery', 'battery_min', numberOf],
   ['temperature', 'temperature_max', numberOf],
   ['cpus', 'cpus', numberOf],

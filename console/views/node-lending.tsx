@@ -108,6 +108,7 @@ function StopLendingDialog({ node, onClose }: DialogProps) {
 const fields = [
   ['hours', 'hours', 'Hours (node’s local time)', 'mon-fri 19:00-07:00, sat-sun'],
   ['idle', 'idle_ms', 'Idle time', '10m'],
+  ['sleepAfter', 'sleep_after_ms', 'Sleep after', 'never'],
   ['battery', 'battery_min', 'Min. battery (%)', '50'],
   ['temperature', 'temperature_max', 'Max. CPU temp. (°C)', '80'],
   ['cpus', 'cpus', 'CPUs', 'all'],

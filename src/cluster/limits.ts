@@ -4,8 +4,8 @@
 export const clusterLimits = {
   /** Labels per node. Further labels are rejected with HTTP 409. */
   nodeLabelsMax: 32,
-  /** Nodes in the cluster. */
-  nodesMax: 1000,
+  /** Nodes in the cluster. The setting `controllers.nodes_max` lowers this limit. */
+  nodesMax: 10_000,
   /** Controllers in the cluster. At most five of them vote. */
   controllersMax: 7,
   /** Automatic backups on a worker or in `backups.directory`. The oldest are deleted first. */

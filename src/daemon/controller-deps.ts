@@ -110,6 +110,7 @@ export async function openControllerDeps(
       resolveName: (name) => lookUpHost(name, clock),
     },
     createRelay: (deps) => new RelayServer(clock, deps),
+    nodesMax: Number(textOf(context.config, 'controllers.nodes_max')),
     dialBack: {
       ownAddress,
       succeeds: (to, token) => dialBack(ownAddress(), to, token, clock),

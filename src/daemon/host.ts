@@ -15,11 +15,12 @@ import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-proc
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
-import { type Config, loadConfig, textOf } from '../platform/config/model/config.ts';
+import { type Config, commandOf, loadConfig, textOf } from '../platform/config/model/config.ts';
 import { readSecretSetting, type SecretFileSetting } from '../platform/config/secret-file.ts';
 import { PrivilegedConnection } from '../privileged/client/connection.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
 import type { Workloads } from '../privileged/workloads.ts';
+import { runSuspendCommand } from '../sleep/machine.ts';
 import { type DaemonArguments, readConfig } from './config.ts';
 
 export interface Host {
@@ -35,6 +36,8 @@ export interface Host {
   reclaimPorts(ports: readonly number[]): Promise<readonly string[]>;
   readSecretSetting(this: void, name: SecretFileSetting): Promise<string | null>;
   readonly approvedLendingRules: ApprovedLendingRules;
+  /** See `SleepAdapters`. */
+  suspend(this: void): Promise<void>;
   readonly servers: ServerLauncher;
   /** Deletes the files of all persistent remote memory regions. */
   removeRegions(this: void): Promise<void>;
@@ -79,6 +82,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     reclaimPorts: (ports) => connection.call('node.reclaimPorts', { ports }),
     readSecretSetting: (name) => connection.call('node.readSecretSetting', { name }),
     approvedLendingRules: () => connection.call('node.approvedLendingRules', {}),
+    suspend: async () => await (await connection.channel()).call('node.suspend', {}),
     servers: {
       socketUid: serviceUids.daemon,
       start: async (kind) => await (await connection.channel()).call('server.start', { kind }),
@@ -134,6 +138,7 @@ async function localHost(home: string, { flags, configPath }: DaemonArguments): 
     },
     readSecretSetting: (name) => readSecretSetting(config, name),
     approvedLendingRules: async () => null,
+    suspend: () => runSuspendCommand(commandOf(config, 'worker.suspend_command')),
     servers: sameUserLauncher(home, process.env['LD_LIBRARY_PATH']),
     removeRegions: () => rm(join(home, 'memory'), { recursive: true, force: true }),
     nameByDigest: async (name) =>

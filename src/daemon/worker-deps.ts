@@ -24,6 +24,7 @@ import { createTlsDialer } from '../platform/link/tls/connection.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import { localProviders } from '../pools/local-providers.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
+import { wake, wakeInterfaces } from '../sleep/machine.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import { FileEnvironments } from '../tasks/files/environment-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
@@ -54,6 +55,7 @@ export async function createWorkerDeps(
     cache,
     environments: new FileEnvironments(join(home, 'cache', 'environments'), clock),
     presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),
+    sleep: { suspend: host.suspend, wakeInterfaces, wake },
     lendingFile: new JsonLendingFile(home),
     approvedLendingRules: host.approvedLendingRules,
     gateways: detachedProcesses(home, 'gw', host.servers),

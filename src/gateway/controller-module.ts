@@ -105,7 +105,16 @@ export function gatewayModule(
     isService,
   });
   const nameOf = (nodeId: string) => queue.nodes().find(({ id }) => id === nodeId)?.name;
-  const gateways = new Gateways({ links, clock, nameOf, isService });
+  /** A node reports the port of its gateway only while it runs one. */
+  const gatewayLinks = {
+    request: links.request.bind(links),
+    get nodeIds() {
+      return links.nodeIds.filter(
+        (id) => queue.dispatcher.node(id)?.registration?.gateway_port !== undefined,
+      );
+    },
+  };
+  const gateways = new Gateways({ links: gatewayLinks, clock, nameOf, isService });
 
   const relay = context.createRelay({
     memberOf(certificate) {

@@ -32,7 +32,7 @@ export function memoryModule(
   context: NodeContext,
   adapters: NodeWorkerDeps,
   { link, lending, measuring, worker }: MemoryModuleDeps,
-): NodeModule {
+): NodeModule & { hasRegions(this: void): boolean } {
   const { config, clock, log, random, credentials, identity, localAddresses, ports } = context;
 
   function create(processes: MemoryProcesses, gpu?: NodeMemoryDeps['gpu']): NodeMemory {
@@ -78,6 +78,7 @@ export function memoryModule(
   const vram = create(adapters.gpuMemories, freeGpu);
   const servers = [ram, vram];
   return {
+    hasRegions: () => servers.some(({ use }) => use.regions > 0),
     async start() {
       await Promise.all(servers.map((server) => server.start()));
     },

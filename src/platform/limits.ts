@@ -16,7 +16,7 @@ export const platformLimits = {
    * Authenticated control links. At the limit, the oldest link of the node with the most links is
    * closed.
    */
-  linksMax: 2000,
+  linksMax: 20_000,
   /**
    * Control links per node. A node normally has one, or two during renewal. At the limit, its
    * oldest link is closed.

@@ -157,6 +157,8 @@ export const privilegedOperations = {
   /** Reads the configuration file as it is now. This process keeps its settings until it is replaced. */
   'node.readConfigFile': operation(Nothing).returns<ConfigSources['file']>(),
   'node.approvedLendingRules': operation(Nothing).returns<LendingRules>(),
+  /** Runs `worker.suspend_command`, if root has allowed the machine to sleep. */
+  'node.suspend': operation(Nothing).returns<void>(),
   'node.nameByDigest': operation(fields({ name: Text })).returns<string | null>(),
   /** Kills attempts that hold ports of the node, and returns their names. */
   'node.reclaimPorts': operation(fields({ ports: Type.Array(Port) })).returns<readonly string[]>(),

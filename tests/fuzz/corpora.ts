@@ -122,6 +122,12 @@ export const lines: readonly string[] = [
     actor: 'alice',
     source: '10.0.0.1',
   }),
+  line('sleep_request', { interfaces: [{ mac: 1, cidr: '10.0.0.2/24' }] }),
+  line('restricted_nodes_changed', {
+    removed_nodes: { added: ['a'], deleted: [] },
+    untrusted_nodes: { added: [], deleted: ['a'] },
+  }),
+  line('wake_neighbour', { mac: 1, cidr: '10.0.0.2/24' }),
   line('ack', { original_message_id: 'm', result: { lease_ms: 1 } }),
   line('error', { code: 'BAD_JSON', message: 'x', detail: 'y' }),
 ];

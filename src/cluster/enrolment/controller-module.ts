@@ -18,6 +18,7 @@ import type { ClusterFacts, ControllerAddress } from './model/join-messages.ts';
 export interface EnrolmentAdapters {
   readonly lanProbe: LanProbe;
   readonly dialBack?: DialBack;
+  readonly nodesMax?: number;
   /** Called when a machine is waiting for approval to join. */
   onJoinRequest(request: JoinRequestInfo): void;
 }
@@ -47,6 +48,7 @@ export function enrolmentModule(
     cluster,
     lanProbe,
     dialBack: context.dialBack,
+    nodesMax: context.nodesMax,
     facts: () => later().clusterInfo(),
     isService: (name) => later().services.find(name) !== undefined,
     stableName: context.stableName,

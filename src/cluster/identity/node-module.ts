@@ -1,6 +1,5 @@
 /** Node module that keeps the stored membership up to date and detects a cloned controller. */
 
-import { isDeepStrictEqual } from 'node:util';
 import { uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import { gossipKeys } from '../../platform/config/model/config.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
@@ -9,6 +8,7 @@ import type { NodeModule } from '../../platform/node/module.ts';
 import { controllerSetOf, withControllerSet } from '../controllers/model/controller-set.ts';
 import type { Gossip } from '../gossip/node/gossip.ts';
 import type { NodeCertificate } from '../pki/node.ts';
+import { changeBetween, type RestrictedNodes, withChange } from './model/restricted-nodes.ts';
 import { ClonedControllerGuard } from './node/cloned-controller.ts';
 import type { LocalControllerHandle } from './ports.ts';
 
@@ -43,14 +43,20 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     node_name: name,
     controllers,
     controllers_version: version,
+    removed_nodes: removed,
+    untrusted_nodes: untrusted,
     ...info
   }: DataOf<'cluster_info'>): Promise<void> {
+    // This comes before any other wait, so that it cannot overwrite a later change of the lists.
+    if (removed)
+      await applyRestrictedNodes(() => ({
+        removed_nodes: removed,
+        untrusted_nodes: untrusted ?? [],
+      }));
     const set = controllerSetOf({ controllers, ...(version && { controllers_version: version }) });
     await changeMembership((current) => withControllerSet(current, set));
     deps.onControllersChanged();
     if (name !== undefined) await applyName(name);
-    await applyRestrictedNodes('removed_nodes', info.removed_nodes);
-    await applyRestrictedNodes('untrusted_nodes', info.untrusted_nodes);
     if (controller()) return;
     // Leave the CAs to `certificate.follow` below, because the node must have a certificate from
     // one of the new CAs before it switches to them.
@@ -65,16 +71,15 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
   }
 
   /**
-   * Stores the list of removed nodes. This node's servers then reject those nodes and close their
-   * open connections.
+   * Stores the lists of removed and untrusted nodes. This node's servers then reject those nodes and close
+   * their open connections.
    */
   async function applyRestrictedNodes(
-    list: 'removed_nodes' | 'untrusted_nodes',
-    ids: readonly string[] | undefined,
+    update: (lists: RestrictedNodes) => Record<keyof RestrictedNodes, string[]>,
   ): Promise<void> {
-    if (ids === undefined || isDeepStrictEqual(ids, membership()[list] ?? [])) return;
-    await changeMembership((current) => ({ ...current, [list]: [...ids] }));
-    deps.onPeersChanged();
+    const before = membership();
+    await changeMembership((current) => ({ ...current, ...update(current) }));
+    if (changeBetween(before, membership()) !== null) deps.onPeersChanged();
   }
 
   async function applyName(name: string): Promise<void> {
@@ -86,14 +91,13 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     await certificate.renamed();
   }
 
+  const logError = (error: unknown) => log.error(...uncaughtErrorLogEntry(error));
   const module: NodeModule = {
     start: () => cloneGuard.waitForCloneCheck(),
     linkHandlers: {
-      cluster_info(info) {
-        void applyClusterInfo(info).catch((error: unknown) =>
-          log.error(...uncaughtErrorLogEntry(error)),
-        );
-      },
+      cluster_info: (info) => void applyClusterInfo(info).catch(logError),
+      restricted_nodes_changed: (change) =>
+        void applyRestrictedNodes((lists) => withChange(lists, change)).catch(logError),
     },
   };
   return { ...module, cloneGuard };

@@ -1,5 +1,6 @@
 /** Controller module for nodes: their endpoints, their metrics and the `cluster_info` they receive. */
 
+import { hash } from 'node:crypto';
 import type { Audit } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
@@ -9,6 +10,11 @@ import type { Queue } from '../../tasks/controller/queue.ts';
 import { type ControllerSet, fieldsOf } from '../controllers/model/controller-set.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import { type ClusterFacts, factsFor } from '../enrolment/model/join-messages.ts';
+import {
+  canonicalText,
+  changeBetween,
+  type RestrictedNodes,
+} from '../identity/model/restricted-nodes.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import { nodes as nodeEndpoints } from './api.ts';
 import { NodeMetrics } from './controller/metrics.ts';
@@ -39,25 +45,50 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   });
 
   /** What every member needs to know about the cluster. */
-  function clusterInfo(): ClusterFacts {
+  const clusterInfo = (): ClusterFacts => ({ ...settings(), ...restrictedNodes() });
+
+  const restrictedNodes = () => ({
+    removed_nodes: enrolment.revocations.removedNodeIds(),
+    untrusted_nodes: enrolment.untrustedNodeIds(),
+  });
+
+  function settings(): ClusterFacts {
     const [key = '', ...others] = context.gossipKeys();
     return {
       ...fieldsOf(deps.controllerSet()),
       gossip_key: key,
       other_gossip_keys: others,
-      removed_nodes: enrolment.revocations.removedNodeIds(),
-      untrusted_nodes: enrolment.untrustedNodeIds(),
       ...ca.facts,
     };
   }
 
+  /** The lists that the connected nodes have, with their hash. Null until a node registers. */
+  let sent: { readonly lists: RestrictedNodes; readonly sha256: string } | null = null;
+  const acceptsChanges = (nodeId: string) =>
+    queue.dispatcher.node(nodeId)?.registration?.restricted_nodes_sha256 !== undefined;
+
+  /** Sends the changes of the lists of removed and untrusted nodes, and returns the hash of the lists. */
+  function publishRestrictedNodes(): string {
+    const lists = restrictedNodes();
+    const change = sent && changeBetween(sent.lists, lists);
+    if (sent && !change) return sent.sha256;
+    sent = { lists, sha256: hash('sha256', canonicalText(lists)) };
+    if (change === null) return sent.sha256;
+    for (const nodeId of links.nodeIds) {
+      if (acceptsChanges(nodeId))
+        links.get(nodeId)?.send({ message_type: 'restricted_nodes_changed', data: change });
+      else links.get(nodeId)?.send(clusterInfoFor(nodeId, clusterInfo()));
+    }
+    return sent.sha256;
+  }
+
   function broadcastClusterInfo(): void {
-    const facts = clusterInfo();
+    const facts = settings();
     for (const nodeId of links.nodeIds) links.get(nodeId)?.send(clusterInfoFor(nodeId, facts));
   }
 
   /** The `cluster_info` message for one node, which also carries that node's name. */
-  function clusterInfoFor(nodeId: string, facts = clusterInfo()): OutgoingMessage {
+  function clusterInfoFor(nodeId: string, facts = settings()): OutgoingMessage {
     const node = enrolment.node(nodeId);
     const data = node ? { ...factsFor(node, facts), node_name: node.name } : facts;
     return { message_type: 'cluster_info', data };
@@ -66,20 +97,22 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   const module: ControllerModule = {
     addEndpoints: (endpoints) =>
       endpoints.add(nodeEndpoints, nodeOperations({ ...deps, clock, metrics, links })),
-    onRegister: (nodeId) => [clusterInfoFor(nodeId)],
+    onRegister(nodeId, { restricted_nodes_sha256: sha256 }) {
+      const isCurrent = (sent?.sha256 ?? publishRestrictedNodes()) === sha256;
+      return [clusterInfoFor(nodeId, isCurrent ? settings() : clusterInfo())];
+    },
     onMemberChanged(node) {
       const previous = queue.dispatcher.node(node.id);
       const isUntrusted = previous?.isUntrusted ?? false;
       const isChanged =
         previous?.name !== node.name || previous.isOutbound !== (node.outbound !== undefined);
       queue.memberChanged(node);
-      if (isUntrusted !== (node.isUntrusted ?? false)) broadcastClusterInfo();
-      if (isChanged) links.get(node.id)?.send(clusterInfoFor(node.id));
-      if (node.state !== 'removed') return;
-      metrics.forget(node.id);
-      if (node.isEphemeral) return;
-      // The other nodes must reject the removed node from now on.
-      broadcastClusterInfo();
+      const isRemoved = node.state === 'removed';
+      const isTrustChanged = isUntrusted !== (node.isUntrusted ?? false);
+      if (isRemoved || isTrustChanged) publishRestrictedNodes();
+      // The message makes the node renew a certificate that no longer matches its name or trust.
+      if (isChanged || isTrustChanged) links.get(node.id)?.send(clusterInfoFor(node.id));
+      if (isRemoved) metrics.forget(node.id);
     },
   };
   const leave = (caller: Caller) => leaveCluster(caller, deps);

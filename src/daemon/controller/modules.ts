@@ -45,6 +45,7 @@ import { failurePlanModule } from '../../services/failure-plan/controller-module
 import { grantsModule } from '../../services/grants/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
+import { sleepModule } from '../../sleep/controller-module.ts';
 import { arraysModule } from '../../tasks/arrays/controller-module.ts';
 import {
   notificationsModule,
@@ -321,6 +322,7 @@ export function createControllerModules(
     scheduler,
     tasks,
     observer,
+    sleep: sleepModule(context, { queue, enrolment }),
     usage: usageModule(context, { queue, enrolment }),
     failurePlan: failurePlanModule({ queue, services: services.services, controllerStates }),
     grants: grantsModule({ ...taskCreators, ...scheduling(), grants: accounts.grants }),

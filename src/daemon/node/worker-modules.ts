@@ -18,6 +18,7 @@ import { ephemeralModule } from '../../pools/node/ephemeral.ts';
 import { providersModule } from '../../pools/node/providers.ts';
 import type { Providers } from '../../pools/ports.ts';
 import { volumeJobsModule } from '../../services/volumes/node-module.ts';
+import { sleepModule } from '../../sleep/node-module.ts';
 import { tasksModule } from '../../tasks/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
 
@@ -77,6 +78,12 @@ export function createWorkerModules(
   });
   const { worker } = tasks;
   const gateway = gatewayModule(context, adapters, { ...controlLink, worker });
+  const memory = memoryModule(context, adapters, {
+    link,
+    measuring,
+    worker,
+    lending: lending.lending,
+  });
   const status = statusModule(context, adapters, {
     worker,
     measuring,
@@ -101,16 +108,22 @@ export function createWorkerModules(
     terminals: terminalsModule(context, adapters, { client, worker }),
     inventory,
     gateway,
-    memory: memoryModule(context, adapters, { link, measuring, worker, lending: lending.lending }),
+    memory,
     nodeLog: nodeLogModule(context, { client }),
     backups: backupsModule(context, adapters, { client }),
     watcher: watcherModule(context, adapters),
     providers: providersModule(context, adapters),
     ephemeral,
     status,
-    // `controlLink` starts last, because it registers with the controller and reports the state of
-    // all the other modules.
+    // `controlLink` starts after the modules whose state it reports when it registers with the controller.
     controlLink,
+    // `sleep` stops before `controlLink`, so that it cannot start the link again.
+    sleep: sleepModule(context, adapters, {
+      link,
+      worker,
+      lending: lending.lending,
+      hasRegions: memory.hasRegions,
+    }),
   };
   const list: readonly NodeModule[] = Object.values(modules);
   return modules;

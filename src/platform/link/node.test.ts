@@ -269,3 +269,22 @@ test('an unacknowledged heartbeat makes the client find the new leader', async (
   assert.equal(controller.registrations, 2);
   client.stop();
 });
+
+test('in a large cluster, a node dials once per period, whatever prompts it', async () => {
+  const { clock, controller, client } = setup();
+  controller.ackResult = { ...controller.ackResult, reconnect_spread_ms: 1e9 };
+  client.start();
+  await clock.advance(1000);
+  controller.answers = false;
+  client.disconnect();
+  for (let second = 0; second < 60; second++) {
+    client.retryNow();
+    client.findLeader();
+    await clock.advance(1000);
+  }
+  assert.equal(controller.dials.length, 1 + 3, 'the period is limited to 20 s');
+  controller.answers = true;
+  await clock.advance(20_000);
+  assert.equal(client.isConnected, true);
+  client.stop();
+});

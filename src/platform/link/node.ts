@@ -38,6 +38,8 @@ const failoverBackOffMaxMs = 2000;
  */
 const outboundBackOffMaxMs = 4000;
 const outboundFastRetriesMax = 20;
+/** Limits the spread that a controller requests, so that nodes return before their attempts count as lost. */
+const spreadMaxMs = 20_000;
 /** With several controllers, the others are dialled when a heartbeat is unacknowledged for this long. */
 const suspectLeaderMs = 2000;
 
@@ -104,6 +106,8 @@ export class LinkClient {
   readonly #replaced: LineConnection[] = [];
   #cancelTimer: () => void = () => {};
   #failures = 0;
+  /** The period over which the nodes of a large cluster spread their dials. 0 in a small cluster. */
+  #spreadMs = 0;
   #isStopped = true;
   #isDialing = false;
   /** Whether the dial in progress may be using the previous certificate. */
@@ -121,6 +125,7 @@ export class LinkClient {
   /** Counts rounds of dials. Only the latest round may open a connection. */
   #rounds = 0;
   #cancelSuspicion: () => void = () => {};
+  #cancelSearch: (() => void) | null = null;
   /** The number of the dial that opened the current connection, or 0 if there is no connection. */
   #generation = 0;
 
@@ -170,6 +175,8 @@ export class LinkClient {
     this.#isStopped = true;
     this.#cancelTimer();
     this.#cancelSuspicion();
+    this.#cancelSearch?.();
+    this.#cancelSearch = null;
     if (!this.#connection) return;
     this.announceShutdown();
     this.#connection.close();
@@ -181,14 +188,27 @@ export class LinkClient {
    * discovered.
    */
   retryNow(): void {
-    if (this.#isStopped || this.#connection || this.#isDialing) return;
+    // All nodes discover a controller at about the same time.
+    if (this.#isStopped || this.#connection || this.#isDialing || this.#spreadMs > 0) return;
     this.#failures = 0;
     void this.#dial();
   }
 
-  /** Dials the controllers now, except for the connected one. Abandons any dial in progress. */
+  /**
+   * Dials the controllers, except for the connected one, and abandons any dial in progress. In a large
+   * cluster, this happens after a random delay.
+   */
   findLeader(): void {
-    if (!this.#isStopped) void this.#dial(this.#connection?.peerNodeId);
+    const dial = () => {
+      if (!this.#isStopped) void this.#dial(this.#connection?.peerNodeId);
+    };
+    if (this.#spreadMs === 0) return dial();
+    // Without a connection, a retry is already scheduled.
+    if (!this.#connection) return;
+    this.#cancelSearch ??= this.#deps.clock.after(this.#randomPart(this.#spreadMs), () => {
+      this.#cancelSearch = null;
+      dial();
+    });
   }
 
   /** Closes the link because its controller is no longer the leader. The client then reconnects. */
@@ -399,16 +419,25 @@ export class LinkClient {
     // No retry is needed if the client was stopped while dialling, or if the dial was for a
     // certificate renewal and the old link is still open.
     if (this.#isStopped || this.#connection) return;
-    const { clock, random } = this.#deps;
     const isUrgent = this.#deps.isOutbound?.() && this.#failures < outboundFastRetriesMax;
     const singleMaxMs = isUrgent ? outboundBackOffMaxMs : backOffMaxMs;
     const maxMs = this.#deps.hasSeveralControllers?.() ? failoverBackOffMaxMs : singleMaxMs;
     const ceilingMs = Math.min(maxMs, backOffMinMs * 2 ** Math.min(this.#failures, 10));
+    // Randomise the delay, so that nodes do not all reconnect at the same time.
+    const delayMs =
+      this.#spreadMs > 0 ? this.#spreadDelayMs() : ceilingMs / 2 + this.#randomPart(ceilingMs / 2);
     this.#failures += 1;
-    // Randomise half of the delay, so that nodes do not all reconnect at the same time.
-    const delayMs = ceilingMs / 2 + (random.uint32() / 2 ** 32) * (ceilingMs / 2);
     this.#cancelTimer();
-    this.#cancelTimer = clock.after(delayMs, () => void this.#dial());
+    this.#cancelTimer = this.#deps.clock.after(delayMs, () => void this.#dial());
+  }
+
+  /** After the first retry, a node dials once per period, so all nodes together dial at an even rate. */
+  #spreadDelayMs(): number {
+    return this.#failures === 0 ? this.#randomPart(this.#spreadMs) : this.#spreadMs;
+  }
+
+  #randomPart(ms: number): number {
+    return (this.#deps.random.uint32() / 2 ** 32) * ms;
   }
 
   #lines(generation: number, lines: readonly string[]): void {
@@ -444,6 +473,7 @@ export class LinkClient {
         handlers.lease(sentMs);
         if (version !== null && this.#connection) {
           this.#isRegistered = true;
+          this.#spreadMs = reconnectSpreadOf(message);
           this.#unregisteredCloses = 0;
           this.#otherDaemonAt = null;
           handlers.connected(this.#connection.peerNodeId);
@@ -481,4 +511,15 @@ function registeredVersion(message: Extract<LinkMessage, { message_type: 'ack' }
   const { result } = message.data;
   if (typeof result !== 'object' || result === null || !('registered' in result)) return null;
   return 'link_version' in result ? Number(result.link_version) : 1;
+}
+
+/** The period over which the controller requests reconnections to be spread, or 0. */
+function reconnectSpreadOf({
+  data: { result },
+}: Extract<LinkMessage, { message_type: 'ack' }>): number {
+  const ms =
+    typeof result === 'object' && result !== null && 'reconnect_spread_ms' in result
+      ? Number(result.reconnect_spread_ms)
+      : 0;
+  return ms >= backOffMinMs ? Math.min(ms, spreadMaxMs) : 0;
 }

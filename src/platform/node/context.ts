@@ -42,6 +42,7 @@ import type { Telemetry } from '../../lib/ports/telemetry.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
 import type { MemoryProcesses, RegionFiles } from '../../memory/ports.ts';
 import type { WatcherAdapters } from '../../observability/alerts/ports.ts';
+import type { SleepAdapters } from '../../sleep/ports.ts';
 import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
 import type { Blobs } from '../../tasks/ports/blobs.ts';
 import type {
@@ -111,6 +112,7 @@ export interface NodeWorkerDeps {
   readonly environments: Environments;
   readonly terminals: Terminals;
   readonly presence: Presence;
+  readonly sleep: SleepAdapters;
   readonly lendingFile: LendingFile;
   readonly approvedLendingRules: ApprovedLendingRules;
   readonly sharedDirectories: SharedDirectories;

@@ -6,8 +6,9 @@ import { reclaimPorts } from '../../drivers/network/reclaim-ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { taskSearchPath } from '../../lib/system/task-paths.ts';
 import { readConfigFile } from '../../platform/config/config-file.ts';
-import { type ConfigSources, textOf } from '../../platform/config/model/config.ts';
+import { type ConfigSources, commandOf, textOf } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
+import { runSuspendCommand } from '../../sleep/machine.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 
@@ -34,6 +35,11 @@ export function hostHandlers(
     'node.readConfigFile': () => readConfigFile(home, configFile?.path ?? null),
     'node.readSecretSetting': ({ name }) => readSecretSetting(config, name),
     'node.approvedLendingRules': () => readApprovedRules(home, config),
+    'node.suspend': async () => {
+      if (!(await readApprovedRules(home, config)).sleep_after_ms)
+        throw new MusterError('PERMISSION_DENIED', 'root has not allowed this machine to sleep');
+      await runSuspendCommand(commandOf(config, 'worker.suspend_command'));
+    },
     'node.nameByDigest': ({ name }) => nameByDigest(name, clock),
     'node.reclaimPorts': ({ ports }) =>
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),

@@ -545,6 +545,15 @@ export class Queue {
     this.#loop.schedule();
   }
 
+  get memberCount(): number {
+    return this.#members.size;
+  }
+
+  /** Stops placing work on a node that is about to suspend, until it registers again. */
+  markAsleep(nodeId: string): void {
+    this.#input({ type: 'asleep', nodeId });
+  }
+
   disconnect(nodeId: string, sessionId: number): void {
     this.#handleMessages();
     this.links.forget(nodeId, sessionId);

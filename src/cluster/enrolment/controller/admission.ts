@@ -82,6 +82,8 @@ export interface EnrolmentDeps {
    * they joined with.
    */
   readonly lanProbe?: LanProbe;
+  /** The setting `controllers.nodes_max`. */
+  readonly nodesMax?: number | undefined;
   /** Without it, a node is outbound-only only if it requests that. */
   readonly dialBack?: DialBack | undefined;
   /** Whether the API key or account that created a join code may still invite. Defaults to true. */
@@ -209,7 +211,8 @@ export class Admission {
     const isEphemeral = application.reach.ephemeral === true;
     const isConsistent = known === undefined || isEphemeral === (known.isEphemeral === true);
     if (!isConsistent || (isEphemeral ? !outbound : poolWorker)) throw wrongKindOfNode();
-    if (!known && this.#registry.active().length >= clusterLimits.nodesMax) throw clusterFull();
+    const { nodesMax = clusterLimits.nodesMax } = this.#deps;
+    if (!known && this.#registry.active().length >= nodesMax) throw clusterFull(nodesMax);
     const roles = known?.roles ?? grant.roles.filter((role) => !isEphemeral || role === 'worker');
     if (outbound) checkOutboundRoles(roles, outbound);
     const now = this.#deps.clock.wallNow();
@@ -348,9 +351,9 @@ function wrongKindOfNode(): MusterError {
   });
 }
 
-function clusterFull(): MusterError {
+function clusterFull(nodesMax: number): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'the cluster is full', {
-    details: `the limit is ${clusterLimits.nodesMax} nodes`,
+    details: `the setting controllers.nodes_max limits it to ${nodesMax} nodes`,
     suggestion: 'remove unused nodes: muster nodes remove NAME',
   });
 }

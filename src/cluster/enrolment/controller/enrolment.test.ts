@@ -262,17 +262,9 @@ test('node updates are persisted, and updates to unknown nodes are rejected', as
 
 test('a full cluster rejects new nodes but lets members rejoin', async () => {
   const controller = await testController();
-  const [member] = controller.enrolment.listNodes();
   const applicant = testApplicant('last');
   await join(controller, applicant);
-  const writes = Array.from({ length: clusterLimits.nodesMax - 2 }, (_, i) => ({
-    kind: 'document.put' as const,
-    collection: 'nodes',
-    id: `n${i}`,
-    body: { ...member, id: `n${i}`, name: `n${i}`, roles: ['worker'] },
-  }));
-  await controller.store.commit(writes);
-  const full = { ...controller, enrolment: await controller.restart() };
+  const full = { ...controller, enrolment: await controller.restart(undefined, undefined, 2) };
   await assert.rejects(join(full, testApplicant('more')), { code: 'RESOURCE_EXHAUSTED' });
   await join(full, applicant);
 });

@@ -109,7 +109,7 @@ export interface TestController {
   /** Ids of the nodes that `onChanged` reported as removed. */
   readonly removed: readonly string[];
   /** Simulates a controller restart on the same store. */
-  restart(lanProbe?: LanProbe, dialBack?: DialBack): Promise<Enrolment>;
+  restart(lanProbe?: LanProbe, dialBack?: DialBack, nodesMax?: number): Promise<Enrolment>;
 }
 
 /** Creates a one-node cluster on the in-memory store. */
@@ -145,7 +145,7 @@ export async function testController(
   const authority = authorities[0] ?? raise();
   const cluster = (await readCluster(store)) ?? raise();
   const removed: string[] = [];
-  const restart = async (lanProbe?: LanProbe, dialBack?: DialBack) => {
+  const restart = async (lanProbe?: LanProbe, dialBack?: DialBack, nodesMax?: number) => {
     const enrolment = new Enrolment({
       store,
       clock,
@@ -155,6 +155,7 @@ export async function testController(
       isService: (name) => name === 'web',
       facts: () => membership,
       dialBack,
+      nodesMax,
       ...(lanProbe && { lanProbe }),
       onChanged: (node) => {
         if (node.state === 'removed') removed.push(node.id);

@@ -4,10 +4,12 @@ import { Type } from '../../../lib/schema.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
 import { ClusterFacts } from '../../enrolment/model/join-messages.ts';
+import { RestrictedNodesChange } from './restricted-nodes.ts';
 
 /** The messages by type. */
 export const identityMessages = defineMessages({
-  /** Cluster-wide settings that every member needs. Sent when a link opens and on every change. */
+  /** Cluster-wide settings that every member needs. Sent when a link opens and on every change. The lists of
+   * removed and untrusted nodes are absent if the node's copy is current. */
   cluster_info: {
     data: {
       ...ClusterFacts.properties,
@@ -16,4 +18,7 @@ export const identityMessages = defineMessages({
     },
     isResentOnRegister: true,
   },
+
+  /** Changes the lists of removed and untrusted nodes. */
+  restricted_nodes_changed: { data: RestrictedNodesChange.properties },
 });

@@ -49,6 +49,7 @@ export async function lendOff(
 interface RuleFlags extends NodeFlag {
   readonly hours?: string;
   readonly idle?: number | 'off';
+  readonly sleepAfter?: number | 'off';
   readonly mains?: 'on' | 'off';
   readonly battery?: number | 'off';
   readonly temperature?: number | 'off';
@@ -64,6 +65,7 @@ export async function setLending(cli: Cli, _: Arguments, flags: RuleFlags): Prom
   const update: LendingChange = {
     ...(hours !== undefined && { hours: hours === 'always' ? null : hours }),
     ...(idle !== undefined && { idle_ms: numberOf(idle) }),
+    ...(flags.sleepAfter !== undefined && { sleep_after_ms: numberOf(flags.sleepAfter) }),
     ...(mains !== undefined && { mains_only: mains === 'on' }),
     ...(battery !== undefined && { battery_min: numberOf(battery) }),
     ...(temperature !== undefined && { temperature_max: numberOf(temperature) }),
@@ -181,6 +183,10 @@ const ruleColumns = columnsOf<Rules>({
     title: 'idle',
     as: (ms) => `after ${formatDuration(ms)} of inactivity`,
     none: 'off',
+  },
+  sleep_after_ms: {
+    title: 'sleep after',
+    value: ({ sleep_after_ms: ms }) => (ms ? formatDuration(ms) : 'off'),
   },
   mains_only: { title: 'mains', as: onOff },
   battery_min: { title: 'battery', as: (min) => `at least ${min} %`, none: 'off' },

@@ -116,6 +116,11 @@ function defineRules(lend: MusterCommand, run: Run): void {
       word: 'off',
       parse: parseDuration,
     })
+    .valueOrWord(
+      '--sleep-after <duration>',
+      'suspend after this long without work or user activity, or "off"',
+      { word: 'off', parse: parseDuration },
+    )
     .choice('--mains <on|off>', 'lend only on mains power', onOff)
     .valueOrWord('--battery <percent>', 'minimum battery charge, or "off"', {
       word: 'off',

@@ -73,6 +73,12 @@ const comparisons: readonly Comparison[] = [
     command: 'lend set --idle DURATION',
   },
   {
+    name: 'sleep_after_ms',
+    isWithin: ({ sleep_after_ms: ms = null }, { sleep_after_ms: approvedMs = null }) =>
+      isAtMost(approvedMs, ms),
+    command: 'lend set --sleep-after DURATION',
+  },
+  {
     name: 'when_closed',
     isWithin: (rules, approved) =>
       closeActions.indexOf(rules.when_closed) >= closeActions.indexOf(approved.when_closed),
@@ -133,7 +139,13 @@ export function corrections(
   const writable_directories = rules.writable_directories?.filter((path) =>
     approved.writable_directories?.includes(path),
   );
-  const values = { privileged: false, ...approved, directories, writable_directories };
+  const values = {
+    privileged: false,
+    sleep_after_ms: null,
+    ...approved,
+    directories,
+    writable_directories,
+  };
   const names = looserRules(rules, approved, wallMs).flatMap(({ name }) =>
     name === 'is_on' ? [name, 'off_until' as const] : [name],
   );

@@ -57,6 +57,13 @@ const fields = {
       description: 'lend only after this long without user activity',
     }),
   ),
+  sleep_after_ms: orNull(
+    Type.Integer({
+      minimum: 10_000,
+      maximum: 24 * 3_600_000,
+      description: 'suspend the machine after this long without work or user activity; null: never',
+    }),
+  ),
   cpus: orNull(
     Type.Number({
       minimum: lendable.cpusMin,
@@ -105,6 +112,7 @@ export const LendingRules = Type.Object({
   named_directories: Type.Optional(fields.named_directories),
   /** Absent until the owner first sets it. */
   privileged: Type.Optional(fields.privileged),
+  sleep_after_ms: Type.Optional(fields.sleep_after_ms),
   /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
   off_until: orNull(WallMs),
 });
@@ -126,6 +134,7 @@ export const LendingChange = Type.Object(
     battery_min: Type.Optional(fields.battery_min),
     temperature_max: Type.Optional(fields.temperature_max),
     idle_ms: Type.Optional(fields.idle_ms),
+    sleep_after_ms: Type.Optional(fields.sleep_after_ms),
     cpus: Type.Optional(fields.cpus),
     memory_bytes: Type.Optional(fields.memory_bytes),
     when_closed: Type.Optional(fields.when_closed),

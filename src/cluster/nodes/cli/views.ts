@@ -17,6 +17,7 @@ import type { JoinRequestView } from '../../enrolment/api.ts';
 import { speedLabel } from '../../inventory/model/network-link.ts';
 import type { GpuView, LendingView, NodeDetailView, NodeView } from '../api.ts';
 import type { NodeState } from '../model/liveness.ts';
+import { asleepCause } from '../model/liveness.ts';
 
 const tones: Readonly<Record<NodeState, Tone>> = {
   joining: 'warning',
@@ -39,7 +40,7 @@ function stateText(node: NodeView): string {
     node.draining && 'draining',
     isNotLending(node) && 'not lending',
   ];
-  return [node.state, ...notes].filter(Boolean).join(', ');
+  return [node.cause === asleepCause ? 'asleep' : node.state, ...notes].filter(Boolean).join(', ');
 }
 
 /** Whether the node is online but not lending. The lending state of an offline node is stale. */

@@ -28,6 +28,8 @@ export interface LivenessFacts {
   readonly isNew: boolean;
   /** True if the node announced a graceful shutdown. */
   readonly stopping: boolean;
+  /** True from the moment that the node may suspend until it registers again. */
+  readonly isAsleep?: boolean;
   readonly lastContactMs: number;
   readonly leaseUntilMs: number;
   /** A node becomes suspect after this long without a message on an open link. */
@@ -36,6 +38,9 @@ export interface LivenessFacts {
   /** Whether the node's beacon is being received. */
   readonly isBeaconReceived: boolean;
 }
+
+/** The cause of the state `left` for a node that has suspended itself. */
+export const asleepCause = 'asleep until work is waiting for it';
 
 export interface Liveness {
   readonly state: NodeState;
@@ -49,6 +54,7 @@ export interface Liveness {
  */
 export function livenessOf(facts: LivenessFacts, nowMs: number): Liveness {
   if (facts.removed) return { state: 'removed', cause: 'removed from the cluster' };
+  if (facts.isAsleep) return { state: 'left', cause: asleepCause };
   return facts.session === null ? withoutLink(facts, nowMs) : withLink(facts, nowMs);
 }
 
@@ -171,7 +177,7 @@ export const nodeStates = ['joining', 'online', 'suspect', 'offline', 'left', 'r
  * `joining`: a member that has not opened its control link yet.
  * `suspect`: the link is closed or silent. Running tasks stay assigned, but no new ones are placed.
  * `offline`: considered lost until it makes contact again.
- * `left`: shut down gracefully, and expected to return.
+ * `left`: shut down gracefully or asleep, and expected to return.
  * `removed`: no longer a member.
  */
 export type NodeState = (typeof nodeStates)[number];
@@ -183,26 +189,26 @@ export const nodeTransitions: Readonly<
     online: 'the control link opened, or gossip reports a non-worker node alive',
     suspect: 'alive in gossip, but no control link opened within 45 s',
     offline: 'no contact for 45 s, or gossip reports failure',
-    left: 'the node shut down gracefully',
+    left: 'the node shut down gracefully, or went to sleep',
     removed: 'an operator removed the node, or it left the cluster',
   },
   online: {
     suspect:
       'the control link closed, or was silent for three heartbeats (one if gossip reports failure)',
     offline: 'the control link was silent for three heartbeats, and gossip reports failure',
-    left: 'the node shut down gracefully',
+    left: 'the node shut down gracefully, or went to sleep',
     removed: 'an operator removed the node, or it left the cluster',
   },
   suspect: {
     online: 'the control link opened or became active again',
     offline: 'the lease expired, or gossip reports failure',
-    left: 'the node shut down gracefully',
+    left: 'the node shut down gracefully, or went to sleep',
     removed: 'an operator removed the node, or it left the cluster',
   },
   offline: {
     online: 'the control link opened or became active again',
     suspect: 'alive in gossip, but there is no control link',
-    left: 'the node shut down gracefully',
+    left: 'the node shut down gracefully, or went to sleep',
     removed: 'an operator removed the node, or it left the cluster',
   },
   left: {

@@ -2,6 +2,7 @@
  * Builds a worker's `register` message, including its allowed isolation levels and automatic tags.
  */
 
+import { hash } from 'node:crypto';
 import { apiRoles } from '../../../accounts/model/roles.ts';
 import { hostNetworkRuleOf } from '../../../drivers/network/model/network-mode.ts';
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
@@ -23,6 +24,7 @@ import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features } from '../../../tasks/model/placement/demand.ts';
 import { isolationLevels } from '../../../tasks/model/spec.ts';
+import { canonicalText } from '../../identity/model/restricted-nodes.ts';
 import { joinAddressOf } from '../../identity/node/membership.ts';
 import type { Gpu, MachineProfile } from '../../inventory/model/schemas.ts';
 import type { LendingState } from '../../lending/model/rules.ts';
@@ -68,6 +70,7 @@ export function registration(
     boot,
     ...(config.name.text !== null && { name: config.name.text }),
     ...(reach && { reach }),
+    restricted_nodes_sha256: hash('sha256', canonicalText(membership())),
     device_info: { ...device, role: roles.join(','), version },
     hardware_specs: {
       cpu_cores: lending.cpus,

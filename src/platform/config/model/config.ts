@@ -16,6 +16,7 @@ import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { transferBytesPerSecondMin } from '../../../lib/transfer-cap.ts';
 import { defaultTiming } from '../../../tasks/model/timing.ts';
+import { platformLimits } from '../../limits.ts';
 import { isPostgresUrl, parsePostgresUrl } from '../../store/model/postgres-url.ts';
 import { type Setting, type SettingKey, settings } from './settings.ts';
 
@@ -192,6 +193,10 @@ function problemOf({ kind, variable }: Setting, text: string, origin: string): s
       return /^\d{1,5}$/.test(text) && Number(text) <= 65_535
         ? null
         : 'it must be a port, 0 to 65535';
+    case 'node-count':
+      return /^[1-9]\d*$/.test(text) && Number(text) <= platformLimits.linksMax / 2
+        ? null
+        : `it must be a number from 1 to ${platformLimits.linksMax / 2}`;
     case 'name':
       return /^[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?$/i.test(text)
         ? null

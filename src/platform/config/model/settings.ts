@@ -30,6 +30,8 @@ export type SettingKind =
   | 'rate'
   /** A duration such as 90s or 5m. */
   | 'duration'
+  /** A number of nodes, each of which can have two control links during a renewal. */
+  | 'node-count'
   /** A number of CPUs, which may be fractional. */
   | 'cpus'
   /** Strings; comma-separated in an environment variable or flag. */
@@ -585,6 +587,19 @@ const table = [
     default: 'off',
     description:
       'whether cluster admins can open a shell on this node, as the user that started the node',
+  },
+  {
+    key: 'worker.suspend_command',
+    kind: 'command',
+    default: '["/bin/systemctl","suspend","--check-inhibitors=yes"]',
+    description:
+      'command that suspends the machine after `muster lend set --sleep-after`; it runs without a shell, as the user that started the node',
+  },
+  {
+    key: 'controllers.nodes_max',
+    kind: 'node-count',
+    default: '10000',
+    description: 'on a controller: the number of nodes above which further nodes cannot join',
   },
   {
     key: 'ntp.servers',

@@ -26,6 +26,11 @@ const registerTimeoutMs = 10_000;
 /** A peer is disconnected after this many rejected lines. */
 const badLinesMax = 100;
 
+/** A controller needs about half of this for a handshake and a registration (`bench/large-fleet.ts`). */
+const reconnectMsPerNode = 4;
+/** The jitter of the ordinary backoff covers a smaller cluster. */
+const reconnectSpreadMsMin = 1000;
+
 /** Link errors since startup, by kind. */
 const zeroCounters = {
   bad_json: 0,
@@ -118,7 +123,7 @@ export class LinkServer {
         if (!isRegistered) return connection.close();
         const ack = {
           original_message_id: message.message_id,
-          result: { registered: true, link_version: linkVersion },
+          result: { registered: true, link_version: linkVersion, ...this.#reconnectSpread() },
         };
         session.send({ message_type: 'ack', reply_to: message.message_id, data: ack });
         return this.#deps.registered(peerNodeId, message.data).forEach(session.send);
@@ -181,6 +186,12 @@ export class LinkServer {
       if (isHandled && isRequest) openCount += 1;
       return isHandled;
     };
+  }
+
+  /** In a large cluster, nodes spread their reconnections, so that handshakes do not time out in a queue. */
+  #reconnectSpread(): { readonly reconnect_spread_ms?: number } {
+    const spreadMs = this.#deps.queue.memberCount * reconnectMsPerNode;
+    return spreadMs < reconnectSpreadMsMin ? {} : { reconnect_spread_ms: spreadMs };
   }
 
   /** Whether the node uses this link protocol version. If not, sends it the reason. */

@@ -43,6 +43,11 @@ export const coreMessages = defineMessages({
       reach: Type.Optional(Type.Enum(['direct', 'outbound'])),
       /** The time for which an ephemeral worker can still run tasks. Absent means no limit. */
       remaining_ms: Type.Optional(SafeCount),
+      /**
+       * Identifies the node's lists of removed and untrusted nodes. If absent, the node always gets them in
+       * full.
+       */
+      restricted_nodes_sha256: Type.Optional(text(64)),
       device_info: DeviceInfo,
       hardware_specs: HardwareSpecs,
       /** The full hardware and OS profile. */

@@ -9,7 +9,7 @@ import type { MessageType } from './messages.ts';
 export const acceptedFromUntrusted: ReadonlySet<MessageType> = new Set([
   ...(['register', 'heartbeat', 'ack', 'error', 'metrics', 'lending', 'renew'] as const),
   ...(['task_accepted', 'task_rejected', 'task_progress', 'task_result'] as const),
-  ...(['region_access_request', 'auth_request'] as const),
+  ...(['region_access_request', 'auth_request', 'sleep_request'] as const),
 ]);
 
 /** Not listed: custom certificates, and requests for the node's images and access log. */
@@ -20,6 +20,7 @@ export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
     'ping_request',
     'state_request',
     'cluster_info',
+    'restricted_nodes_changed',
     'metrics_request',
     'lending_request',
   ] as const),

@@ -119,6 +119,8 @@ export type DispatcherInput =
   | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
   /** The end of a lookup from `takeLookups`. `earlier` is the task whose result can be reused. */
   | { readonly type: 'lookup'; readonly taskId: string; readonly earlier: TaskRecord | null }
+  /** The node is about to suspend, or was asleep when the controller started. */
+  | { readonly type: 'asleep'; readonly nodeId: string }
   /** A volume has been unlocked or moved. */
   | { readonly type: 'volumes' }
   /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
@@ -468,6 +470,10 @@ export class Dispatcher {
         return this.#applyEvidence(at, (node) =>
           node.setGossipVerdict(input.verdicts.get(node.id) ?? 'unknown'),
         );
+      case 'asleep':
+        return this.#applyEvidence(at, (node) => {
+          node.isAsleep ||= node.id === input.nodeId;
+        });
       case 'beacons':
         return this.#applyEvidence(at, (node) => {
           node.isBeaconReceived = input.nodeIds.has(node.id);

@@ -248,6 +248,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   #recentOutages = 0;
   /** Whether the node announced a clean shutdown and is expected to return. */
   stopping = false;
+  isAsleep = false;
   expectsLink = true;
   isNew: boolean;
   gossip: GossipVerdict = 'unknown';
@@ -387,6 +388,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     const isNewStart = this.registration !== null && this.registration.boot !== data.boot;
     if (isNewStart && !this.stopping) this.#lastSeenBeforeCrashMs = this.lastContactMs;
     this.stopping = false;
+    this.isAsleep = false;
     this.wasActiveAtClose = false;
     this.lostOnLink.clear();
     this.registration = data;

@@ -1,0 +1,123 @@
+/** Controller module that lets idle nodes sleep, and wakes them when work is waiting. */
+import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
+import { toMusterError } from '../lib/errors.ts';
+import { type Repeater, repeat } from '../lib/repeat.ts';
+import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import { Collection, commitWith } from '../platform/store/controller/collection.ts';
+import type { Queue } from '../tasks/controller/queue.ts';
+import { nodesToWake, sendersFor, sleepRefusal, type WaitingTask } from './model/decisions.ts';
+import type { WakeInterface } from './model/link-messages.ts';
+
+/** How often the queue is checked, and packets are repeated, while a node is asleep. */
+const checkMs = 2000;
+const unusedCheckMs = 3600_000;
+/** If a node has not returned after this long, other nodes are woken in its place. */
+const resumeMsMax = 60_000;
+/** Bounds the cost of one check. */
+const waitingTasksMax = 1000;
+/** A second sender covers the case that one cannot reach the node. */
+const sendersMax = 2;
+
+interface Sleeper {
+  readonly interfaces: readonly WakeInterface[];
+}
+
+export function sleepModule(
+  { store, clock, log }: ControllerContext,
+  { queue, enrolment }: { readonly queue: Queue; readonly enrolment: Enrolment },
+): ControllerModule {
+  const sleepers = new Collection<Sleeper>('sleeping_nodes');
+  /** When the first packet was sent to each node that is needed, in monotonic ms. */
+  let wakingSince = new Map<string, number>();
+  let loop: Repeater | null = null;
+
+  function waitingTasks(): readonly WaitingTask[] {
+    const { dispatcher } = queue;
+    return Iterator.from(dispatcher.activeTasks())
+      .filter(({ state }) => state === 'queued')
+      .take(waitingTasksMax)
+      .map(({ spec, owner }) => ({
+        demand: dispatcher.demandFor(spec, owner),
+        needsOwnNode: spec.nodes !== undefined,
+      }))
+      .toArray();
+  }
+
+  async function forgetAwakeNodes(): Promise<void> {
+    const awake = sleepers.all().filter(([id]) => {
+      const node = queue.dispatcher.node(id);
+      return node === undefined || node.removed || !node.isAsleep;
+    });
+    if (awake.length > 0)
+      await commitWith().commit(
+        store,
+        [],
+        awake.map(([id]) => sleepers.delete(id)),
+      );
+  }
+
+  function wakeNeededNodes(): void {
+    const nowMs = clock.now();
+    const asleep = sleepers
+      .all()
+      .flatMap(([id]) => queue.dispatcher.node(id) ?? [])
+      .filter(({ isAsleep }) => isAsleep);
+    const waitedMs = ({ id }: { readonly id: string }) => nowMs - (wakingSince.get(id) ?? nowMs);
+    const overdue = asleep.filter((node) => waitedMs(node) > resumeMsMax);
+    const others = asleep
+      .filter((node) => !overdue.includes(node))
+      .toSorted((a, b) => waitedMs(b) - waitedMs(a));
+    const waiting = waitingTasks();
+    const needed = [overdue, others].flatMap((nodes) =>
+      nodesToWake(nodes, waiting, clock.wallNow()),
+    );
+    for (const node of needed) {
+      if (!wakingSince.has(node.id)) log.info('waking a node', { node: node.name });
+      for (const data of sleepers.get(node.id)?.interfaces ?? []) {
+        for (const { id } of sendersFor(node, data, queue.dispatcher.nodes()).slice(0, sendersMax))
+          queue.links.get(id)?.send({ message_type: 'wake_neighbour', data });
+      }
+    }
+    wakingSince = new Map(needed.map(({ id }) => [id, wakingSince.get(id) ?? nowMs]));
+  }
+
+  async function step(): Promise<number> {
+    await forgetAwakeNodes();
+    if (sleepers.size === 0) return unusedCheckMs;
+    wakeNeededNodes();
+    return checkMs;
+  }
+
+  return {
+    async start() {
+      await sleepers.load(store);
+      for (const [id] of sleepers.all()) queue.markAsleep(id);
+      loop = repeat(clock, step, (error) => {
+        log.error('failed to update the sleeping nodes', { problem: toMusterError(error).message });
+        return checkMs;
+      });
+    },
+    stop: () => loop?.stop(),
+    linkHandlers: {
+      async sleep_request({ interfaces }, nodeId) {
+        const node = queue.dispatcher.node(nodeId);
+        if (node === undefined || node.isAsleep) return { refusal: 'the node must register again' };
+        const refusal = sleepRefusal(node, {
+          isController: enrolment.node(nodeId)?.roles.includes('controller') ?? false,
+          hasSender: interfaces.some(
+            (one) => sendersFor(node, one, queue.dispatcher.nodes()).length > 0,
+          ),
+          waiting: waitingTasks(),
+          wallMs: clock.wallNow(),
+        });
+        if (refusal !== null) return { refusal };
+        queue.markAsleep(nodeId);
+        wakingSince.delete(nodeId);
+        const known = interfaces.map(({ mac, cidr }) => ({ mac, cidr }));
+        await commitWith().commit(store, [], [sleepers.put(nodeId, { interfaces: known })]);
+        loop?.wake();
+        return { refusal: null };
+      },
+    },
+  };
+}

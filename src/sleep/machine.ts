@@ -1,0 +1,49 @@
+/** Suspends this machine, and sends Wake-on-LAN packets to others. */
+import { execFile } from 'node:child_process';
+import { createSocket } from 'node:dgram';
+import { once } from 'node:events';
+import { networkInterfaces } from 'node:os';
+import { promisify } from 'node:util';
+import { MusterError } from '../lib/errors.ts';
+import { type WakeInterface, wakeInterfacesMax } from './model/link-messages.ts';
+import { broadcastAddress, magicPacket, wakePort } from './model/wake-on-lan.ts';
+
+/** Runs the `worker.suspend_command` setting, and waits for it. Rejects with UNAVAILABLE. */
+export async function runSuspendCommand([program = '', ...args]: readonly string[]): Promise<void> {
+  try {
+    await promisify(execFile)(program, args);
+  } catch (error) {
+    throw new MusterError('UNAVAILABLE', 'the suspend command failed', {
+      details: error instanceof Error ? error.message.trim().slice(0, 512) : program,
+      suggestion: 'check the setting worker.suspend_command',
+    });
+  }
+}
+
+export function wakeInterfaces(): readonly WakeInterface[] {
+  return Object.values(networkInterfaces())
+    .flatMap((addresses = []) => addresses)
+    .map(({ mac, cidr }) => ({
+      mac: Number.parseInt(mac.replaceAll(':', ''), 16),
+      cidr: cidr ?? '',
+    }))
+    .filter(({ mac, cidr }) => mac > 0 && broadcastAddress(cidr) !== undefined)
+    .slice(0, wakeInterfacesMax);
+}
+
+export async function wake({ mac, cidr }: WakeInterface): Promise<void> {
+  const broadcast = broadcastAddress(cidr);
+  if (!wakeInterfaces().some((own) => broadcastAddress(own.cidr) === broadcast)) return;
+  const socket = createSocket('udp4').bind();
+  try {
+    await once(socket, 'listening');
+    socket.setBroadcast(true);
+    await new Promise<void>((resolve, reject) => {
+      socket.send(magicPacket(mac), wakePort, broadcast, (error) =>
+        error ? reject(error) : resolve(),
+      );
+    });
+  } finally {
+    socket.close();
+  }
+}

@@ -1,0 +1,83 @@
+/** Tests which nodes may sleep and which are woken, on the nodes of a real dispatcher. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { newRecord, TestCluster } from '../../tasks/testing/cluster.ts';
+import { nodesToWake, sleepRefusal } from './decisions.ts';
+import { broadcastAddress, isNeighbour, magicPacket } from './wake-on-lan.ts';
+
+function fixture() {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  cluster.join('b');
+  cluster.join('gpu', { gpus: 1 });
+  const tasksOf = (count: number, resources: TaskSpec['resources'] = {}, needsOwnNode = false) =>
+    Array.from({ length: count }, () => ({
+      demand: cluster.dispatcher.demandFor({ command: ['true'], resources }, 'local'),
+      needsOwnNode,
+    }));
+  const nodes = [...cluster.dispatcher.nodes()];
+  const woken = (...args: Parameters<typeof tasksOf>) =>
+    nodesToWake(nodes, tasksOf(...args), 0)
+      .map(({ id }) => id)
+      .join();
+  return { cluster, nodes, tasksOf, woken };
+}
+
+test('only as many nodes are woken as the waiting tasks need', () => {
+  const { cluster, woken } = fixture();
+  assert.equal(woken(0), '');
+  assert.equal(woken(4, { cpus: 1 }), 'a');
+  assert.equal(woken(5, { cpus: 1 }), 'a,b');
+  assert.equal(woken(2, { cpus: 1 }, true), 'a,b');
+  assert.equal(woken(3, { gpus: 1 }), 'gpu');
+  assert.equal(woken(1, { cpus: 5 }), '');
+  cluster.drain('a', true);
+  assert.equal(woken(1), 'b');
+});
+
+test('a controller, a busy node and the last node of a subnet stay awake', () => {
+  const {
+    cluster,
+    nodes: [node],
+    tasksOf,
+  } = fixture();
+  assert.ok(node);
+  const idle = { isController: false, hasSender: true, waiting: [], wallMs: 0 };
+  assert.equal(sleepRefusal(node, idle), null);
+  assert.equal(sleepRefusal(node, { ...idle, waiting: tasksOf(1, { gpus: 1 }) }), null);
+  assert.match(sleepRefusal(node, { ...idle, waiting: tasksOf(1) }) ?? '', /work is waiting/);
+  assert.match(sleepRefusal(node, { ...idle, isController: true }) ?? '', /controller/);
+  assert.match(sleepRefusal(node, { ...idle, hasSender: false }) ?? '', /subnet/);
+  cluster.handle({
+    type: 'submit',
+    tasks: [newRecord('t', { requirements: { node: node.name } })],
+  });
+  cluster.commit();
+  assert.match(sleepRefusal(node, idle) ?? '', /runs a task/);
+});
+
+test('a sleeping node gets no work until it registers again', () => {
+  const { cluster } = fixture();
+  cluster.handle({ type: 'asleep', nodeId: 'gpu' });
+  cluster.handle({ type: 'submit', tasks: [newRecord('t', { resources: { gpus: 1 } })] });
+  cluster.commit();
+  assert.equal(cluster.dispatcher.task('t')?.state, 'queued');
+  cluster.register('gpu', { gpus: 1 });
+  cluster.commit();
+  assert.equal(cluster.dispatcher.task('t')?.nodeId, 'gpu');
+});
+
+test('packets go only to the broadcast address of a real subnet', () => {
+  assert.equal(
+    Buffer.from(magicPacket(0x0a_1b_2c_3d_4e_5f)).toString('hex'),
+    `ffffffffffff${'0a1b2c3d4e5f'.repeat(16)}`,
+  );
+  assert.equal(broadcastAddress('10.1.2.3/20'), '10.1.15.255');
+  for (const cidr of ['10.0.0.1/32', '10.0.0.1/0', 'fe80::1/24', '10.0.0/24', ''])
+    assert.equal(broadcastAddress(cidr), undefined);
+  const neighbours = ['10.1.0.9', '10.1.16.9', '10.1.2.3', 'fe80::1'].map((address) =>
+    isNeighbour('10.1.2.3/20', address),
+  );
+  assert.deepEqual(neighbours, [true, false, false, false]);
+});

@@ -1,0 +1,96 @@
+/** Decides whether a node may sleep, and which sleeping nodes to wake. */
+import type { Demand } from '../../tasks/model/placement/demand.ts';
+import { couldEverFit } from '../../tasks/model/placement/place.ts';
+import type { FleetNode } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { WakeInterface } from './link-messages.ts';
+import { isNeighbour } from './wake-on-lan.ts';
+
+type Node = Readonly<FleetNode>;
+
+/** A task that waits for a node. */
+export interface WaitingTask {
+  readonly demand: Demand;
+  /** True for a rank of a multi-node job, which cannot share a node with the other ranks. */
+  readonly needsOwnNode: boolean;
+}
+
+/** Returns the nodes that can send a Wake-on-LAN packet to an interface of `sleeper`. */
+export function sendersFor(
+  sleeper: Node,
+  { cidr }: WakeInterface,
+  nodes: Iterable<Node>,
+): readonly Node[] {
+  return [...nodes].filter(
+    (node) =>
+      node !== sleeper &&
+      node.online &&
+      !node.isUntrusted &&
+      // Two sites often use the same private addresses.
+      node.isOutbound === sleeper.isOutbound &&
+      node.registration?.hardware_specs.network_interfaces.some(({ address }) =>
+        isNeighbour(cidr, address),
+      ),
+  );
+}
+
+/** Returns why the node must stay awake, or null. The node itself checks its memory regions and its user. */
+export function sleepRefusal(
+  node: Node,
+  cluster: {
+    readonly isController: boolean;
+    readonly hasSender: boolean;
+    readonly waiting: readonly WaitingTask[];
+    readonly wallMs: number;
+  },
+): string | null {
+  if (cluster.isController) return 'the node is a controller';
+  if (node.attemptCount > 0) return 'the node runs a task or a replica';
+  if (nodesToWake([node], cluster.waiting, cluster.wallMs).length > 0)
+    return 'work is waiting for the node';
+  return cluster.hasSender
+    ? null
+    : 'no other trusted node is awake in its subnet, so none could wake it';
+}
+
+/**
+ * Returns the sleeping nodes that the waiting tasks would fill, preferring those that come first.
+ *
+ * After a restart of the controller, the hardware of a sleeping node is unknown. Any waiting task then
+ * wakes it.
+ */
+export function nodesToWake(
+  sleepers: readonly Node[],
+  waiting: readonly WaitingTask[],
+  wallMs: number,
+): readonly Node[] {
+  const usable = sleepers.filter((node) => !node.draining && mayLend(node, wallMs));
+  /** The fraction of each chosen node that the tasks so far would use. */
+  const used = new Map<Node, number>();
+  for (const task of waiting) {
+    const fitting = usable.filter(
+      (node) => !node.hasRegistered || couldEverFit([node], task.demand),
+    );
+    const loadOf = (node: Node) => (used.get(node) ?? 0) + shareOf(task, node);
+    const node =
+      fitting.find((one) => used.has(one) && loadOf(one) <= 1) ??
+      fitting.find((one) => !used.has(one));
+    if (node !== undefined) used.set(node, loadOf(node));
+  }
+  return [...used.keys()];
+}
+
+/** The task's largest share of any resource of the node. */
+function shareOf({ demand: { resources, gpus }, needsOwnNode }: WaitingTask, node: Node): number {
+  if (needsOwnNode || !node.hasRegistered) return 1;
+  const gpuShare = gpus?.memoryBytes === null ? gpus.count / node.gpus.count : 0;
+  return Math.max(
+    resources.milliCpus / node.capacity.milliCpus,
+    resources.memoryBytes / node.capacity.memoryBytes,
+    gpuShare,
+  );
+}
+
+/** Whether the node accepted work when it was last seen, or its lending hours have begun since. */
+function mayLend({ lending }: Node, wallMs: number): boolean {
+  return lending === null || lending.is_open || (lending.next_change_at ?? Infinity) <= wallMs;
+}

@@ -1,0 +1,104 @@
+/** Node module that suspends an idle machine, and wakes its neighbours for the controller. */
+import type { Lending } from '../cluster/lending/node.ts';
+import { toMusterError } from '../lib/errors.ts';
+import type { LinkClient } from '../platform/link/node.ts';
+import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeModule } from '../platform/node/module.ts';
+import type { Worker } from '../tasks/node/worker.ts';
+
+/**
+ * `systemctl suspend` returns before the machine sleeps, so the node stays disconnected for at least this
+ * long. The clock counts the time asleep, so this does not delay a machine that has been woken.
+ */
+const suspendMsMin = 15_000;
+
+interface SleepModuleDeps {
+  readonly link: LinkClient;
+  readonly lending: Lending;
+  readonly worker: Worker;
+  hasRegions(): boolean;
+}
+
+export function sleepModule(
+  { clock, log }: NodeContext,
+  { presence, sleep: machine }: NodeWorkerDeps,
+  { link, lending, worker, hasRegions }: SleepModuleDeps,
+): NodeModule {
+  let usedAtMs = clock.now();
+  let lastActivityAt = worker.lastActivityAt;
+  let lastRefusal: string | null = null;
+  let isChecking = false;
+  let isStopped = false;
+  const isInUse = () => worker.activeCount > 0 || hasRegions();
+
+  async function check(): Promise<void> {
+    const { sleep_after_ms: sleepAfterMs = null } = lending.state.rules;
+    // A short task can start and end between two checks.
+    if (sleepAfterMs === null || isInUse() || worker.lastActivityAt !== lastActivityAt)
+      usedAtMs = clock.now();
+    lastActivityAt = worker.lastActivityAt;
+    if (sleepAfterMs === null) return;
+    // Activity is detected by comparing samples, so take one at every check. A server has no input devices.
+    const userIdleMs = (await presence.idleMs()) ?? Infinity;
+    if (Math.min(clock.now() - usedAtMs, userIdleMs) < sleepAfterMs) return;
+    const response = await link
+      .request('sleep_request', { interfaces: [...machine.wakeInterfaces()] })
+      .catch(() => null);
+    if (response?.refusal) {
+      if (response.refusal !== lastRefusal)
+        log.info('the machine stays awake', { reason: response.refusal });
+      lastRefusal = response.refusal;
+    } else await disconnect(response !== null);
+  }
+
+  /** Also needed after a request without a response, because the controller may have granted it. */
+  async function disconnect(isGranted: boolean): Promise<void> {
+    if (isStopped) return;
+    lastRefusal = null;
+    link.stop();
+    try {
+      if (isGranted && !isInUse()) await suspend();
+    } finally {
+      usedAtMs = clock.now();
+      reconnect();
+    }
+  }
+
+  function reconnect(): void {
+    if (!isStopped) link.start();
+  }
+
+  async function suspend(): Promise<void> {
+    log.info('suspending the machine');
+    const untilMs = clock.now() + suspendMsMin;
+    await machine.suspend();
+    // Short timers, because a timer may not count the time asleep.
+    const isOver = () => isStopped || clock.now() >= untilMs;
+    while (!isOver()) await new Promise<void>((resolve) => clock.after(500, resolve));
+    log.info('the machine has resumed');
+  }
+
+  const warn = (message: string) => (error: unknown) => {
+    const { message: problem, details, suggestion } = toMusterError(error);
+    log.warn(message, { problem, details, suggestion });
+  };
+
+  return {
+    onHeartbeat() {
+      if (isChecking || isStopped) return;
+      isChecking = true;
+      void check()
+        .catch(warn('failed to suspend the machine'))
+        .finally(() => {
+          isChecking = false;
+        });
+    },
+    stop() {
+      isStopped = true;
+    },
+    linkHandlers: {
+      wake_neighbour: (neighbour) =>
+        void machine.wake(neighbour).catch(warn('failed to send a Wake-on-LAN packet')),
+    },
+  };
+}
