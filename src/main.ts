@@ -13,6 +13,13 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
   __terminal: () => import('./drivers/pty/helper.ts'),
   __accounts: () => import('./accounts/pam/helper.ts'),
   __output: () => import('./drivers/process/copy-output.ts'),
+  __supervisor: async () => {
+    const { runSupervisor } = await import('./drivers/portable/supervisor.ts');
+    // oxlint-disable-next-line eslint/no-restricted-properties -- the entry point of the supervisor
+    await runSupervisor(process.argv.slice(3), process.env);
+    // oxlint-disable-next-line eslint/no-restricted-properties -- the driver waits for the process to exit
+    process.exit(0);
+  },
   __sockets: async () =>
     (await import('./drivers/network/projects/socket-helper.ts')).runSocketHelper(
       process.argv.slice(3),

@@ -62,6 +62,10 @@ export function JoinCommands({ code }: { readonly code: JoinCodeView }) {
     <>
       <p>Run this command on the new machine to install Muster and join the cluster:</p>
       <CopyText text={code.install_command} />
+      <details>
+        <summary>On Windows, in PowerShell</summary>
+        <CopyText text={code.powershell_command} />
+      </details>
       <p>If Muster is already installed:</p>
       <CopyText text={code.command} />
     </>

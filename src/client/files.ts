@@ -1,12 +1,14 @@
 /** Uploads task input files and downloads output files, verifying their sizes and hashes. */
+
 import { createHash, randomBytes } from 'node:crypto';
 import { constants } from 'node:fs';
 import { chmod, type FileHandle, lstat, mkdir, open, realpath, rename, rm } from 'node:fs/promises';
-import { basename, join } from 'node:path';
+import { basename, join } from 'node:path/posix';
 import { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { localPath, textOfName } from '../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { withSlashes } from '../lib/operating-system.ts';
 import { readTar } from '../lib/tar-reader.ts';
 import { taskLimits } from '../tasks/limits.ts';
 import type { FileRef } from '../tasks/model/spec.ts';
@@ -202,7 +204,8 @@ async function directoryFor(top: string, path: string): Promise<string> {
       const exists = error instanceof Error && 'code' in error && error.code === 'EEXIST';
       if (!exists) throw toMusterError(error);
     });
-    const real = await realpath(next, { encoding: 'buffer' });
+    const native = await realpath(next, { encoding: 'buffer' });
+    const real = Buffer.from(withSlashes(native.toString('latin1')), 'latin1');
     if (!real.subarray(0, inside.length).equals(inside)) {
       throw notWritten(path, `${next} is a symbolic link that points outside the output directory`);
     }
@@ -243,7 +246,7 @@ export async function saveOutput(
   let temporary: string | Buffer = '';
   let content: Readable | undefined;
   try {
-    const top = await realpath(root);
+    const top = withSlashes(await realpath(root));
     const directory = await directoryFor(top, file.path);
     const target = localPath(top, join(directory, basename(file.path)));
     if (await isDirectory(target)) throw notWritten(file.path, `${target} is a directory`);

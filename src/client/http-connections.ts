@@ -2,11 +2,13 @@
  * HTTP/1.1 connections to one server, with keep-alive and separate connect, response and idle
  * timeouts.
  */
+
 import type Http from 'node:http';
 import type { Agent, ClientRequest, IncomingHttpHeaders, IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { ConnectionOptions } from 'node:tls';
 import { MusterError } from '../lib/errors.ts';
+import { isWindows } from '../lib/operating-system.ts';
 
 export interface HttpTarget {
   /** For example `https://nas:7443`. Over a Unix socket, the host is only a label. */
@@ -64,7 +66,7 @@ const textBytesMax = 64 << 20;
  * Whether `fetch` supports Unix sockets. Only Bun's does; Node's would send the request to TCP port
  * 80 instead.
  */
-const fetchesOverSockets = 'Bun' in globalThis;
+const fetchesOverSockets = 'Bun' in globalThis && !isWindows;
 
 /** An HTTP/1.1 client for one server that reuses connections. */
 export class HttpConnections {

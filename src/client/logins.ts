@@ -1,4 +1,5 @@
 /** Stores the server addresses and API keys saved by `muster login`. */
+
 import {
   chmodSync,
   existsSync,
@@ -10,6 +11,7 @@ import {
 } from 'node:fs';
 import { dirname } from 'node:path';
 import { MusterError, toMusterError } from '../lib/errors.ts';
+import { isWindows } from '../lib/operating-system.ts';
 import { suggestionFor } from '../lib/suggestions.ts';
 
 type Environment = Readonly<Record<string, string | undefined>>;
@@ -31,6 +33,7 @@ export interface Logins {
 /** Returns the path of the logins file. Throws INVALID_CONFIG if HOME is not set. */
 function loginsPath(env: Environment): string {
   const { XDG_CONFIG_HOME: config, HOME: home } = env;
+  if (isWindows && env['APPDATA']) return `${env['APPDATA']}\\muster\\clusters.json`;
   if (config?.startsWith('/')) return `${config}/muster/clusters.json`;
   if (home) return `${home}/.config/muster/clusters.json`;
   throw new MusterError('INVALID_CONFIG', 'cannot determine where to store cluster credentials', {
@@ -43,7 +46,7 @@ function loginsPath(env: Environment): string {
  */
 export function readLogins(env: Environment): Logins {
   const none = { current: '', clusters: {} };
-  if (!env['XDG_CONFIG_HOME'] && !env['HOME']) return none;
+  if (!env['XDG_CONFIG_HOME'] && !env['HOME'] && !(isWindows && env['APPDATA'])) return none;
   const path = loginsPath(env);
   if (!existsSync(path)) return none;
   try {

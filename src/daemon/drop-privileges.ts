@@ -3,6 +3,7 @@
  * process, and then replaces the current process with an unprivileged one. The pid does not change, so
  * systemd and shells keep track of the daemon.
  */
+
 import { readFileSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -10,6 +11,7 @@ import { socketGroupId } from '../drivers/unix-accounts.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
 import { forbidTerminalInjection } from '../lib/linux/restrict-syscalls.ts';
+import { isWindows, portableSystem } from '../lib/operating-system.ts';
 import { longRunningEnvironment } from '../lib/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
@@ -43,6 +45,11 @@ export async function dropPrivileges(
   daemonArguments: readonly string[],
   next: readonly string[],
 ): Promise<never> {
+  if (portableSystem !== null)
+    throw new MusterError('PERMISSION_DENIED', 'a node on macOS must not run as root', {
+      details: 'it has no sandbox, so every task would run as root',
+      suggestion: 'run this command as an ordinary user, ideally a dedicated one',
+    });
   const home = ownHome();
   nodeSocketPath(home);
   const args = readArguments(daemonArguments);
@@ -106,6 +113,11 @@ export async function prepareRestart(
  * keeps the groups and capabilities that `dropPrivileges` has set.
  */
 export async function checkRestart(host: Host): Promise<void> {
+  // Windows has no execve(2).
+  if (isWindows)
+    throw new MusterError('UNSATISFIABLE', 'a node on Windows cannot restart itself', {
+      suggestion: 'run muster down, then muster up --detach; tasks keep running',
+    });
   const next = await host.nextConfig();
   exportSettings(next);
   if (!host.isPrivileged) return;

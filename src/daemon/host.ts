@@ -9,13 +9,20 @@ import type { Readable } from 'node:stream';
 import type { HostAccounts } from '../accounts/ports.ts';
 import type { ApprovedLendingRules } from '../cluster/inventory/ports.ts';
 import { remoteUpgradeObstacle, runUpgradeStep } from '../install/remote-upgrade.ts';
+import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
-import { type Config, commandOf, loadConfig, textOf } from '../platform/config/model/config.ts';
+import {
+  type Config,
+  commandOf,
+  configuredReach,
+  loadConfig,
+  textOf,
+} from '../platform/config/model/config.ts';
 import { readSecretSetting, type SecretFileSetting } from '../platform/config/secret-file.ts';
 import { PrivilegedConnection } from '../privileged/client/connection.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
@@ -115,10 +122,12 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
   };
 }
 
-async function localHost(home: string, { flags, configPath }: DaemonArguments): Promise<Host> {
+async function localHost(home: string, args: DaemonArguments): Promise<Host> {
+  const { configPath } = args;
   const { readMachineIds } = await import('../cluster/identity/read-machine-ids.ts');
   const clock = createSystemClock();
   const configFile = await readConfigFile(home, configPath);
+  const flags = portableSystem === null ? args.flags : portableFlags(args, configFile);
   const config = loadConfig({ flags, env: process.env, file: configFile });
   const attemptsDirectory = await attemptsRoot(home);
   return {
@@ -133,6 +142,7 @@ async function localHost(home: string, { flags, configPath }: DaemonArguments): 
     nextConfig: () => readConfig(home, { flags, configPath }),
     lost: Promise.withResolvers<void>().promise,
     async reclaimPorts(ports) {
+      if (portableSystem !== null) return [];
       const { reclaimPorts } = await import('../drivers/network/reclaim-ports.ts');
       return await reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock);
     },
@@ -155,6 +165,17 @@ async function localHost(home: string, { flags, configPath }: DaemonArguments): 
     accounts: (log) => pamAccounts(config, log),
     close() {},
   };
+}
+
+/** Makes a node on Windows or macOS outbound-only, and rejects the settings that it cannot honour. */
+function portableFlags(
+  { flags }: DaemonArguments,
+  file: NodeFacts['configFile'],
+): DaemonArguments['flags'] {
+  const config = loadConfig({ flags, env: process.env, file });
+  if (configuredReach(config) === 'direct') throw needsLinux('the setting reach = "direct"');
+  if (config['ports.gateway'].text !== null) throw needsLinux('the setting ports.gateway');
+  return { ...flags, '--reach': 'outbound' };
 }
 
 async function pamAccounts(config: Config, log: Log): Promise<HostAccounts> {

@@ -17,6 +17,7 @@ import type { NodeIdentity } from '../cluster/identity/ports.ts';
 import { checkPorts } from '../drivers/network/free-port.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
+import { portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
 import { type OutboundCause, outboundCauseTexts } from '../lib/reach.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
@@ -87,6 +88,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
       : await readStored();
     if (isEphemeral(config) && (stored || join === null)) throw notNewWorker(config);
     const isController = stored?.node.roles.includes('controller') ?? join === null;
+    if (isController && portableSystem !== null) throw portableController();
     if (isController && configuredReach(config) === 'outbound') throw outboundController(config);
     if (stored && isController) await assertNoRunningClone(stored);
     const setting = textOf(config, 'store');
@@ -196,6 +198,12 @@ function notNewWorker(config: Config): MusterError {
   return new MusterError('INVALID_CONFIG', 'only a new node can be an ephemeral worker', {
     details: `${config['ephemeral.enabled'].origin}: ephemeral.enabled is "on"`,
     suggestion: 'remove the setting, or run: muster join CODE --ephemeral',
+  });
+}
+
+function portableController(): MusterError {
+  return new MusterError('UNSATISFIABLE', 'a controller cannot run on Windows or macOS', {
+    suggestion: 'create the cluster on Linux or in WSL 2, then run here: muster join CODE',
   });
 }
 

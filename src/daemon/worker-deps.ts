@@ -15,13 +15,14 @@ import { acceptRelay } from '../gateway/relay-client.ts';
 import { serviceKeysIn } from '../gateway/service-keys.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
+import { portableSystem } from '../lib/operating-system.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { TransferCap } from '../lib/transfer-cap.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
 import { redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
-import type { NodeContext } from '../platform/node/context.ts';
+import type { NodeContext, SystemAdapters } from '../platform/node/context.ts';
 import { localProviders } from '../pools/local-providers.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
 import { wake, wakeInterfaces } from '../sleep/machine.ts';
@@ -36,25 +37,29 @@ export async function createWorkerDeps(
   context: NodeContext,
   host: Host,
 ): Promise<WorkerAdapters> {
-  const { clock, random, log, credentials, identity } = context;
+  const { clock, random, credentials, identity } = context;
   const { env } = process;
-  const { attemptsDirectory, taskPath } = host.facts;
-  const files = new KernelFiles();
+  const { taskPath } = host.facts;
   const cache = new FileBlobs(join(home, 'cache'), clock);
   const controllerBlobs = new FileBlobs(join(home, 'blobs'), clock);
-  const { terminalNames, ...workloads } = await host.workloads(log);
+  const system =
+    portableSystem === null
+      ? await linuxAdapters(context, host)
+      : (await import('./portable-worker.ts')).portableAdapters(
+          portableSystem,
+          host.facts,
+          clock,
+          env,
+        );
   const transferRate = transferRateOf(context.config);
   const transferCap = transferRate === undefined ? undefined : new TransferCap(transferRate, clock);
   return {
-    ...workloads,
+    ...system,
     transferCap,
     providers: localProviders(home, identity.nodeId, env, clock),
-    probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
-    gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
     ownPorts: new LoopbackPorts(random, openNetworkAccess(home, 'daemon')),
     cache,
     environments: new FileEnvironments(join(home, 'cache', 'environments'), clock),
-    presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),
     sleep: { suspend: host.suspend, wakeInterfaces, wake },
     lendingFile: new JsonLendingFile(home),
     approvedLendingRules: host.approvedLendingRules,
@@ -63,13 +68,6 @@ export async function createWorkerDeps(
     gpuMemories: detachedProcesses(home, 'gpu', host.servers),
     regionFiles: async () => (await import('../client/region-files.ts')).regionFiles,
     serviceKeys: serviceKeysIn(join(home, 'services')),
-    consoleRedirect: redirectsToConsole(context.config)
-      ? createConsoleRedirect({
-          ...context,
-          host: textOf(context.config, 'bind'),
-          consolePort: () => context.ports.https,
-        })
-      : undefined,
     gatewayStore: gatewayFilesIn(join(home, 'services'), identity.nodeId),
     replicaStore: replicaFilesIn(join(home, 'replicas'), identity.nodeId),
     archives: workerArchives(home, context.membership().cluster.id, context.config),
@@ -97,5 +95,26 @@ export async function createWorkerDeps(
       PATH: taskPath,
       LANG: env['LANG'] ?? 'C.UTF-8',
     },
+  };
+}
+
+async function linuxAdapters(context: NodeContext, host: Host): Promise<SystemAdapters> {
+  const { clock, log } = context;
+  const { env } = process;
+  const { attemptsDirectory } = host.facts;
+  const files = new KernelFiles();
+  const { terminalNames, ...workloads } = await host.workloads(log);
+  return {
+    ...workloads,
+    probe: new HostProbe({ directory: attemptsDirectory, clock, env, files }),
+    gpus: new MachineGpus({ files, clock, intervalMs: defaultTiming.heartbeatMs }),
+    presence: new InputPresence({ files, clock, ownTerminals: terminalNames }),
+    consoleRedirect: redirectsToConsole(context.config)
+      ? createConsoleRedirect({
+          ...context,
+          host: textOf(context.config, 'bind'),
+          consolePort: () => context.ports.https,
+        })
+      : undefined,
   };
 }

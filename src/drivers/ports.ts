@@ -28,7 +28,7 @@ export interface DriverCapabilities {
   /** Whether each concurrent attempt runs under its own unprivileged uid. */
   readonly ownUid: boolean;
   /** The mechanism that enforces memory, CPU and process limits. */
-  readonly limits: 'cgroup-v2' | 'cgroup-v1' | 'rlimit';
+  readonly limits: 'cgroup-v2' | 'cgroup-v1' | 'rlimit' | 'none';
   /**
    * The features available to a sandbox with its own network namespace. Absent: only a loopback
    * device.

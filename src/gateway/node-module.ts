@@ -23,7 +23,15 @@ interface GatewayModuleDeps {
 
 export function gatewayModule(
   context: NodeContext,
-  { gateways, serviceKeys, gatewayStore, consoleRedirect, driver, acceptRelay }: NodeWorkerDeps,
+  {
+    gateways,
+    serviceKeys,
+    gatewayStore,
+    consoleRedirect,
+    driver,
+    acceptRelay,
+    isPortable,
+  }: NodeWorkerDeps,
   { link, worker, apiTarget, isOutbound }: GatewayModuleDeps,
 ) {
   const { config, clock, log, credentials, identity } = context;
@@ -71,14 +79,15 @@ export function gatewayModule(
   });
   function updateRelay(): void {
     const leader = apiTarget();
-    if (leader) gateway.setRelay({ leader, isOutbound: isOutbound() });
+    if (leader && !isPortable) gateway.setRelay({ leader, isOutbound: isOutbound() });
   }
 
   const module: NodeModule = {
-    start: () => gateway.start(),
+    start: () => (isPortable ? undefined : gateway.start()),
     stop: () => gateway.stop(),
     linkHandlers: {
       service_routes(routes) {
+        if (isPortable) return;
         gateway.setRoutes(routes);
         void prefetch.run();
       },

@@ -3,7 +3,7 @@ import { chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
-import type { Platform } from '../lib/executable.ts';
+import { executableSuffix, type Platform } from '../lib/executable.ts';
 import { isSingleExecutable, moduleAddress } from '../lib/subprocess.ts';
 import { builtConsoleDirectory } from '../web/console-files.ts';
 import { type Environment, runtimeFor } from './runtimes.ts';
@@ -19,6 +19,9 @@ const targets: Readonly<Record<Platform, string>> = {
   'linux-x64-musl': 'bun-linux-x64-musl',
   'linux-arm64-musl': 'bun-linux-arm64-musl',
   'android-arm64': 'bun-android-arm64',
+  'windows-x64': 'bun-windows-x64',
+  'darwin-arm64': 'bun-darwin-arm64',
+  'darwin-x64': 'bun-darwin-x64',
 };
 
 /**
@@ -46,7 +49,7 @@ export async function buildExecutable(
     // Copy the console so that both embedded directories have the names that the code expects.
     const console = join(directory, 'console');
     await copyOut(builtConsoleDirectory, console);
-    const output = join(directory, 'muster');
+    const output = join(directory, `muster${executableSuffix(platform)}`);
     // The executable reads this file to learn its own platform, for example to request an upgrade.
     const name = join(directory, 'platform');
     await writeFile(name, platform);

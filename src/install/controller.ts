@@ -3,7 +3,7 @@
  * nodes.
  */
 import { createHash } from 'node:crypto';
-import { executableFileName, type Platform } from '../lib/executable.ts';
+import { executableBytesMax, executableFileName, type Platform } from '../lib/executable.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { ExecutableFile, ExecutableFiles } from '../lib/ports/process.ts';
 import { version } from '../lib/version.ts';
@@ -86,8 +86,35 @@ export function buildInstallCommand(
     'g="curl -fsgk -m 15 --connect-timeout 4" d="--noproxy *" r=; set -f;',
     'command -v curl >/dev/null || g="wget -qO- -T 8 -t 1 --no-check-certificate" d="-Y off";',
     'for o in "$d" ""; do for n in $a; do s=$($g $o $n/api/v1/join/install.sh | head -c 65536); [ "$s" ] && r=1;',
-    `[ "$(printf %s "$s" | sha256sum | cut -c1-64)" = ${scriptHash} ] && exec sh -c "$s" muster $n/api/v1/join ${invitation} "$o"; done; done;`,
+    `[ "$(printf %s "$s" | (sha256sum || shasum -a 256) 2>/dev/null | cut -c1-64)" = ${scriptHash} ] && exec sh -c "$s" muster $n/api/v1/join ${invitation} "$o"; done; done;`,
     '[ "$r" ] && x "the install script failed SHA-256 verification";',
     `x "this needs curl or wget and access to $a; or copy the Muster executable here"'`,
+  ].join(' ');
+}
+
+/**
+ * Like `buildInstallCommand`, for PowerShell on Windows. It performs the checks of install.sh itself, and
+ * downloads with the curl.exe that Windows includes.
+ */
+export function buildPowerShellCommand(
+  nodes: readonly string[],
+  invitation: string,
+  code: string,
+): string {
+  const get = (path: string, bytesMax: number) =>
+    `curl.exe -fskg --connect-timeout 4 --noproxy $p --max-filesize ${bytesMax} ($n + '/api/v1/join/executables/windows-x64${path}?invitation=${invitation}')`;
+  const fail = (problem: string) => `{ throw "muster: not installed: ${problem}" }`;
+  return [
+    `& { $ErrorActionPreference = 'Stop'; $c = '${code}';`,
+    "function digest($t) { -join ([Security.Cryptography.SHA256]::Create().ComputeHash([Text.Encoding]::UTF8.GetBytes($t)) | % { $_.ToString('x2') }) };",
+    `:found foreach ($p in '*', 'localhost') { foreach ($n in '${nodes.join("', '")}') {`,
+    `do { $r = -join @(${get('', 1024)}) } while ($r -eq 'making'); if ($r) { break found } } }; $s = $r.Split(' ')[0];`,
+    `if ($r -cne "$s $(digest ((digest $c) + $s))")`,
+    `${fail('the join code is used or expired, or the controller is unreachable or cannot provide muster-windows-x64.exe')};`,
+    "$d = Join-Path $env:LOCALAPPDATA 'Programs/Muster'; $m = Join-Path $d 'muster.exe'; $null = New-Item -Force -ItemType Directory $d;",
+    `if (!(Test-Path $m)) { ${get('/file', executableBytesMax)} -o "$m.new";`,
+    `if ((Get-FileHash "$m.new").Hash -ne $s) { Remove-Item "$m.new"; throw 'muster: not installed: the download failed SHA-256 verification' }; Move-Item "$m.new" $m }`,
+    `elseif ((Get-FileHash $m).Hash -ne $s) ${fail('a different $m already exists')};`,
+    '"muster: installed as $m"; $env:MUSTER_JOIN = $c; try { & $m join --detach } finally { $env:MUSTER_JOIN = $null } }',
   ].join(' ');
 }

@@ -22,15 +22,19 @@ get() {
 }
 
 hash() {
-  sha256sum | cut -c1-64
+  { sha256sum || shasum -a 256; } 2>/dev/null | cut -c1-64
 }
 
 case $(uname -s)/$(uname -m) in
   Linux/x86_64 | Linux/amd64) processor=x64 loader=/lib64/ld-linux-x86-64.so.2 ;;
   Linux/aarch64 | Linux/arm64) processor=arm64 loader=/lib/ld-linux-aarch64.so.1 ;;
-  *) stop "Muster needs Linux or Android on a 64-bit Intel, AMD or ARM processor; this is $(uname -sm)" ;;
+  Darwin/x86_64) processor=x64 ;;
+  Darwin/arm64) processor=arm64 ;;
+  *) stop "Muster needs Linux, Android or macOS on 64-bit Intel, AMD or ARM; this is $(uname -sm)" ;;
 esac
-if [ -e /system/bin/linker64 ]; then
+if [ "$(uname -s)" = Darwin ]; then
+  platform=darwin-$processor
+elif [ -e /system/bin/linker64 ]; then
   platform=android-$processor
 elif [ -e $loader ]; then
   platform=linux-$processor
@@ -99,7 +103,7 @@ elif [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then
 # Install the systemd service so that the node starts at boot.
   "$directory/muster" down
   "$directory/muster" daemon install
-elif [ -d /run/systemd/system ]; then
+elif [ -d /run/systemd/system ] || [ $platform = darwin-$processor ]; then
   echo "muster: to start the node at boot, run: muster down && muster daemon install" >&2
 else
   echo "muster: systemd not found: to start the node at boot, run $directory/muster up --detach from an init script" >&2

@@ -2,6 +2,7 @@
  * The part of a remote upgrade that needs the permissions of the machine's owner. On a node that was
  * started as root, it runs in the privileged process.
  */
+
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { accessSync, constants } from 'node:fs';
@@ -11,6 +12,7 @@ import { text } from 'node:stream/consumers';
 import { pipeline } from 'node:stream/promises';
 import { MusterError } from '../lib/errors.ts';
 import { executableCopiesDirectory } from '../lib/executable.ts';
+import { portableSystem } from '../lib/operating-system.ts';
 import { isSingleExecutable, subprocessArguments } from '../lib/subprocess.ts';
 
 /** Read at startup, while the path still refers to the running file. */
@@ -21,6 +23,8 @@ export const installedPath = process.execPath;
  * @param setting The value of `upgrade.remote`.
  */
 export function remoteUpgradeObstacle(setting: string): string | null {
+  if (portableSystem !== null)
+    return 'it runs Windows or macOS, where the executable must be replaced by hand';
   if (setting !== 'on') return 'its owner has disabled remote upgrades (upgrade.remote)';
   if (
     !isSingleExecutable(import.meta.url) ||

@@ -4,7 +4,7 @@ import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { promisify } from 'node:util';
 import manifest from '../../package.json' with { type: 'json' };
-import type { Platform } from '../lib/executable.ts';
+import { executableSuffix, type Platform } from '../lib/executable.ts';
 import { isSingleExecutable } from '../lib/subprocess.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
@@ -44,6 +44,21 @@ export const runtimePackages: Readonly<Record<Platform, RuntimePackage>> = {
     integrity:
       'sha512-tnhkoNPprz7dD40k/1fr9r1Q0M22TxVM6dAveeiGUjN+BSPCAWz3rIpgxjKTdR2LOWWOfo7lght/jlIsj8THYg==',
   },
+  'windows-x64': {
+    name: '@oven/bun-windows-x64',
+    integrity:
+      'sha512-9iCXtcNoh0fpbjttB6ee1m2nAJ2RNQSWbL4gW9DYW5NQfn61Twx/y3E3Ht5vlyD5eN3DKd5DaNJjkhy/IZ3+Fg==',
+  },
+  'darwin-arm64': {
+    name: '@oven/bun-darwin-aarch64',
+    integrity:
+      'sha512-4TxAYZCfVYcbjWLSCJQHnSHy6MO+XcVeyntguKYiUZfuYsQAVb3M0urLb4e6GkUosL6r3hfbZUwvjKTiG3uNNQ==',
+  },
+  'darwin-x64': {
+    name: '@oven/bun-darwin-x64',
+    integrity:
+      'sha512-89GflEv5byPV6J6z+Zxu0l6HOxoNp69bY1gDezNp9Cxjb1Oy+ZHf8+9XrOfEdPxgAItKGsQBzaJTGtHdFYEJRg==',
+  },
 };
 
 /** Returns the running executable's platform, or undefined if this is not the standalone executable. */
@@ -64,7 +79,7 @@ export async function runtimeFor(
   env: Environment,
 ): Promise<string> {
   const runtime = runtimePackages[platform];
-  const path = join(runtime.name, 'bin', 'bun');
+  const path = join(runtime.name, 'bin', `bun${executableSuffix(platform)}`);
   if (platform === (await currentPlatform()) || process.execPath.endsWith(`/${path}`))
     return process.execPath;
   await install(runtime, directory, env);

@@ -3,6 +3,7 @@
  * text form, a byte that is not valid UTF-8 is escaped as, for example, `\xE9`. A backslash is
  * always escaped as `\x5C`.
  */
+import { assertStorable } from './operating-system.ts';
 
 /** In a Latin-1 string, matches one multi-byte UTF-8 sequence or one byte that must be escaped. */
 const sequencePattern =
@@ -28,9 +29,13 @@ export function bytesOfPath(path: string): Uint8Array {
   return Uint8Array.from(parts.flat());
 }
 
-/** Joins a native `directory` path and an escaped `path` into an argument for file system calls. */
+/**
+ * Joins a native `directory` path and an escaped `path` into an argument for file system calls.
+ * On Windows, throws INVALID_ARGUMENT for a name that could lead elsewhere or cannot be stored.
+ */
 export function localPath(directory: string, path: string): string | Buffer {
   if (path === '') return directory;
+  assertStorable(path);
   if (!path.includes('\\')) return `${directory}/${path}`;
   return Buffer.concat([Buffer.from(`${directory}/`), bytesOfPath(path)]);
 }

@@ -1,13 +1,16 @@
 /** Locates a node's data directory (MUSTER_HOME) and the well-known paths in it. */
+
 import { MusterError } from './errors.ts';
+import { isWindows } from './operating-system.ts';
 
 /** Linux allows 107 bytes plus a NUL in a Unix socket path (unix(7)). */
 const socketPathBytesMax = 107;
 
 /**
  * Returns the directory that holds all of this node's state: `MUSTER_HOME` if set, /var/lib/muster
- * for root, otherwise `$XDG_DATA_HOME/muster` or ~/.local/share/muster. A relative `MUSTER_HOME` is
- * returned unchanged, and callers resolve it against the working directory.
+ * for root, %LOCALAPPDATA%\muster on Windows, otherwise `$XDG_DATA_HOME/muster` or
+ * ~/.local/share/muster. A relative `MUSTER_HOME` is returned unchanged, and callers resolve it
+ * against the working directory.
  * @param uid The caller's user ID, or undefined on systems without one.
  * @throws INVALID_CONFIG if no directory can be determined or it cannot hold files.
  */
@@ -17,6 +20,8 @@ export function musterHome(
 ): string {
   if (env['MUSTER_HOME']) return checked(env['MUSTER_HOME']);
   if (uid === 0) return rootHome;
+  // Only Windows has no user IDs.
+  if (uid === undefined && env['LOCALAPPDATA']) return `${env['LOCALAPPDATA']}\\muster`;
   // The XDG specification requires relative paths to be ignored.
   if (env['XDG_DATA_HOME']?.startsWith('/')) return `${env['XDG_DATA_HOME']}/muster`;
   if (env['HOME']) return `${env['HOME']}/.local/share/muster`;
@@ -47,11 +52,17 @@ export const groupSocketPath = '/run/muster.sock';
 /** The daemon cannot write to /run, so `groupSocketPath` is a link to the socket in this directory. */
 export const groupSocketDirectory = '/run/muster';
 
+const pipePrefix = '\\\\.\\pipe\\';
+
+/** Whether a socket path is a Windows named pipe, which has no file. */
+export const isNamedPipe = (path: string) => path.startsWith(pipePrefix);
+
 /**
- * Returns the path of the node's Unix socket. Throws INVALID_CONFIG if the path is too long for a
- * socket.
+ * Returns the path of the node's Unix socket, or of its named pipe on Windows. Throws INVALID_CONFIG if the
+ * path is too long for a socket.
  */
 export function nodeSocketPath(home: string): string {
+  if (isWindows) return `${pipePrefix}muster-${home.toLowerCase().replace(/[\\/:]+/g, '-')}`;
   const path = `${home}/muster.sock`;
   const { length } = new TextEncoder().encode(path);
   if (length <= socketPathBytesMax) return path;

@@ -7,6 +7,9 @@ export const platforms = [
   'linux-x64-musl',
   'linux-arm64-musl',
   'android-arm64',
+  'windows-x64',
+  'darwin-arm64',
+  'darwin-x64',
 ] as const;
 
 export type Platform = (typeof platforms)[number];
@@ -29,9 +32,14 @@ export function pinnedKeyPath(executable: string): string {
   return `${executable}.pinned-key`;
 }
 
+/** Returns the extension that a program needs on a platform. */
+export function executableSuffix(platform: Platform): string {
+  return platform === 'windows-x64' ? '.exe' : '';
+}
+
 /** Returns the file name of a platform's executable. */
 export function executableFileName(platform: Platform): string {
-  return `muster-${platform}`;
+  return `muster-${platform}${executableSuffix(platform)}`;
 }
 
 /** Holds world-readable copies of Muster for nodes whose own copy only root can read. */

@@ -11,6 +11,7 @@ export type Subprocess =
   | '__terminal'
   | '__accounts'
   | '__output'
+  | '__supervisor'
   | '__sockets'
   | '__files'
   | '__snapshot'
@@ -27,16 +28,16 @@ export type Subprocess =
 
 /**
  * Root of the virtual file system that holds the modules in the standalone executable (`npm run
- * build`).
+ * build`). The second form is that of Windows.
  */
-const embeddedModuleRoot = 'file:///$bunfs/root/';
+const embeddedModuleRoot = /^file:\/\/\/(\$bunfs|B:\/(~|%7E)BUN)\/root\//;
 
 /**
  * Returns whether this is the standalone executable.
  * @param moduleUrl `import.meta.url` of any module under src/.
  */
 export function isSingleExecutable(moduleUrl: string): boolean {
-  return moduleUrl.startsWith(embeddedModuleRoot);
+  return embeddedModuleRoot.test(moduleUrl);
 }
 
 /**
@@ -46,7 +47,8 @@ export function isSingleExecutable(moduleUrl: string): boolean {
  * @param moduleUrl `import.meta.url` of any module under src/.
  */
 export function moduleAddress(name: string, moduleUrl: string): URL {
-  if (isSingleExecutable(moduleUrl)) return new URL(`${name}.js`, embeddedModuleRoot);
+  const [embedded] = embeddedModuleRoot.exec(moduleUrl) ?? [];
+  if (embedded !== undefined) return new URL(`${name}.js`, embedded);
   const [sources] = /^file:.*\/src\//.exec(moduleUrl) ?? [];
   return new URL(`${name}.ts`, sources);
 }

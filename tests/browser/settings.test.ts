@@ -121,7 +121,7 @@ test('creates a join code with a QR code, lists it without its secret and revoke
   const commands = await page.getByRole('dialog').locator('code').allTextContents();
   const command = commands.at(-1) ?? '';
   assert.match(command, /^muster join muster1-/);
-  assert.match(commands[0] ?? '', /^echo muster1-\S+ \| sh -c 'n=https:/);
+  assert.match(commands[0] ?? '', /^echo muster1-\S+ \| sh -c 'a="https:/);
   await button('Done').click();
   await page.getByText(/in 59m/).waitFor();
   assert.ok(!(await page.content()).includes(command));

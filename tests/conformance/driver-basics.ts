@@ -133,6 +133,8 @@ export function commandTests(subject: DriverSubject, level: number): void {
     if (!needsLevel(t, world, level)) return;
     const script = 'grep -E "^Sig(Ign|Blk)" /proc/self/status; readlink /proc/$$/fd/*';
     const { stdout } = await world.run(['sh', '-c', script], atLevel);
+    if (subject.isPortable)
+      return assert.match(stdout, /^SigBlk:\t0+\nSigIgn:\t0+\n(socket:.*\n){3}$/);
     assert.match(
       stdout,
       /^SigBlk:\t0+\nSigIgn:\t0+\n(\/dev\/null\n|\/.*\/(std|\d+\.)(out|err)\n)+$/,
@@ -191,22 +193,23 @@ export function stdinTests(subject: DriverSubject, level: number): void {
     }
   });
 
-  test(title('unread stdin is reported only if the command read none of it'), async (t) => {
-    const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, level)) return;
-    const script = 'trap isSent=1 TERM; echo up; until [ "$isSent" ]; do sleep 0.2; done; ';
-    const unread = async (command: string) => {
-      const launch = { ...atLevel, stdin: true };
-      const attempt = await world.launch(['sh', '-c', script + command], launch);
-      (await world.driver.stdin(attempt.key)).end('one\ntwo\n');
-      const complete = join(attempt.directory, stdinCompleteFile);
-      await until('stdin is complete', async () => existsSync(complete));
-      await until('the command is waiting', async () => (await attempt.stdout()) === 'up\n');
-      await world.driver.signal(attempt.key, 'SIGTERM');
-      return (await attempt.exited).usage.stdin_unread_bytes;
-    };
-    assert.deepEqual([await unread('true'), await unread('read -r line')], [8, undefined]);
-  });
+  if (!subject.isPortable)
+    test(title('unread stdin is reported only if the command read none of it'), async (t) => {
+      const world = await sharedWorld(t, subject);
+      if (!needsLevel(t, world, level)) return;
+      const script = 'trap isSent=1 TERM; echo up; until [ "$isSent" ]; do sleep 0.2; done; ';
+      const unread = async (command: string) => {
+        const launch = { ...atLevel, stdin: true };
+        const attempt = await world.launch(['sh', '-c', script + command], launch);
+        (await world.driver.stdin(attempt.key)).end('one\ntwo\n');
+        const complete = join(attempt.directory, stdinCompleteFile);
+        await until('stdin is complete', async () => existsSync(complete));
+        await until('the command is waiting', async () => (await attempt.stdout()) === 'up\n');
+        await world.driver.signal(attempt.key, 'SIGTERM');
+        return (await attempt.exited).usage.stdin_unread_bytes;
+      };
+      assert.deepEqual([await unread('true'), await unread('read -r line')], [8, undefined]);
+    });
 
   test(title('a command may exit without reading all of its stdin'), async (t) => {
     const world = await sharedWorld(t, subject);

@@ -83,6 +83,8 @@ export function processTests(subject: DriverSubject, level: number): void {
         await world.driver.signal(attempt.key, signal);
         assert.equal((await attempt.exited).signal, signal);
       }
+      // A signal to a process group reaches the wrapper and `cat` at once, as Ctrl-C does in a terminal.
+      if (subject.isPortable) return assert.match((await attempts[1]?.stdout()) ?? '', /^saved$/m);
       assert.equal(await attempts[0]?.stdout(), 'ready\nsaved\n');
       assert.equal(await attempts[1]?.stdout(), 'ready\nsaved\ncleared\n');
     },

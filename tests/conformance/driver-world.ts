@@ -26,6 +26,8 @@ export interface DriverSubject {
   supervisorPid(directory: string): Promise<number>;
   /** Executable and arguments of a daemon that implements the protocol of `driver-daemon.ts`. */
   readonly daemonCommand: readonly [string, ...string[]];
+  /** The portable driver uses sockets for standard streams, and does not count unread input. */
+  readonly isPortable?: boolean;
 }
 
 export interface LaunchedAttempt {

@@ -277,6 +277,10 @@ export const stages = [
       // For rust-tls.test.ts.
       'cargo',
       'librust-native-tls-dev',
+      // For windows.test.ts.
+      'binutils',
+      'powershell',
+      'wine',
     ],
   },
   {

@@ -21,6 +21,7 @@ export const systemPackages = /** @type {const} */ ({
   actionlint: 'actionlint',
   age: 'age',
   bindfs: 'bindfs',
+  binutils: 'ld',
   bubblewrap: 'bwrap',
   busybox: 'busybox',
   'ca-certificates': 'update-ca-certificates',
@@ -65,6 +66,7 @@ export const systemPackages = /** @type {const} */ ({
   pgbouncer: 'pgbouncer',
   podman: 'podman',
   postgresql: 'pg_ctlcluster',
+  powershell: 'pwsh',
   prometheus: 'promtool',
   python3: 'python3',
   // See `pythonModules`.
@@ -91,6 +93,7 @@ export const systemPackages = /** @type {const} */ ({
   'tinyproxy-bin': 'tinyproxy',
   'util-linux': 'setpriv',
   uv: 'uv',
+  wine: 'wine',
   wrk: 'wrk',
   zsh: 'zsh',
 });
@@ -119,6 +122,7 @@ const condaPackages = new Set([
   'kubernetes-server',
   'llama.cpp=*=cpu*',
   'mlflow',
+  'powershell',
   'pytorch-cpu',
   'uv',
 ]);

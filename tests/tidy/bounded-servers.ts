@@ -12,6 +12,7 @@ const server = /\bcreate\w*Server\((?!\))(?=[^]*\.listen\()|\bBun\.(?:listen|ser
  */
 const privateServers = new Set([
   'src/client/function-worker.ts',
+  'src/drivers/portable/supervisor.ts',
   'src/gateway/proxy/project-resolver.ts',
   'src/lib/system/detached-processes.ts',
   'src/privileged/main.ts',

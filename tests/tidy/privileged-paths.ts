@@ -13,6 +13,14 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/tasks/files/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
   'src/tasks/files/environment-store.ts':
     'only the daemon writes to the store, and names are hashes',
+  'src/tasks/files/path-directory.ts':
+    'runs only on Windows and macOS, with the same rights as a task',
+  'src/drivers/portable/job-object.ts':
+    'runs only on Windows and macOS, with the same rights as a task',
+  'src/drivers/portable/portable-driver.ts':
+    'runs only on Windows and macOS, with the same rights as a task',
+  'src/drivers/portable/supervisor.ts':
+    'runs only on Windows and macOS, with the same rights as a task',
   'src/drivers/process/host.ts': "creates the driver's own directory and checks its ancestors",
   'src/drivers/process/programs.ts': 'searches system directories for executables',
   'src/drivers/process/check-mounts.ts':

@@ -1,4 +1,5 @@
 /** Lists the entries of a local directory that `--sync` sends. */
+
 import {
   lstatSync,
   readdirSync,
@@ -9,6 +10,7 @@ import {
 } from 'node:fs';
 import { posix } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
+import { withSlashes } from '../../lib/operating-system.ts';
 import type { ArchiveEntry } from '../../lib/tar-writer.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { fileError } from '../errors.ts';
@@ -51,7 +53,7 @@ export function scanDirectory(directory: string): ScannedDirectory {
   const entries: ScannedEntry[] = [];
   const likelySecrets: string[] = [];
   const skipped: string[] = [];
-  const real = reading(directory, () => realpathSync(directory, 'latin1'));
+  const real = reading(directory, () => withSlashes(realpathSync(directory, 'latin1')));
   const root = real.endsWith('/') ? real : `${real}/`;
 
   function visit(prefix: string, outer: IgnoreRules): void {

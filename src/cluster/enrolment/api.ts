@@ -30,6 +30,7 @@ export const JoinCode = namedObject('JoinCode', {
   install_command: Type.String({
     description: 'shell command that installs Muster and then joins',
   }),
+  powershell_command: Type.String({ description: 'the same for PowerShell on Windows' }),
   local_role: LocalRole,
   trusted,
 });

@@ -1,6 +1,8 @@
 /** Command definitions for starting, stopping, installing and upgrading the local node. */
+
 import { Option } from 'commander';
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
+import { portableSystem } from '../../lib/operating-system.ts';
 import { poolLimits } from '../../pools/limits.ts';
 
 /**
@@ -150,9 +152,12 @@ function defineDaemon(program: MusterCommand, run: Run): void {
   const daemon = group(
     program,
     'daemon',
-    'run the local node as a systemd service that starts at boot',
+    'run the local node at boot, with systemd, launchd or the Windows Task Scheduler',
   );
-  const actions = () => import('../../install/cli/system-service.ts');
+  const actions = () =>
+    portableSystem === null
+      ? import('../../install/cli/system-service.ts')
+      : import('../../install/cli/portable-service.ts');
 
   addScopeOptions(
     leaf(daemon, 'install', 'install, enable and start the systemd unit', [

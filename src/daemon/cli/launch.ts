@@ -84,6 +84,7 @@ export async function startInBackground(
   const child = spawn(process.execPath, args, {
     stdio: ['ignore', log.fd, log.fd, 'pipe'],
     detached: options.detached,
+    windowsHide: true,
     env: {
       ...longRunningEnvironment,
       ...cli.env,

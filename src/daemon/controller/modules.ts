@@ -19,6 +19,7 @@ import { type NodesAdapters, nodesModule } from '../../cluster/nodes/controller-
 import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-module.ts';
 import { type GatewayAdapters, gatewayModule } from '../../gateway/controller-module.ts';
 import { type InstallAdapters, installModule } from '../../install/controller-module.ts';
+import { isPortableSystem } from '../../lib/operating-system.ts';
 import { memoryModule } from '../../memory/controller-module.ts';
 import {
   type AlertsAdapters,
@@ -239,12 +240,13 @@ export function createControllerModules(
     auditRejection: (address, reason) =>
       void accounts.signin.recordRejectedClient(address, 'link', reason),
   });
-  /** The trusted workers on other machines, longest-standing first. Outbound-only nodes come last. */
+  /** The trusted Linux workers on other machines, longest-standing first. Outbound-only nodes come last. */
   const trustedWorkers = () =>
     enrolment
       .listNodes()
       .filter((node) => node.state === 'active' && !node.isUntrusted && !node.isEphemeral)
       .filter(({ id, roles }) => id !== context.node().id && roles.includes('worker'))
+      .filter(({ id }) => !isPortableSystem(queue.dispatcher.node(id)?.platform ?? ''))
       .toSorted((a, b) => Number(!b.outbound) - Number(!a.outbound) || a.joinedAt - b.joinedAt);
   const { links } = queue;
   const backups = backupsModule(context, {

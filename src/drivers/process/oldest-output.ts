@@ -50,7 +50,10 @@ export function isLogFile(name: string): boolean {
 }
 
 /** The offset of the first retained byte. */
-export function firstRetainedOffset(attempt: Directory, stream: OutputStream): number {
+export function firstRetainedOffset(
+  attempt: Pick<Directory, 'stat' | 'openDescriptor'>,
+  stream: OutputStream,
+): number {
   if (!attempt.stat(startOffsetFile(stream))?.isFile()) return 0;
   let fd: number | undefined;
   try {
@@ -65,7 +68,7 @@ export function firstRetainedOffset(attempt: Directory, stream: OutputStream): n
 }
 
 /** The current size of a log, including discarded lines. 0 if it does not exist yet. */
-export function logBytes(attempt: Directory, stream: OutputStream): number {
+export function logBytes(attempt: Pick<Directory, 'stat'>, stream: OutputStream): number {
   const found = attempt.stat(stream);
   return found?.isFile() ? found.size : 0;
 }

@@ -2,6 +2,7 @@
  * Handler for `muster uninstall`: lists what will be removed, asks for confirmation, then removes
  * it.
  */
+
 import { constants } from 'node:fs';
 import { access, lstat, readdir, readFile, readlink, realpath, rm, stat } from 'node:fs/promises';
 import { homedir } from 'node:os';
@@ -13,6 +14,7 @@ import { down, leave, type Membership, readLocalMembership } from '../../daemon/
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { pinnedKeyPath } from '../../lib/executable.ts';
+import { portableSystem } from '../../lib/operating-system.ts';
 import { printable } from '../../lib/printable.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
@@ -33,6 +35,11 @@ export async function uninstall(
   _: readonly string[],
   { data = false, force = false, yes = false }: UninstallOptions,
 ): Promise<number> {
+  if (portableSystem !== null) {
+    throw new MusterError('UNSATISFIABLE', 'Muster cannot uninstall itself on Windows or macOS', {
+      suggestion: `run muster leave and muster daemon uninstall, then delete ${process.execPath} and ${cli.home}`,
+    });
+  }
   const membership = await readLocalMembership(cli);
   const node = await inspectLocalNode(cli, membership);
   if (!force && membership) assertNotOneOfSeveralControllers(membership);

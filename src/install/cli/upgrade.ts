@@ -13,6 +13,7 @@ import { saveOutput, withDiskFullHint } from '../../client/files.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { executableBytesMax, executableFileName, type Platform } from '../../lib/executable.ts';
+import { portableSystem } from '../../lib/operating-system.ts';
 import { formatSize } from '../../lib/size.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
 import { version } from '../../lib/version.ts';
@@ -47,6 +48,11 @@ export async function upgrade(
   [path]: readonly string[],
   options: UpgradeOptions,
 ): Promise<number> {
+  if (!options.all && portableSystem !== null) {
+    throw new MusterError('UNSATISFIABLE', 'Muster cannot upgrade itself on Windows or macOS', {
+      suggestion: `wait for running tasks, run muster down, replace ${process.execPath}, and start the node`,
+    });
+  }
   if (!options.all) return await upgradeThisNode(cli, path, options).then(() => 0);
   if (path === undefined && !options.older && options.restart !== false)
     return await upgradeAll(cli);

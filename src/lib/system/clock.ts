@@ -1,5 +1,8 @@
 /** The `Clock` implementation for the real system, and helpers for waiting. */
+
 import { openSync, readSync } from 'node:fs';
+import { uptime } from 'node:os';
+import { portableSystem } from '../operating-system.ts';
 import type { Clock } from '../ports/clock.ts';
 
 /** Longest delay of a Node.js timer. A longer one would fire immediately. */
@@ -47,6 +50,8 @@ let file: number | undefined;
  * uptime.
  */
 export function readUptimeMs(): number | undefined {
+  // The uptime of Windows and macOS also includes sleep.
+  if (portableSystem !== null) return uptime() * 1000;
   try {
     file ??= openSync('/proc/uptime', 'r');
     const length = readSync(file, text, 0, text.length, 0);

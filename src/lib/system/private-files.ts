@@ -1,8 +1,10 @@
 /** Stores secrets in files that only the daemon's user can read. */
+
 import { randomBytes } from 'node:crypto';
-import { constants, open, readFile, rename, rm } from 'node:fs/promises';
+import { constants, open, readFile, rename, rm, stat } from 'node:fs/promises';
 import { dirname } from 'node:path';
 import { toHex } from '../bytes.ts';
+import { isWindows } from '../operating-system.ts';
 import type { RandomSource } from '../ports/random.ts';
 
 const secretBytes = 32;
@@ -47,6 +49,8 @@ export async function readPrivateFile(path: string): Promise<string | undefined>
  * commands that run as root also read the daemon's files.
  */
 async function resetMode(path: string): Promise<void> {
+  // Windows has no modes. A file inherits the access control list of its directory.
+  if (isWindows) return;
   const flags = constants.O_RDONLY | constants.O_NOFOLLOW | constants.O_NONBLOCK;
   // The caller's own read reports any error.
   await using file = await open(path, flags).catch(() => undefined);
@@ -65,6 +69,8 @@ export async function readOrCreateSecret(path: string, random: RandomSource): Pr
 
 /** Flushes a file's content or a directory's entries to disk (fsync). */
 export async function syncPath(path: string): Promise<void> {
-  await using directory = await open(path, 'r');
+  // Windows cannot flush a directory, and NTFS journals its entries.
+  if (isWindows && (await stat(path)).isDirectory()) return;
+  await using directory = await open(path, isWindows ? 'r+' : 'r');
   await directory.sync();
 }

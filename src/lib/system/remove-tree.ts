@@ -1,6 +1,8 @@
 /** Deletes untrusted directory trees in a subprocess. */
+
 import { spawn } from 'node:child_process';
-import { lstat, rm, rmdir } from 'node:fs/promises';
+import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
+import { isWindows } from '../operating-system.ts';
 
 /**
  * Deletes a directory tree or any other file at `path`. The runtime's `rm` takes minutes on a tree
@@ -13,7 +15,8 @@ export async function removeTree(path: string): Promise<void> {
 }
 
 /** Deletes as much of a directory's content as possible. Never rejects. */
-function emptyDirectory(path: string): Promise<void> {
+export function emptyDirectory(path: string): Promise<void> {
+  if (isWindows) return emptyWithoutShell(path).catch(() => {});
   // Make the tree writable first. Some programs create read-only directories (Go's module cache),
   // which only root could otherwise delete.
   const makeWritable = process.getuid?.() === 0 ? '' : 'chmod -R u+rwX "$0"; ';
@@ -21,4 +24,9 @@ function emptyDirectory(path: string): Promise<void> {
   const child = spawn('sh', ['-c', script, path], { stdio: 'ignore' });
   child.unref();
   return new Promise((resolve) => child.on('error', () => resolve()).on('exit', () => resolve()));
+}
+
+async function emptyWithoutShell(path: string): Promise<void> {
+  if (!(await lstat(path)).isDirectory()) return;
+  for (const name of await readdir(path)) await removeTree(`${path}/${name}`).catch(() => {});
 }

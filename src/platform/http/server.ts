@@ -18,6 +18,7 @@ import { networkInterfaces } from 'node:os';
 import type { Duplex } from 'node:stream';
 import { TLSSocket, type Server as TlsServer } from 'node:tls';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
+import { isNamedPipe } from '../../lib/data-directory.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import {
   ConnectionLimit,
@@ -100,6 +101,8 @@ export class ApiServer {
   #http1: HttpServer | null = null;
   /** Listens on the group socket. */
   #group: Server | null = null;
+  /** Listens on the named pipe that replaces the Unix socket on Windows. */
+  #pipe: Server | null = null;
   #http2: Http2Sessions | null = null;
   #stopped: Promise<void> | null = null;
   /** May be replaced before `start`, when an opening controller renews its own certificate. */
@@ -141,11 +144,7 @@ export class ApiServer {
     });
     this.#installSniCertificates(credentials);
     try {
-      // Remove a stale socket. The lock on the data directory guarantees that no daemon is using
-      // it.
-      await rm(socketPath, { force: true });
-      await this.#listen(this.#http1, { path: socketPath });
-      await chmod(socketPath, 0o600);
+      await this.#listenLocally(this.#http1, socketPath);
       if (this.#deps.group) await this.#listenToGroup(this.#deps.group);
       const isDualStack = host === '0.0.0.0' && hasIPv6();
       if (isDualStack) this.#tls.on('connection', rejectGlobalIPv6);
@@ -253,7 +252,9 @@ export class ApiServer {
 
   async #stop(): Promise<void> {
     for (const app of [this.#deps, this.#replacement?.served]) app?.stopping.abort(shutdownError());
-    const servers = [this.#tls, this.#http1, this.#group].filter((server) => server !== null);
+    const servers = [this.#tls, this.#http1, this.#group, this.#pipe].filter(
+      (server) => server !== null,
+    );
     // Close connections that have never sent a byte, because `closeIdleConnections` skips them.
     for (const socket of this.#established) if (socket.bytesRead === 0) socket.destroy();
     // Connections with other protocols, such as control links, never become idle.
@@ -280,6 +281,19 @@ export class ApiServer {
     close();
     this.#http2?.close();
     return () => stopTimer();
+  }
+
+  async #listenLocally(http1: HttpServer, path: string): Promise<void> {
+    if (isNamedPipe(path)) {
+      // The runtime's HTTP server cannot listen on a named pipe. Windows lets only the pipe's owner and
+      // administrators write to it.
+      this.#pipe = createSocketServer((socket) => http1.emit('connection', socket));
+      return await this.#listen(this.#pipe, { path });
+    }
+    // Remove a stale socket. The lock on the data directory guarantees that no daemon is using it.
+    await rm(path, { force: true });
+    await this.#listen(http1, { path });
+    await chmod(path, 0o600);
   }
 
   async #listenToGroup({ path, gid, nodeId }: GroupSocket): Promise<void> {

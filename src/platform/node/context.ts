@@ -144,9 +144,26 @@ export interface NodeWorkerDeps {
   /** The resources that the machine can lend. */
   capacity(): { readonly cpus: number; readonly memoryBytes: number };
   readonly isTermux: boolean;
+  /** True on Windows and macOS, where a worker runs only `portableFeatures` and has no gateway. */
+  readonly isPortable?: boolean;
   /** Default environment variables of every attempt: PATH and LANG. */
   readonly baseEnv: Readonly<Record<string, string>>;
 }
+
+/** The adapters that depend on the operating system. */
+export type SystemAdapters = Pick<
+  NodeWorkerDeps,
+  | 'isPortable'
+  | 'driver'
+  | 'directories'
+  | 'probe'
+  | 'gpus'
+  | 'presence'
+  | 'terminals'
+  | 'sharedDirectories'
+  | 'volumeJobs'
+  | 'consoleRedirect'
+>;
 
 /** The state shared by all modules of a running node. */
 export interface NodeContext extends NodeDeps {

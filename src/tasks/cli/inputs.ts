@@ -1,4 +1,5 @@
 /** Collects and uploads the files named with `--input`. */
+
 import { existsSync } from 'node:fs';
 import { readdir, stat } from 'node:fs/promises';
 import { basename, posix, resolve } from 'node:path';
@@ -8,6 +9,7 @@ import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { textOfName } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { isWindows } from '../../lib/operating-system.ts';
 import { taskLimits } from '../limits.ts';
 import type { FileRef } from '../model/spec.ts';
 
@@ -26,7 +28,9 @@ export function splitInput(
   exists: (path: string) => boolean,
 ): { local: string; path: string } {
   const colon = text.lastIndexOf(':');
-  if (colon <= 0 || exists(text)) return { local: text, path: basename(resolve(text)) };
+  // On Windows, a colon after the first character belongs to a drive letter.
+  if (colon <= (isWindows && /^[a-z]:[\\/]/i.test(text) ? 1 : 0) || exists(text))
+    return { local: text, path: basename(resolve(text)) };
   return { local: text.slice(0, colon), path: text.slice(colon + 1) };
 }
 

@@ -254,7 +254,7 @@ export function definePlacementFlags(command: MusterCommand): void {
     command.repeated('--tag <tag>', 'require a node with this exact tag');
   }
   command
-    .option('--platform <name>', 'require this operating system: linux, darwin, android …')
+    .option('--platform <name>', 'linux, android, windows or darwin (default: linux or android)')
     .option('--arch <name>', 'require this CPU architecture: x64, arm64 …')
     .choice(
       '--placement <strategy>',

@@ -2,7 +2,7 @@
  * The on-disk directories of attempts on a node: inputs, working files, logs and their cleanup. This code
  * is privileged. It leaves the content of `work/` to confined processes, apart from the progress file.
  */
-import { basename, join, relative } from 'node:path';
+import { basename, join, relative } from 'node:path/posix';
 import { Readable } from 'node:stream';
 import { writableCopiesDirectory } from '../../drivers/images/model/image-paths.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
@@ -15,7 +15,6 @@ import {
 import { bytesOfPath } from '../../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
-import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { printable } from '../../lib/printable.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
@@ -44,6 +43,7 @@ import type {
   TreeLayout,
   UnfinishedAttempt,
 } from '../ports/attempt-directories.ts';
+import { type AttemptStorage, confinedStorage, type DirectoryHandle } from './attempt-storage.ts';
 import { explainStartFailure, isStartFailure } from './failed-start.ts';
 import { followFile } from './follow-file.ts';
 import { RetainedLogs, RetainedWork } from './retained-outputs.ts';
@@ -70,6 +70,8 @@ const emptyDirectoryBytesMax = 32 << 10;
 export interface FileAttemptDirectoriesDeps {
   readonly root: string;
   readonly clock: Clock;
+  /** Defaults to `confinedStorage`. */
+  readonly storage?: AttemptStorage;
   readonly endedMax?: number;
   readonly endedBytesMax?: number;
 }
@@ -84,6 +86,7 @@ export interface FileAttemptDirectoriesDeps {
 export class FileAttemptDirectories implements AttemptDirectories {
   readonly #root: string;
   readonly #clock: Clock;
+  readonly #storage: AttemptStorage;
   readonly #ended: RetainedLogs;
   readonly #retainedWork: RetainedWork;
   /**
@@ -99,25 +102,29 @@ export class FileAttemptDirectories implements AttemptDirectories {
   #cleanup: Promise<void> = Promise.resolve();
 
   constructor(deps: FileAttemptDirectoriesDeps) {
+    const { storage = confinedStorage } = deps;
+    this.#storage = storage;
     this.#root = deps.root;
     this.#clock = deps.clock;
     this.#processes = {
-      inputs: new WorkProcesses(deps.clock),
-      outputs: new WorkProcesses(deps.clock),
-      retained: new WorkProcesses(deps.clock),
+      inputs: new WorkProcesses(deps.clock, storage.startInWork),
+      outputs: new WorkProcesses(deps.clock, storage.startInWork),
+      retained: new WorkProcesses(deps.clock, storage.startInWork),
     };
     this.#snapshots = new Snapshots(deps.clock);
     this.#retainedWork = new RetainedWork({
+      storage,
       directory: join(deps.root, 'ended'),
       clock: deps.clock,
       discard: (directory) => this.clearWork(directory),
     });
     this.#ended = new RetainedLogs({
+      storage,
       directory: join(deps.root, 'ended'),
       countMax: deps.endedMax ?? taskLimits.endedAttemptsMax,
       bytesMax: deps.endedBytesMax ?? taskLimits.endedOutputBytesMax,
       sizeBytes: (directory) => {
-        using attempt = Directory.find(directory);
+        using attempt = this.#storage.find(directory);
         const kept = (stream: OutputStream) =>
           attempt ? logBytes(attempt, stream) - firstRetainedOffset(attempt, stream) : 0;
         return kept('stdout') + kept('stderr');
@@ -128,7 +135,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async start(): Promise<void> {
     // Mode 0711 lets an attempt's uid reach its own directory without listing the others.
-    using root = await Directory.create(this.#root, 0o711);
+    using root = await this.#storage.create(this.#root, 0o711);
     for (const place of ['active', 'ended', 'trash']) await root.makeDirectory(place, 0o711);
     // Make the trash private. A discarded working directory is still owned by its uid, which a
     // later attempt may reuse.
@@ -171,7 +178,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
    */
   async #probeWritable(): Promise<void> {
     try {
-      using root = Directory.open(this.#root);
+      using root = this.#storage.open(this.#root);
       // The directory may already exist if a previous daemon was killed at this point.
       await root.makeDirectory('active/trial', 0o700);
       await root.remove('active/trial');
@@ -190,7 +197,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const name = this.#nameOf(directory);
     try {
       await this.reclaimSpace();
-      using root = Directory.open(this.#root);
+      using root = this.#storage.open(this.#root);
       if (root.stat(name)) await this.#reset(directory);
       await root.makeDirectory(`${name}/work`, 0o700);
       await root.writeFile(`${name}/assignment.json`, JSON.stringify(assignment), 0o600);
@@ -212,7 +219,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
 
   async unfinished() {
     const found: UnfinishedAttempt[] = [];
-    using root = Directory.open(this.#root);
+    using root = this.#storage.open(this.#root);
     for (const name of await root.list('active')) {
       const directory = join(this.#root, 'active', name);
       const assignment = await readAssignment(root, `active/${name}`);
@@ -338,8 +345,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   }
 
   async openSnapshot(directory: string, query: SnapshotQuery): Promise<Snapshot> {
-    using attempt = this.#open(directory);
-    using work = attempt.openDirectory('work');
+    using work = this.#storage.openWork(this.#checked(directory));
     return await this.#snapshots.open(work, query);
   }
 
@@ -407,7 +413,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const unneeded = keep.work ? temporary : [...temporary, 'work'];
     await Promise.all(unneeded.map((name) => this.#discard(join(directory, name))));
     const ended = this.#endedDirectory(key);
-    using root = Directory.open(this.#root);
+    using root = this.#storage.open(this.#root);
     await root.rename(this.#nameOf(directory), this.#nameOf(ended));
     if (keep.work) await this.#retainedWork.add(ended);
     await this.#ended.add(ended);
@@ -454,7 +460,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const directory = this.#endedDirectory(key);
     if (!this.#retainedWork.has(directory) || !this.#has(join(directory, 'work')))
       throw notRetained();
-    using root = Directory.open(this.#root);
+    using root = this.#storage.open(this.#root);
     const assignment = await readAssignment(root, this.#nameOf(directory));
     const found = await this.#collect(directory, {
       globs: [isPattern ? path : exactPattern(path)],
@@ -534,22 +540,22 @@ export class FileAttemptDirectories implements AttemptDirectories {
     return join(this.#root, this.#nameOf(directory));
   }
 
-  #open(directory: string): Directory {
-    return Directory.open(this.#checked(directory));
+  #open(directory: string): DirectoryHandle {
+    return this.#storage.open(this.#checked(directory));
   }
 
-  #find(directory: string): Directory | undefined {
-    return Directory.find(this.#checked(directory));
+  #find(directory: string): DirectoryHandle | undefined {
+    return this.#storage.find(this.#checked(directory));
   }
 
   #has(path: string): boolean {
-    using root = Directory.find(this.#root);
+    using root = this.#storage.find(this.#root);
     return root?.stat(relative(this.#root, path)) !== undefined;
   }
 
   /** The paths of the working directory in a sandbox, and on the host while the task was running. */
   #aliasesOf(directory: string): readonly string[] {
-    using root = Directory.open(this.#root);
+    using root = this.#storage.open(this.#root);
     const work = join('active', basename(directory), 'work');
     return [join(this.#root, work), join(root.realPath(), work), '/work'];
   }
@@ -579,7 +585,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async #discard(directory: string): Promise<void> {
     this.#moveCount += 1;
     this.#endProcesses(directory);
-    using root = Directory.find(this.#root);
+    using root = this.#storage.find(this.#root);
     const [name, target] = [
       relative(this.#root, directory),
       `trash/${process.pid}-${this.#moveCount}`,
@@ -600,7 +606,7 @@ export class FileAttemptDirectories implements AttemptDirectories {
   async #emptyTrash(): Promise<void> {
     this.#cancelEmptying?.();
     this.#cancelEmptying = null;
-    using root = Directory.find(this.#root);
+    using root = this.#storage.find(this.#root);
     await root?.empty('trash');
   }
 }
@@ -680,12 +686,15 @@ function notWritable(error: unknown): MusterError {
 }
 
 /** Throws if the file is missing or is not JSON. */
-async function readJson(root: Directory, path: string): Promise<unknown> {
+async function readJson(root: DirectoryHandle, path: string): Promise<unknown> {
   return JSON.parse(String((await root.read(path, recordBytesMax))?.bytes));
 }
 
 /** Returns undefined if the directory is incomplete or corrupt. */
-async function readAssignment(root: Directory, name: string): Promise<Assignment | undefined> {
+async function readAssignment(
+  root: DirectoryHandle,
+  name: string,
+): Promise<Assignment | undefined> {
   try {
     // `create` wrote this file, in a directory that the daemon owns.
     const found = (await readJson(root, `${name}/assignment.json`)) as Assignment;
@@ -697,12 +706,12 @@ async function readAssignment(root: Directory, name: string): Promise<Assignment
   }
 }
 
-async function readEnding(root: Directory, name: string): Promise<Ending | undefined> {
+async function readEnding(root: DirectoryHandle, name: string): Promise<Ending | undefined> {
   // Written by `saveEnding`.
   return (await readJson(root, `${name}/ending.json`).catch(() => undefined)) as Ending | undefined;
 }
 
-async function readPauses(root: Directory, name: string): Promise<Pauses> {
+async function readPauses(root: DirectoryHandle, name: string): Promise<Pauses> {
   try {
     // Written by `savePauses`.
     const found = (await readJson(root, `${name}/pauses.json`)) as Partial<Pauses>;

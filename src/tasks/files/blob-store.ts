@@ -1,4 +1,5 @@
 /** A content-addressed file store for task inputs and outputs. */
+
 import { createHash, randomUUID } from 'node:crypto';
 import { statfsSync } from 'node:fs';
 import { link, mkdir, open, readdir, rename, rm, stat, utimes } from 'node:fs/promises';
@@ -6,6 +7,7 @@ import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { syncPath } from '../../lib/system/private-files.ts';
 import type { BlobContent, BlobInfo, BlobStored, BlobUsage, LocalBlobs } from '../ports/blobs.ts';
 import { writeWithHoles } from './sparse-files.ts';
 
@@ -40,7 +42,8 @@ export class FileBlobs implements LocalBlobs {
   }
 
   async start(): Promise<void> {
-    await rm(this.#incoming, { recursive: true, force: true });
+    for (const name of await readdir(this.#incoming).catch(() => []))
+      await rm(join(this.#incoming, name), { recursive: true, force: true });
     await mkdir(this.#incoming, { recursive: true, mode: privateDirectory });
   }
 
@@ -78,9 +81,9 @@ export class FileBlobs implements LocalBlobs {
       if (received.sha256 !== sha256) throw wrongHash(sha256, received.sha256);
       const directory = join(this.#root, sha256.slice(0, 2));
       const created = await mkdir(directory, { recursive: true, mode: privateDirectory });
-      if (created !== undefined) await syncDirectory(this.#root);
+      if (created !== undefined) await syncPath(this.#root);
       await rename(temporary, path);
-      await syncDirectory(directory);
+      await syncPath(directory);
       this.#count(1, diskBytesOf(await stat(path)));
       return { sizeBytes: received.sizeBytes, created: true };
     } catch (error) {
@@ -245,12 +248,6 @@ async function drain(content: Readable, bytesMax: number): Promise<void> {
   } catch (error) {
     throw toMusterError(error);
   }
-}
-
-/** Flushes a directory to disk, which makes a rename in it durable. */
-async function syncDirectory(directory: string): Promise<void> {
-  await using handle = await open(directory, 'r');
-  await handle.sync();
 }
 
 function undefinedIfMissing(error: unknown): undefined {

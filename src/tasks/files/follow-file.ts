@@ -1,9 +1,9 @@
 /** Streams a growing log file, like `tail -f`. */
 import type { FileHandle } from 'node:fs/promises';
 import { PassThrough, pipeline, type Readable } from 'node:stream';
-import type { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
+import type { DirectoryHandle } from './attempt-storage.ts';
 
 const chunkBytes = 64 << 10;
 /**
@@ -27,7 +27,7 @@ const startErrorPattern = /^(bwrap|\S*runner\.sh|\S*\/start): [^\n]*\n?$/;
  * @param startOffsetBytes Returns the offset of the first retained byte. Earlier bytes read as zeros.
  */
 export function followFile(
-  { directory, name }: { readonly directory: Directory; readonly name: string },
+  { directory, name }: { readonly directory: DirectoryHandle; readonly name: string },
   offsetBytes: number,
   ended: Promise<void> | null,
   clock: Clock,
@@ -50,7 +50,7 @@ async function* chunks(
     readonly stop: AbortSignal;
     readonly clock: Clock;
     readonly startOffsetBytes: () => number;
-    readonly directory: Directory;
+    readonly directory: DirectoryHandle;
   },
 ): AsyncGenerator<Buffer> {
   const { stop, clock, startOffsetBytes, directory } = deps;

@@ -1,8 +1,8 @@
 /** Retention of the logs and working directories of finished attempts on a node. */
-import { basename, join } from 'node:path';
-import { Directory } from '../../lib/linux/directory.ts';
+import { basename, join } from 'node:path/posix';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { taskLimits } from '../limits.ts';
+import type { AttemptStorage } from './attempt-storage.ts';
 
 /** Maximum fraction of the disk that the logs of finished attempts may use. */
 const diskShareMax = 1 / 10;
@@ -12,6 +12,7 @@ const lowDiskBytesMin = 2 * taskLimits.diskFreeBytesMin;
 const lowDiskBytesMax = 128 << 20;
 
 export interface RetainedLogsDeps {
+  readonly storage: AttemptStorage;
   /** The directory that holds one subdirectory per finished attempt. */
   readonly directory: string;
   readonly countMax: number;
@@ -37,7 +38,7 @@ export class RetainedLogs {
 
   /** Loads the directories that a previous daemon retained. */
   async start(): Promise<void> {
-    for (const directory of await byAge(this.#deps.directory)) this.#remember(directory);
+    for (const directory of await byAge(this.#deps)) this.#remember(directory);
   }
 
   async add(directory: string): Promise<void> {
@@ -120,7 +121,7 @@ export class RetainedLogs {
    * I/O.
    */
   #disk(): { readonly sizeBytes: number; readonly freeBytes: number } {
-    using directory = Directory.open(this.#deps.directory);
+    using directory = this.#deps.storage.open(this.#deps.directory);
     const { blocks, bavail, frsize } = directory.statfs();
     // Some file systems report a size of 0.
     if (blocks === 0) return { sizeBytes: Infinity, freeBytes: Infinity };
@@ -128,9 +129,9 @@ export class RetainedLogs {
   }
 }
 
-async function byAge(place: string): Promise<string[]> {
+async function byAge({ storage, directory: place }: RetainedLogsDeps): Promise<string[]> {
   const aged = [];
-  using parent = Directory.open(place);
+  using parent = storage.open(place);
   for (const name of await parent.list()) {
     const path = join(place, name);
     const found = parent.stat(name);
@@ -140,6 +141,7 @@ async function byAge(place: string): Promise<string[]> {
 }
 
 export interface RetainedWorkDeps {
+  readonly storage: AttemptStorage;
   /** The directory that holds one subdirectory per finished attempt. */
   readonly directory: string;
   readonly clock: Clock;
@@ -163,8 +165,8 @@ export class RetainedWork {
 
   /** Loads the directories that a previous daemon retained. */
   async start(): Promise<void> {
-    const { directory: place } = this.#deps;
-    using parent = Directory.open(place);
+    const { storage, directory: place } = this.#deps;
+    using parent = storage.open(place);
     for (const name of await parent.list()) {
       // The ctime is the time of the rename into `ended`, which was the last change.
       const found = parent.stat(`${name}/work`) && parent.stat(name);

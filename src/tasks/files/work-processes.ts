@@ -4,14 +4,13 @@
  * A directory has at most one process in a pool. The process is busy while it has leases, and idle
  * otherwise. An idle process ends after a delay, or as soon as another directory needs its slot.
  */
+
 import { Readable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
-import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RpcChannel } from '../../lib/rpc/channel.ts';
 import type { InputOf, WithBody } from '../../lib/rpc/operations.ts';
-import { startConfined } from '../../lib/system/confined-process.ts';
-import { serviceUids } from '../../lib/system/service-users.ts';
+import type { AttemptStorage } from './attempt-storage.ts';
 import type { WorkProtocol } from './work-protocol.ts';
 
 /** Maximum number of processes in a pool. Each one uses about 20 MB. */
@@ -41,12 +40,14 @@ interface WorkProcess {
  */
 export class WorkProcesses {
   readonly #clock: Clock;
+  readonly #startInWork: AttemptStorage['startInWork'];
   readonly #processes = new Map<string, WorkProcess>();
   /** Resolves when a slot may have become available. */
   #changed = Promise.withResolvers<void>();
   #isStopped = false;
 
-  constructor(clock: Clock) {
+  constructor(clock: Clock, startInWork: AttemptStorage['startInWork']) {
+    this.#startInWork = startInWork;
     this.#clock = clock;
   }
 
@@ -152,7 +153,7 @@ export class WorkProcesses {
   }
 
   #start(directory: string): WorkProcess {
-    const running = { channel: startInWork(directory), leases: 0, cancelIdle: () => {} };
+    const running = { channel: this.#startInWork(directory), leases: 0, cancelIdle: () => {} };
     const forget = () => {
       if (this.#processes.get(directory) === running) this.end(directory);
     };
@@ -165,12 +166,6 @@ export class WorkProcesses {
     this.#changed.resolve();
     this.#changed = Promise.withResolvers();
   }
-}
-
-async function startInWork(directory: string): Promise<Channel> {
-  using attempt = Directory.open(directory);
-  using work = attempt.openDirectory('work');
-  return await startConfined('__files', { directoryFd: work.fd, uid: serviceUids.files });
 }
 
 /** One use of a process. It kills the process if a step takes too long. */

@@ -518,7 +518,7 @@ export const TaskSpec = Type.Object(
               taskLimits.selectorLengthMax,
               'node name, id or selector, such as `vram>8g os:debian -rack:2`',
             ),
-            platform: name(32, 'linux, darwin, android …'),
+            platform: name(32, 'linux, android, windows or darwin; by default linux or android'),
             architecture: name(32, 'x64, arm64 …'),
             tags: Type.Array(name(64, 'tag'), {
               maxItems: 32,

@@ -24,6 +24,7 @@ export interface Registration {
   readonly session?: number;
   /** The daemon's boot id. By default it is omitted, so registrations do not look like restarts. */
   readonly boot?: string;
+  readonly platform?: string;
   readonly cpus?: number;
   readonly memoryBytes?: number;
   readonly gpus?: number;
@@ -39,7 +40,7 @@ export function registration(overrides: Registration = {}): DataOf<'register'> {
   return {
     device_info: {
       hostname: 'host',
-      platform: 'linux',
+      platform: overrides.platform ?? 'linux',
       architecture: 'x64',
       role: 'worker',
       version: '0.1.0',

@@ -4,7 +4,11 @@
  */
 import { createHash } from 'node:crypto';
 import type { Call } from '../../../accounts/controller/audit.ts';
-import { buildInstallCommand, type ExecutableOperations } from '../../../install/controller.ts';
+import {
+  buildInstallCommand,
+  buildPowerShellCommand,
+  type ExecutableOperations,
+} from '../../../install/controller.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Platform } from '../../../lib/executable.ts';
 import type { ExecutableFile } from '../../../lib/ports/process.ts';
@@ -62,16 +66,14 @@ export function joiningOperations({
         maker: creatorOfCaller(caller),
       };
       const created = await enrolment.createJoinCode(options, commit);
+      const origins = addresses.map((address) => `https://${address}`);
       return {
         id: created.id,
         code: created.code,
         expires_at: isoTime(created.expiresAt),
         command: `muster join ${created.code}`,
-        install_command: buildInstallCommand(
-          addresses.map((address) => `https://${address}`),
-          created.id,
-          created.code,
-        ),
+        install_command: buildInstallCommand(origins, created.id, created.code),
+        powershell_command: buildPowerShellCommand(origins, created.id, created.code),
         local_role: localRole,
         trusted: !isUntrusted,
       };

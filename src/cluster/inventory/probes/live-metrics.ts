@@ -161,7 +161,10 @@ export class LiveMetrics {
  * Returns CPU usage in percent. Undefined if the kernel's counters decreased, which can happen
  * after CPU hotplug or with iowait.
  */
-function cpuShare(before: CpuTimes | undefined, now: CpuTimes | undefined): number | undefined {
+export function cpuShare(
+  before: CpuTimes | undefined,
+  now: CpuTimes | undefined,
+): number | undefined {
   if (!before || !now || now.total <= before.total || now.busy < before.busy) return undefined;
   return Math.min(100, percentOf(now.busy - before.busy, now.total - before.total));
 }

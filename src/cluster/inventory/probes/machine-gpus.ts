@@ -28,6 +28,8 @@ const scanIntervalMs = 30_000;
 const firstSeenMsMax = 8000;
 
 interface MachineGpusDeps {
+  /** Runs `nvidia-smi` even if the kernel's files show no NVIDIA device, as on Windows. */
+  readonly hasNvidiaDriver?: boolean;
   readonly files: KernelFiles;
   readonly clock: Clock;
   /** Sampling interval. */
@@ -195,7 +197,7 @@ export class MachineGpus implements GpuProbe {
     }
     const hasChanged = before !== this.#pciDevices.map(({ bus }) => bus).join();
     const neededSmi = this.#needsSmi;
-    this.#needsSmi = await this.#hasNvidia();
+    this.#needsSmi = this.#deps.hasNvidiaDriver === true || (await this.#hasNvidia());
     if (this.#isStopped) return;
     if (this.#needsSmi) await this.#loadUnifiedMemory();
     if (this.#needsSmi && (hasChanged || !neededSmi)) {

@@ -122,7 +122,7 @@ function diskKind(name: string, rotational: string | undefined): string {
 }
 
 /** Runtimes and tools that tasks can require by name. Each installed one becomes a node tag. */
-const knownTools = [
+export const knownTools = [
   'bash',
   'blender',
   'bwrap',

@@ -259,6 +259,7 @@ const joinCodeView = viewOf<JoinCodeView>('code', {
   trusted: { as: yesNo },
   local_role: localRole,
   install_command: { title: 'install command' },
+  powershell_command: { title: 'on Windows' },
   expires_at: { title: 'expires', as: fromNow },
 });
 

@@ -6,6 +6,7 @@ import { hash } from 'node:crypto';
 import { apiRoles } from '../../../accounts/model/roles.ts';
 import { hostNetworkRuleOf } from '../../../drivers/network/model/network-mode.ts';
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
+import { portableSystem } from '../../../lib/operating-system.ts';
 import { version } from '../../../lib/version.ts';
 import {
   type Config,
@@ -22,7 +23,7 @@ import {
 } from '../../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
-import { features } from '../../../tasks/model/placement/demand.ts';
+import { features, portableFeatures } from '../../../tasks/model/placement/demand.ts';
 import { isolationLevels } from '../../../tasks/model/spec.ts';
 import { canonicalText } from '../../identity/model/restricted-nodes.ts';
 import { joinAddressOf } from '../../identity/node/membership.ts';
@@ -46,7 +47,12 @@ interface WorkerState {
 /** Builds the message that a node sends when its control link opens. */
 export function registration(
   { boot, config, ports, localAddresses, membership }: NodeContext,
-  { probe, capacity, isTermux }: Pick<NodeWorkerDeps, 'probe' | 'capacity' | 'isTermux'>,
+  {
+    probe,
+    capacity,
+    isTermux,
+    isPortable,
+  }: Pick<NodeWorkerDeps, 'probe' | 'capacity' | 'isTermux' | 'isPortable'>,
   { lending, measured, diskBytes, ...runs }: WorkerState,
 ): DataOf<'register'> {
   const { system_metrics: metrics, gpus = [] } = measured;
@@ -85,7 +91,7 @@ export function registration(
     capabilities: [...new Set([...listOf(config, 'worker.tags'), ...tags])].slice(0, tagsMax),
     drivers: [runs.driver],
     features: [
-      ...features.filter(
+      ...(isPortable ? portableFeatures : features).filter(
         (name) =>
           (name !== 'links' || runs.policy.network_features.includes('ports')) &&
           (name !== 'project_network' || runs.policy.network_features.includes('projects')),
@@ -148,7 +154,10 @@ export function exposureOf(
   if (!isExposed || configuredMin !== null) return null;
   const why = notes.find((note) => note.startsWith('sandbox: '))?.slice('sandbox: '.length);
   const reason = why === undefined ? '' : ` (${why})`;
-  const fix = 'to refuse tasks, set worker.isolation_min = "sandbox"';
+  const fix =
+    portableSystem !== null
+      ? `tasks have all the rights of this user, so use a dedicated account; the node runs only tasks that name it or --platform ${portableSystem}`
+      : 'to refuse tasks, set worker.isolation_min = "sandbox"';
   return `tasks can read the keys of this node because it has no sandbox${reason}; ${fix}`;
 }
 

@@ -5,7 +5,7 @@
  */
 import type { Stats } from 'node:fs';
 import { lstat, opendir, readdir, readlink } from 'node:fs/promises';
-import { join } from 'node:path';
+import { join } from 'node:path/posix';
 import { bytesOfPath, localPath, textOfName } from '../../../lib/byte-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import {

@@ -3,6 +3,7 @@
  * and replaces no file, so it is also safe on a node that cannot confine the process. The calls are
  * synchronous, which is several times faster for small files.
  */
+
 import { createHash, type Hash } from 'node:crypto';
 import {
   closeSync,
@@ -18,6 +19,7 @@ import {
 } from 'node:fs';
 import { posix } from 'node:path';
 import { MusterError } from '../../../lib/errors.ts';
+import { assertStorable } from '../../../lib/operating-system.ts';
 import { readTar, type TarEntry } from '../../../lib/tar-reader.ts';
 import { taskLimits } from '../../limits.ts';
 import { uploadsDirectory } from '../../model/mount-points.ts';
@@ -157,7 +159,9 @@ class Tree {
   }
 
   #local(path: string): Buffer {
-    return Buffer.from(this.#root + path, 'latin1');
+    const name = Buffer.from(path, 'latin1');
+    assertStorable(name.toString());
+    return Buffer.concat([Buffer.from(this.#root), name]);
   }
 }
 

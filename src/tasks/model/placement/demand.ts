@@ -60,7 +60,10 @@ export interface Demand extends PolicyDemand {
   /** The text of the node selector, or null for any node. `where` is its parsed form. */
   readonly node: string | null;
   readonly where: NodeSelector | null;
+  /** Null stands for Linux and Android, and for a node that `where` names. */
   readonly platform: string | null;
+  /** What the task needs of Linux, apart from `features`, or null. */
+  readonly linuxNeed: 'services' | 'terminals' | null;
   readonly architecture: string | null;
   readonly tags: readonly string[];
   /** Whether the task listens on a port below 1024, which requires its own network namespace. */
@@ -114,6 +117,16 @@ export const features = [
   'image_health',
 ] as const;
 export type Feature = (typeof features)[number];
+
+/** The features of a worker on Windows or macOS. */
+export const portableFeatures: readonly Feature[] = [
+  'secrets',
+  'sync',
+  'receipt',
+  'reuse',
+  'verify',
+  'preemptible',
+];
 
 const isFeature: ReadonlySet<string> = new Set(features);
 
@@ -183,6 +196,7 @@ export function demandOf(
     node,
     where,
     platform: spec.requirements?.platform ?? null,
+    linuxNeed: spec.lifetime === 'service' ? 'services' : spec.terminal ? 'terminals' : null,
     architecture: spec.requirements?.architecture ?? null,
     tags: spec.requirements?.tags ?? none,
     role: placementRole(spec, role),
@@ -283,6 +297,7 @@ export function demandKey(demand: Demand, priority: number): string {
     demand.speed?.id,
     demand.policy?.key,
     demand.platform,
+    demand.linuxNeed,
     demand.architecture,
     ...tags,
     // The selector must come last, because `anywhereKey` cuts it off the end.

@@ -2,7 +2,9 @@
  * Keeps the nodes sorted by how well they suit each kind of task. These rankings are updated as
  * nodes change, so placing a task does not require a scan of all nodes.
  */
+
 import { Heap } from '../../../lib/heap.ts';
+import { isPortableSystem } from '../../../lib/operating-system.ts';
 import type { Candidate } from './candidate.ts';
 import { anywhereKey, type Demand } from './demand.ts';
 import { compareRanks, firstFailedRule, type Rank, setRank } from './place.ts';
@@ -87,6 +89,8 @@ export class Rankings<Node extends RankedNode> {
   readonly #lastOf = new Map<Node, Change<Node>>();
   /** Log of changes, oldest first. It contains at least the latest change of each node. */
   #changes: Change<Node>[] = [];
+  /** The Windows and macOS nodes. A selector can admit them, so a shared ranking may lack them. */
+  readonly #portable = new Set<Node>();
   #count = 0;
   #nextJoinOrder = 0;
   readonly #rankings = new Map<string, Ranking<Node>>();
@@ -107,6 +111,7 @@ export class Rankings<Node extends RankedNode> {
     this.#count += 1;
     const change = { node, joinOrder, number: this.#count, isLast: true, worsened: 0 };
     this.#lastOf.set(node, change);
+    if (isPortableSystem(node.platform)) this.#portable.add(node);
     this.#changes.push(change);
     if (this.#changes.length < 2 * this.#lastOf.size + 1000) return;
     this.#changes = this.#changes.filter(({ isLast }) => isLast);
@@ -126,6 +131,7 @@ export class Rankings<Node extends RankedNode> {
   delete(node: Node): void {
     this.#forget(node);
     this.#lastOf.delete(node);
+    this.#portable.delete(node);
   }
 
   /**
@@ -157,7 +163,8 @@ export class Rankings<Node extends RankedNode> {
       kind.shared ??= this.#rankingOf(anywhereKey(key, node), () => anywhere(demand));
       const isSelected = (each: Node) => where.missing(each) === undefined && mayUse(each);
       const found = this.#first(kind.shared, isSelected, sharedProbesMax);
-      if (found !== undefined) return found;
+      if (found) return found;
+      if (found === null && !this.#portable.values().some(isSelected)) return null;
     }
     kind.own ??= this.#rankingOf(key, () => demand);
     return this.#first(kind.own, mayUse) ?? null;

@@ -2,6 +2,11 @@
 
 import { missingShare } from '../../../cluster/lending/model/shares.ts';
 import { formatDuration } from '../../../lib/duration.ts';
+import {
+  isPortableSystem,
+  type PortableSystem,
+  portableSystems,
+} from '../../../lib/operating-system.ts';
 import { taskLimits } from '../../limits.ts';
 import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
@@ -106,6 +111,7 @@ export const rules: readonly Rule[] = [
     describe: (node, demand) => {
       const missing = demand.features.filter((name) => !node.features.has(name));
       if (missing.length === 0) return 'the node supports all requested features';
+      if (isPortableSystem(node.platform)) return notOnPortable(node.platform, list(missing));
       // A node also omits the `links` feature if it cannot create network namespaces for tasks. An
       // upgrade would not help then, so give different advice.
       if (missing.includes('links'))
@@ -176,8 +182,10 @@ export const rules: readonly Rule[] = [
     isPermanent: true,
     passes: (node, demand) =>
       (demand.platform === null || demand.platform === node.platform) &&
+      portableRefusal(node, demand) === null &&
       (demand.architecture === null || demand.architecture === node.architecture),
     describe: (node, demand) =>
+      portableRefusal(node, demand) ??
       `needs ${demand.platform ?? 'any'}/${demand.architecture ?? 'any'}, the node is ${node.platform}/${node.architecture}`,
   },
   {
@@ -329,6 +337,18 @@ export const rules: readonly Rule[] = [
       `the node runs ${node.attemptCount} of at most ${taskLimits.attemptsPerNodeMax} attempts`,
   },
 ];
+
+function notOnPortable(system: PortableSystem, what: string): string {
+  return `a ${portableSystems[system]} node does not support ${what}: use Linux or WSL 2`;
+}
+
+/** Why a Windows or macOS node does not get a task, or null. Most commands assume Linux. */
+function portableRefusal(node: Candidate, { platform, where, linuxNeed }: Demand): string | null {
+  if (!isPortableSystem(node.platform)) return null;
+  if (linuxNeed !== null) return notOnPortable(node.platform, linuxNeed);
+  if (platform !== null || where?.names(node) || where?.namesPlatform) return null;
+  return `the node runs ${portableSystems[node.platform]}, which a task must request with --platform ${node.platform} or --on ${node.name}`;
+}
 
 /** The feature of a task that does not work on an outbound-only node, or null. */
 function directReachNeed({ features, nodeCount }: Demand): string | null {

@@ -24,6 +24,8 @@ export interface NodeSelector {
   missing(node: Candidate, hasRegistered?: boolean): string | undefined;
   /** Whether the selector requires this node by its name or id, so that no other node matches. */
   names(node: Pick<Candidate, 'id' | 'name'>): boolean;
+  /** Whether the selector requires Windows or macOS, as `os:windows` does. */
+  readonly namesPlatform: boolean;
   /** Filters the GPUs that the task may use. Null allows any GPU. */
   readonly gpu: ((gpu: SelectableGpu) => boolean) | null;
 }
@@ -180,6 +182,12 @@ function parseWhere(text: string): NodeSelector {
   );
   return {
     names: ({ id, name }) => names.includes(id) || names.includes(name),
+    namesPlatform: parseTerms(text).some(
+      ({ field, isNegated, value }) =>
+        !isNegated &&
+        ['os', 'platform', 'tags'].includes(field ?? '') &&
+        /^(windows|darwin|macos)\b/i.test(value),
+    ),
     problem: tests.length + gpuTests.length === 0 ? (problem ?? 'the selector is empty') : problem,
     missing: (node, hasRegistered = true) =>
       tests.find(

@@ -1,0 +1,45 @@
+/** Creates the adapters in which a worker on Windows or macOS differs from one on Linux. */
+import { MachineGpus } from '../cluster/inventory/probes/machine-gpus.ts';
+import { PortableProbe } from '../cluster/inventory/probes/portable-probe.ts';
+import { portableSensors } from '../cluster/inventory/probes/portable-sensors.ts';
+import { PortableDriver } from '../drivers/portable/portable-driver.ts';
+import { KernelFiles } from '../lib/linux/kernel-files.ts';
+import { needsLinux, type PortableSystem, withSlashes } from '../lib/operating-system.ts';
+import type { Clock } from '../lib/ports/clock.ts';
+import type { SystemAdapters } from '../platform/node/context.ts';
+import type { NodeFacts } from '../privileged/protocol.ts';
+import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
+import { pathStorage } from '../tasks/files/path-directory.ts';
+import { defaultTiming } from '../tasks/model/timing.ts';
+
+export function portableAdapters(
+  system: PortableSystem,
+  { attemptsDirectory, taskPath }: NodeFacts,
+  clock: Clock,
+  env: Readonly<Record<string, string | undefined>>,
+): SystemAdapters {
+  const root = withSlashes(attemptsDirectory);
+  const sensors = portableSensors(system);
+  const probe = new PortableProbe({ system, sensors, directory: root, path: taskPath });
+  const unavailable = (what: string) => () => Promise.reject(needsLinux(what));
+  return {
+    isPortable: true,
+    driver: new PortableDriver({ attemptsDirectory: root, clock, env }),
+    directories: new FileAttemptDirectories({ root, clock, storage: pathStorage }),
+    probe,
+    gpus: new MachineGpus({
+      files: new KernelFiles(),
+      clock,
+      intervalMs: defaultTiming.heartbeatMs,
+      hasNvidiaDriver: probe.machine().tools.includes('nvidia-smi'),
+    }),
+    presence: sensors,
+    terminals: { isMainCommand: unavailable('a terminal'), open: unavailable('a terminal') },
+    sharedDirectories: {
+      shareable: unavailable('sharing a directory'),
+      find: unavailable('a mount'),
+    },
+    volumeJobs: { run: unavailable('a volume') },
+    consoleRedirect: undefined,
+  };
+}
