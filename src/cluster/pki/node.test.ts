@@ -1,6 +1,7 @@
 /** Tests certificate renewal on a node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { loadConfig } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { ManualClock, testIdentity } from '../enrolment/testing/cluster.ts';
 import { NodeCertificate } from './node.ts';
@@ -26,6 +27,7 @@ test('no second renewal is requested for names that a pending renewal covers', a
   const context = {
     identity,
     clock: new ManualClock(),
+    config: loadConfig({ flags: {}, env: {}, file: null }),
     log: { debug() {}, info() {}, warn: raise, error: raise },
     localAddresses: { hostName: 'nas', domain: () => null, certifiable: () => ['192.168.1.5'] },
     makeRequest: createCertificateRequest,
