@@ -8,6 +8,7 @@ import type { SecretBox } from '../cluster/identity/ports.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
 import { readPeerCertificate } from '../cluster/pki/model/certificates.ts';
 import { toHex } from '../lib/bytes.ts';
+import { MusterError } from '../lib/errors.ts';
 import type { LanProbe } from '../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
@@ -155,7 +156,13 @@ export function gatewayModule(
       await acme.stop();
     },
     addEndpoints: (endpoints) => endpoints.add(certificateEndpoints, certificates.endpoints),
-    linkHandlers: { certify_service: (request) => serviceCertificates.certify(request) },
+    linkHandlers: {
+      async certify_service(request, nodeId) {
+        if (enrolment.node(nodeId)?.isEphemeral)
+          throw new MusterError('PERMISSION_DENIED', 'an ephemeral worker cannot be a gateway');
+        return await serviceCertificates.certify(request);
+      },
+    },
     onRegister: secrets,
     // The node may have become trusted.
     onMemberChanged({ id, state }) {

@@ -59,7 +59,8 @@ export function servicesModule(
   ): OutgoingMessage[] {
     const { routes } = services;
     if (routes === null) return [];
-    if (later().queue.dispatcher.node(nodeId)?.isUntrusted !== false)
+    const node = later().queue.dispatcher.node(nodeId);
+    if (node === undefined || node.isUntrusted || node.isEphemeral)
       return [{ message_type: 'service_routes', data: tunnelRoutes(routes, nodeId) }];
     const features = registration?.features ?? [];
     const guarded = features.includes(gatewayAuthFeature) ? routes : withoutProtectedRoutes(routes);

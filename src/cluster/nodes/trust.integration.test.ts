@@ -327,3 +327,14 @@ test('untrust stops work that requires trust, withholds its data and revokes loc
   await call('POST', 'nodes/laptop/trust', { trusted: true });
   assert.equal(nodeOf(await submit(sensitive)), node.member.nodeId);
 });
+
+test('a trusted ephemeral worker gets no gateway keys or public routes', async () => {
+  const brief = new Liar(await cluster.joinEphemeral('brief'));
+  assert.equal(
+    await brief.request('certify_service', { name: 'db', csr_pem: '' }),
+    'PERMISSION_DENIED',
+  );
+  assert.equal(brief.all('custom_certificates'), '[]');
+  assert.equal(brief.all('gateway_credentials'), '[]');
+  assert.match(brief.all('service_routes'), /"is_tunnel_only":true/);
+});

@@ -9,7 +9,7 @@ import type { NetworkView } from '../../cluster/discovery/api.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import { decodeJoinCode } from '../../cluster/enrolment/model/join-code.ts';
 import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
-import { joinByCode } from '../../cluster/enrolment/node.ts';
+import { type Applicant, joinByCode } from '../../cluster/enrolment/node.ts';
 import { audit, testApplicant, testServer } from '../../cluster/enrolment/testing/cluster.ts';
 import type { MemberView } from '../../cluster/gossip/api.ts';
 import type { LocalRole } from '../../cluster/identity/model/node-roles.ts';
@@ -67,6 +67,8 @@ export interface TestCluster {
   key(role: ApiRole): Promise<string>;
   /** Enrols a new node. */
   join(name: string, localRole?: LocalRole, isUntrusted?: boolean): Promise<TestMember>;
+  /** Enrols a trusted ephemeral worker. */
+  joinEphemeral(name: string): Promise<TestMember>;
   stop(): Promise<void>;
 }
 
@@ -170,7 +172,11 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
       return (await keys.create({ name, role, expiresInMs: null }, audit)).key;
     },
     join: (name, localRole, isUntrusted = false) =>
-      joined({ enrolment, authority }, name, localRole, isUntrusted),
+      joined({ enrolment, authority }, testApplicant(name), localRole, isUntrusted),
+    joinEphemeral: (name) => {
+      const reach = { outbound: 'setting', ephemeral: true } as const;
+      return joined({ enrolment, authority }, { ...testApplicant(name), reach }, undefined, false);
+    },
     stop: async () => {
       await apiServer.stop();
       await controller.close();
@@ -227,7 +233,7 @@ export async function testForwardingServer(
 
 async function joined(
   controller: { enrolment: Enrolment; authority: Authority },
-  name: string,
+  applicant: Applicant,
   localRole: LocalRole | undefined,
   isUntrusted: boolean,
 ): Promise<TestMember> {
@@ -238,7 +244,6 @@ async function joined(
   );
   const decoded = decodeJoinCode(code);
   if (!decoded.ok) return raise(decoded.problem);
-  const applicant = testApplicant(name);
   const membership = await joinByCode(applicant, decoded.value, testServer(controller));
   const credentials = {
     keyPem: applicant.identity.tlsKeyPem,

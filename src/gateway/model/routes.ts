@@ -99,7 +99,7 @@ export const ServiceRoutes = Type.Object({
       maxItems: gatewayLimits.servicesMax,
     }),
   ),
-  /** The node is untrusted, so its gateway serves only tunnels from the gateways of trusted nodes. */
+  /** The node is untrusted or ephemeral, so its gateway serves only tunnels from trusted nodes. */
   is_tunnel_only: Type.Optional(Type.Boolean()),
 });
 export type ServiceRoutes = Static<typeof ServiceRoutes>;

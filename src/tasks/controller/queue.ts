@@ -188,6 +188,7 @@ export class Queue {
       onDropped: deps.onDropped,
       nameOf: (nodeId) => this.#members.get(nodeId)?.name,
       isUntrusted: (nodeId) => this.#members.get(nodeId)?.isUntrusted === true,
+      isEphemeral: (nodeId) => this.#members.get(nodeId)?.isEphemeral === true,
     });
     this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;

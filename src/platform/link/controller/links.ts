@@ -17,7 +17,12 @@ import {
   messageDefinitions,
   type OutgoingMessage,
 } from '../model/messages.ts';
-import { acceptedFromUntrusted, requiresTrust, sentToUntrusted } from '../model/untrusted.ts';
+import {
+  acceptedFromUntrusted,
+  requiresTrust,
+  sentToUntrusted,
+  withheldFromEphemeral,
+} from '../model/untrusted.ts';
 
 /** How long a node may take to connect back to the controller after being requested to. */
 const callbackTimeoutMs = 10_000;
@@ -47,6 +52,7 @@ export class Links {
   readonly #nameOf: (nodeId: string) => string | undefined;
   readonly #requests: PendingLinkRequests;
   readonly #isUntrusted: (nodeId: string) => boolean;
+  readonly #isEphemeral: (nodeId: string) => boolean;
 
   /** @param boot Distinguishes the request ids of this run of the controller from earlier ones. */
   constructor(deps: {
@@ -55,10 +61,13 @@ export class Links {
     nameOf(nodeId: string): string | undefined;
     /** If absent, every node is trusted. */
     readonly isUntrusted?: (nodeId: string) => boolean;
+    /** If absent, no node is an ephemeral worker. */
+    readonly isEphemeral?: (nodeId: string) => boolean;
     readonly onDropped?: ((dropped: DroppedEntries) => void) | undefined;
   }) {
     this.#clock = deps.clock;
     this.#isUntrusted = deps.isUntrusted ?? (() => false);
+    this.#isEphemeral = deps.isEphemeral ?? (() => false);
     this.#nameOf = (nodeId) => deps.nameOf(nodeId);
     this.#requests = new PendingLinkRequests(
       (ms, run) => deps.clock.after(ms, run),
@@ -73,6 +82,7 @@ export class Links {
 
   /** Whether the node is trusted enough to receive this type of message. */
   maySend(nodeId: string, kind: MessageType): boolean {
+    if (withheldFromEphemeral.has(kind) && this.#isEphemeral(nodeId)) return false;
     return sentToUntrusted.has(kind) || !this.#isUntrusted(nodeId);
   }
 

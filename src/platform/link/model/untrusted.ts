@@ -42,6 +42,12 @@ export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
   ...(['memory_access_request', 'memory_usage_request', 'region_list_request'] as const),
 ]);
 
+/** The gateway keys would stay valid after an ephemeral worker's removal, so even a trusted one gets none. */
+export const withheldFromEphemeral: ReadonlySet<MessageType> = new Set([
+  'custom_certificates',
+  'gateway_credentials',
+] as const);
+
 export function requiresTrust(kind: MessageType): MusterError {
   return new MusterError('PERMISSION_DENIED', `the node is untrusted, and ${kind} requires trust`, {
     suggestion: 'an admin can run: muster nodes trust NODE',
