@@ -45,8 +45,9 @@ export class RelayServer implements Relay {
     const greeting = await readHead(socket, '\n', relayLineBytesMax, relayTimeoutMs);
     const [verb, argument = ''] = greeting?.text.trimEnd().split(' ') ?? [];
     const waiting = verb === 'accept' ? this.#waiting.get(argument) : undefined;
+    const mayInitiate = !node.isUntrusted && !node.isEphemeral;
     if (waiting?.nodeId === node.id) waiting.connect(socket);
-    else if (verb === 'to' && !node.isUntrusted) this.#request(socket, argument);
+    else if (verb === 'to' && mayInitiate) this.#request(socket, argument);
     else socket.destroy();
   }
 
