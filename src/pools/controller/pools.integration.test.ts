@@ -71,10 +71,10 @@ async function setUp(t: TestContext, ownerMax: number) {
     'local',
     Array.from({ length: 20 }, () => spec),
   );
-  const add = (pools: Pools) =>
+  const add = (pools: Pools, nodeId = member.nodeId) =>
     pools.save(
       {
-        ...{ name: 'p', nodeId: member.nodeId, offer: testOffer, isUntrusted: false },
+        ...{ name: 'p', nodeId, offer: testOffer, isUntrusted: false },
         ...{ state: 'active', createdAt: 0, failures: 0, lastFailure: null },
       },
       commitWith(),
@@ -151,4 +151,34 @@ test('the join code of a pool admits one ephemeral worker, once', async (t) => {
   await enrolment.removeNode(node.id, commitWith());
   await assert.rejects(join(applicant), /removed from the cluster|unknown join code/);
   assert.deepEqual(enrolment.revocations.all(), []);
+});
+
+test('removing the node of a provider revokes the join codes and the workers of its pool', async (t) => {
+  const { cluster, machines, lead, add } = await setUp(t, 100);
+  const { enrolment } = cluster;
+  const login = await cluster.join('login');
+  void new TestWorker(cluster, login);
+  const pools = await lead();
+  await add(pools, login.nodeId);
+  await until('all workers are started', () => machines.size === testOffer.max);
+  const [first = '', second = ''] = machines.values();
+  const client = {
+    address: '',
+    fetchCa: async () => cluster.caPem,
+    send: (_step: string, body: never) => enrolment.redeemJoinCode(body, '127.0.0.1'),
+  };
+  const join = (text: string) => {
+    const code = decodeJoinCode(text);
+    assert.ok(code.ok);
+    const reach = { outbound: 'setting', ephemeral: true } as const;
+    return joinByCode({ ...testApplicant('worker'), reach }, code.value, client);
+  };
+  const { node } = await join(first);
+
+  await enrolment.removeNode(login.nodeId, commitWith());
+  await until('all workers are stopping', () =>
+    pools.workersOf('p').every(({ state }) => state === 'stopping'),
+  );
+  assert.equal(enrolment.node(node.id)?.state, 'removed');
+  await assert.rejects(join(second), /unknown join code/);
 });

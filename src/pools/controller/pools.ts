@@ -236,6 +236,7 @@ export class Pools implements ElasticCapacity {
   async #step(name: string, loop: Loop): Promise<number> {
     const { clock } = this.#deps;
     await this.#recordProgress(name);
+    await this.#expelIfProviderIsDistrusted(name);
     let pool = this.get(name);
     if (pool?.state === 'removing' && this.workersOf(name).length === 0)
       await this.delete(name, commitWith());
@@ -321,6 +322,22 @@ export class Pools implements ElasticCapacity {
     if (hasSucceeded && pool?.state === 'active' && pool.failures > 0)
       steps.push(this.#pools.put(name, { ...pool, failures: 0 }));
     await this.#commit(steps);
+  }
+
+  /**
+   * The provider's node has seen every join code, so the workers lose their membership when that node is
+   * removed or becomes untrusted. They then end themselves.
+   */
+  async #expelIfProviderIsDistrusted(name: string): Promise<void> {
+    const node = this.#deps.enrolment.node(this.get(name)?.nodeId ?? '');
+    if (node?.state === 'active' && !node.isUntrusted) return;
+    for (const worker of this.workersOf(name).filter(({ joinCodeId }) => joinCodeId !== null)) {
+      await this.#expel(worker);
+      if (this.#workers.get(worker.id) === undefined) continue;
+      await this.#commit([
+        this.#workers.put(worker.id, { ...worker, state: 'stopping', joinCodeId: null }),
+      ]);
+    }
   }
 
   /** The interval grows with the wait, because a job can stay in Slurm's queue for hours. */

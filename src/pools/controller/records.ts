@@ -27,7 +27,7 @@ export interface WorkerRecord {
   readonly pool: string;
   readonly state: WorkerState;
   readonly createdAt: number;
-  /** Null for a worker that the provider lists but that the store had no record of. */
+  /** Null if the worker has been expelled, or if the provider lists it but the store had no record of it. */
   readonly joinCodeId: string | null;
   readonly hasHadTask: boolean;
 }
