@@ -187,10 +187,21 @@ export class Admission {
   ): Promise<OutboundCause | undefined> {
     const { dialBack } = this.#deps;
     if (outbound !== undefined || test === undefined || dialBack === undefined) return outbound;
-    const plan = dialBackPlan(addresses, source, dialBack.ownAddress());
+    const plan = dialBackPlan(addresses, this.#originOf(source), dialBack.ownAddress());
     if (typeof plan === 'string') return plan === 'nat' ? plan : undefined;
     const isReached = await dialBack.succeeds({ ...plan, port: test.port }, test.token);
     return isReached ? undefined : 'unreachable';
+  }
+
+  /**
+   * A machine can join through any node, which makes the source `ADDRESS via NODE`. Returns that address
+   * if the node is trusted to report it.
+   */
+  #originOf(source: string): string {
+    const [address = '', name] = source.split(' via ');
+    if (name === undefined) return source;
+    const forwarder = this.#registry.active().find((node) => node.name === name);
+    return forwarder && !forwarder.isUntrusted && !forwarder.isEphemeral ? address : source;
   }
 
   /**

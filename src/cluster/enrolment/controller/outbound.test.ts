@@ -69,3 +69,14 @@ test('a node without the worker role cannot be outbound-only', async () => {
   const { join } = await setUp();
   await assert.rejects(join(['10.9.0.2'], '10.0.0.9', { roles: ['memory'] }), /must be a worker/);
 });
+
+test('a machine that joins through a trusted worker is not taken to be behind NAT', async () => {
+  const { dialled, join } = await setUp();
+  const trusted = await join(['10.0.0.2'], '10.0.0.2');
+  const untrusted = await join(['10.0.0.3'], '10.0.0.3', { isUntrusted: true });
+  const through = async ({ node }: typeof trusted, address: string) =>
+    (await join([address], `${address} via ${node.name}`)).outbound;
+  assert.equal(await through(trusted, '10.0.0.8'), undefined);
+  assert.equal(await through(untrusted, '10.0.0.9'), 'nat');
+  assert.deepEqual(dialled, ['10.0.0.2', '10.0.0.3', '10.0.0.8']);
+});
