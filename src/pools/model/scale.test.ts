@@ -45,6 +45,7 @@ test('no worker is wanted for tasks that it could not run', () => {
     tasks(1, { timeout_ms: 3_600_000 }),
     tasks(1, { volumes: { data: '/data' } }),
     tasks(1, { nodes: 2 }),
+    tasks(1, { verify: 2 }),
     tasks(1, { requirements: { node: 'nas' } }),
   ];
   assert.deepEqual(workersWanted([room(9, { wall_time_ms: 3_600_000 })], unfit), [0]);

@@ -357,13 +357,17 @@ function directReachNeed({ features, nodeCount }: Demand): string | null {
   return usesMemory ? 'remote memory' : null;
 }
 
-/** Features that keep data on a node, or that other nodes depend on. */
+/**
+ * Features that keep data on a node, or that other nodes depend on. A vote for `verify` counts only while
+ * its node is a member, and the workers of one pool are not independent voters.
+ */
 const lastingFeatures: readonly Feature[] = [
   'volumes',
   'ports',
   'links',
   'project_network',
   'nodes',
+  'verify',
 ];
 
 /** Returns why an ephemeral worker cannot run the task, or null if it can. */
