@@ -31,7 +31,7 @@ export function createMembershipState(
   return {
     membership: () => current,
     credentials: () => credentialsOf(identity, current),
-    // Changes run sequentially, and each takes effect only after it is saved.
+    // Changes run sequentially, and each takes effect only after it is saved, with one exception below.
     changeMembership(change) {
       saving = saving.then(async () => {
         const next = change(current);
@@ -42,6 +42,10 @@ export function createMembershipState(
         } catch (error) {
           const problem = toMusterError(error).message;
           log.error('cannot save the updated cluster membership', { problem });
+          // The controller sends each change of these lists only once, and a full disk must not keep a
+          // removed node trusted. After a restart, the node reports its old lists and gets the current ones.
+          const { removed_nodes = [], untrusted_nodes = [] } = next;
+          current = { ...current, removed_nodes, untrusted_nodes };
         }
       });
       return saving;
