@@ -13,7 +13,11 @@ const log = { debug() {}, info() {}, warn() {}, error() {} };
 
 function setUp(save: () => Promise<void>) {
   // The handlers use only the fields that these objects have.
-  const joined = { controllers: [], gossip_key: '' } as unknown as JoinAnswer;
+  const joined = {
+    controllers: [],
+    gossip_key: '',
+    node: { id: 'n', roles: [] },
+  } as unknown as JoinAnswer;
   const identity = { nodeId: 'n' } as unknown as NodeIdentity;
   const state = createMembershipState(identity, joined, save, log);
   const config = loadConfig({ flags: {}, env: {}, file: null });
@@ -43,4 +47,14 @@ test('a node with a full disk still rejects removed and untrusted nodes', async 
   assert.deepEqual(membership().removed_nodes, ['a']);
   assert.deepEqual(membership().untrusted_nodes, ['b']);
   assert.equal(calls.peersChanged, 1);
+});
+
+test('settings that arrive with the lists do not overwrite later settings', async () => {
+  const { linkHandlers, membership } = setUp(async () => {});
+  const [older, newer] = [btoa('a'.repeat(32)), btoa('b'.repeat(32))];
+  linkHandlers.cluster_info?.({ controllers: [], gossip_key: older, removed_nodes: ['a'] });
+  linkHandlers.cluster_info?.({ controllers: [], gossip_key: newer });
+  await nextTick();
+  assert.equal(membership().gossip_key, newer);
+  assert.deepEqual(membership().removed_nodes, ['a']);
 });

@@ -29,6 +29,7 @@ interface IdentityDeps {
 export function identityModule(context: NodeContext, deps: IdentityDeps) {
   const { config, log, identity, membership, changeMembership } = context;
   const { gossip, certificate, controller } = deps;
+  const logError = (error: unknown) => log.error(...uncaughtErrorLogEntry(error));
   const cloneGuard = new ClonedControllerGuard(context, {
     controller,
     localAddress: () => membership().controllers.find(({ node_id: id }) => id === identity.nodeId),
@@ -47,12 +48,12 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     untrusted_nodes: untrusted,
     ...info
   }: DataOf<'cluster_info'>): Promise<void> {
-    // This comes before any other wait, so that it cannot overwrite a later change of the lists.
-    if (removed)
-      await applyRestrictedNodes(() => ({
-        removed_nodes: removed,
-        untrusted_nodes: untrusted ?? [],
-      }));
+    // This comes before any wait, so that it cannot overwrite a later change of the lists. It is not
+    // awaited, because a later message without the lists would then overtake this one.
+    if (removed) {
+      const lists = { removed_nodes: removed, untrusted_nodes: untrusted ?? [] };
+      applyRestrictedNodes(() => lists).catch(logError);
+    }
     const set = controllerSetOf({ controllers, ...(version && { controllers_version: version }) });
     await changeMembership((current) => withControllerSet(current, set));
     deps.onControllersChanged();
@@ -91,7 +92,6 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     await certificate.renamed();
   }
 
-  const logError = (error: unknown) => log.error(...uncaughtErrorLogEntry(error));
   const module: NodeModule = {
     start: () => cloneGuard.waitForCloneCheck(),
     linkHandlers: {
