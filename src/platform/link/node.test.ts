@@ -58,6 +58,10 @@ function setup() {
     otherIds: [] as string[],
     closings: 0,
     registrations: 0,
+    /** The client's handlers for each connection, oldest first. */
+    connections: [] as LineHandlers[],
+    /** The types of the messages that the client has passed on. */
+    delivered: [] as string[],
   };
   /** Callbacks that throw on their next call only. */
   const failOnce = new Set<'targets' | 'register'>();
@@ -76,6 +80,7 @@ function setup() {
     dial: async ({ host, nodeId }, handlers) => {
       controller.dials.push(host);
       if (!controller.answers || nodeId !== controller.leaderId) throw new Error('nobody is there');
+      controller.connections.push(handlers);
       return {
         peerNodeId: nodeId,
         address: host,
@@ -113,7 +118,7 @@ function setup() {
         active_tasks: 0,
         last_activity: null,
       }),
-      message: () => {},
+      message: ({ message_type: type }) => void controller.delivered.push(type),
       lease: () => {},
       connected: () => {
         controller.registrations += 1;
@@ -286,5 +291,25 @@ test('in a large cluster, a node dials once per period, whatever prompts it', as
   controller.answers = true;
   await clock.advance(20_000);
   assert.equal(client.isConnected, true);
+  client.stop();
+});
+
+test('a change of trust on a replaced link cannot undo a newer one', async () => {
+  const { clock, controller, client } = setup();
+  client.start();
+  await clock.advance(1000);
+  client.renew();
+  await clock.advance(1000);
+  const line = encodeLine({
+    ...{ sender_id: 'c', target_id: 'n', message_id: 'm', timestamp: '' },
+    message_type: 'restricted_nodes_changed',
+    data: {
+      removed_nodes: { added: [], deleted: [] },
+      untrusted_nodes: { added: [], deleted: ['a'] },
+    },
+  }).trimEnd();
+  assert.equal(controller.connections.length, 2);
+  for (const connection of controller.connections) connection.lines([line]);
+  assert.deepEqual(controller.delivered, ['restricted_nodes_changed']);
   client.stop();
 });

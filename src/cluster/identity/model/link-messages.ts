@@ -19,6 +19,9 @@ export const identityMessages = defineMessages({
     isResentOnRegister: true,
   },
 
-  /** Changes the lists of removed and untrusted nodes. */
-  restricted_nodes_changed: { data: RestrictedNodesChange.properties },
+  /**
+   * Changes the lists of removed and untrusted nodes. A late change on a replaced link could undo a newer
+   * one. The node ignores it, and gets the full lists because its registration reports the old ones.
+   */
+  restricted_nodes_changed: { data: RestrictedNodesChange.properties, isResentOnRegister: true },
 });
