@@ -1,6 +1,6 @@
 /** Controller module that lets idle nodes sleep, and wakes them when work is waiting. */
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
-import { toMusterError } from '../lib/errors.ts';
+import { MusterError, toMusterError } from '../lib/errors.ts';
 import { type Repeater, repeat } from '../lib/repeat.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import { Collection, commitWith } from '../platform/store/controller/collection.ts';
@@ -101,7 +101,9 @@ export function sleepModule(
     linkHandlers: {
       async sleep_request({ interfaces }, nodeId) {
         const node = queue.dispatcher.node(nodeId);
-        if (node === undefined || node.isAsleep) return { refusal: 'the node must register again' };
+        // Unlike a refusal, an error makes the node register again.
+        if (node === undefined || node.isAsleep)
+          throw new MusterError('CONFLICT', 'the node is recorded as asleep');
         const refusal = sleepRefusal(node, {
           isController: enrolment.node(nodeId)?.roles.includes('controller') ?? false,
           hasSender: interfaces.some(

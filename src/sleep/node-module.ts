@@ -41,6 +41,7 @@ export function sleepModule(
     // Activity is detected by comparing samples, so take one at every check. A server has no input devices.
     const userIdleMs = (await presence.idleMs()) ?? Infinity;
     if (Math.min(clock.now() - usedAtMs, userIdleMs) < sleepAfterMs) return;
+    const { generation } = link;
     const response = await link
       .request('sleep_request', { interfaces: [...machine.wakeInterfaces()] })
       .catch(() => null);
@@ -48,7 +49,10 @@ export function sleepModule(
       if (response.refusal !== lastRefusal)
         log.info('the machine stays awake', { reason: response.refusal });
       lastRefusal = response.refusal;
-    } else await disconnect(response !== null);
+      return;
+    }
+    // A registration on a newer link cancels the grant, so the controller would never wake the machine.
+    await disconnect(response !== null && link.generation === generation);
   }
 
   /** Also needed after a request without a response, because the controller may have granted it. */

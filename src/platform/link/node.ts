@@ -150,6 +150,11 @@ export class LinkClient {
     return this.#connection !== null;
   }
 
+  /** Changes whenever the link closes or a new connection replaces it. */
+  get generation(): number {
+    return this.#generation;
+  }
+
   /** The HTTPS port through which the link is connected, unless it uses the link port. */
   get via(): HttpsTarget | undefined {
     return this.#connection?.via;
