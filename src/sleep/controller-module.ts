@@ -20,6 +20,8 @@ const sendersMax = 2;
 
 interface Sleeper {
   readonly interfaces: readonly WakeInterface[];
+  /** The address from which the node's control link came. */
+  readonly source: string;
 }
 
 export function sleepModule(
@@ -30,6 +32,9 @@ export function sleepModule(
   /** When the first packet was sent to each node that is needed, in monotonic ms. */
   let wakingSince = new Map<string, number>();
   let loop: Repeater | null = null;
+
+  const sourceOf = ({ id }: { readonly id: string }) =>
+    queue.links.get(id)?.address ?? sleepers.get(id)?.source;
 
   function waitingTasks(): readonly WaitingTask[] {
     const { dispatcher } = queue;
@@ -74,7 +79,8 @@ export function sleepModule(
     for (const node of needed) {
       if (!wakingSince.has(node.id)) log.info('waking a node', { node: node.name });
       for (const data of sleepers.get(node.id)?.interfaces ?? []) {
-        for (const { id } of sendersFor(node, data, queue.dispatcher.nodes()).slice(0, sendersMax))
+        const senders = sendersFor(node, data, queue.dispatcher.nodes(), sourceOf);
+        for (const { id } of senders.slice(0, sendersMax))
           queue.links.get(id)?.send({ message_type: 'wake_neighbour', data });
       }
     }
@@ -107,7 +113,7 @@ export function sleepModule(
         const refusal = sleepRefusal(node, {
           isController: enrolment.node(nodeId)?.roles.includes('controller') ?? false,
           hasSender: interfaces.some(
-            (one) => sendersFor(node, one, queue.dispatcher.nodes()).length > 0,
+            (one) => sendersFor(node, one, queue.dispatcher.nodes(), sourceOf).length > 0,
           ),
           waiting: waitingTasks(),
           wallMs: clock.wallNow(),
@@ -116,7 +122,8 @@ export function sleepModule(
         queue.markAsleep(nodeId);
         wakingSince.delete(nodeId);
         const known = interfaces.map(({ mac, cidr }) => ({ mac, cidr }));
-        await commitWith().commit(store, [], [sleepers.put(nodeId, { interfaces: known })]);
+        const sleeper = { interfaces: known, source: sourceOf(node) ?? '' };
+        await commitWith().commit(store, [], [sleepers.put(nodeId, sleeper)]);
         loop?.wake();
         return { refusal: null };
       },

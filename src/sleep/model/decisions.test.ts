@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { newRecord, TestCluster } from '../../tasks/testing/cluster.ts';
-import { nodesToWake, sleepRefusal } from './decisions.ts';
+import { newRecord, registration, TestCluster } from '../../tasks/testing/cluster.ts';
+import { nodesToWake, sendersFor, sleepRefusal } from './decisions.ts';
 import { broadcastAddress, isNeighbour, magicPacket } from './wake-on-lan.ts';
 
 function fixture() {
@@ -80,4 +80,32 @@ test('packets go only to the broadcast address of a real subnet', () => {
     isNeighbour('10.1.2.3/20', address),
   );
   assert.deepEqual(neighbours, [true, false, false, false]);
+});
+
+test('an outbound-only node is woken only by a permanent node at its own site', () => {
+  const cluster = new TestCluster();
+  const machines = ['sleeper', 'neighbour', 'elsewhere', 'ephemeral'];
+  for (const [at, id] of machines.entries()) {
+    const member = { id, name: id, draining: false, isEphemeral: id === 'ephemeral' };
+    cluster.handle({ type: 'member', member: { ...member, outbound: 'setting' } });
+    const data = registration();
+    data.hardware_specs.network_interfaces = [{ name: 'eth0', address: `192.168.1.${at + 1}` }];
+    cluster.handle({ type: 'register', nodeId: id, session: 1, data });
+  }
+  cluster.commit();
+  const nodes = [...cluster.dispatcher.nodes()];
+  const [sleeper] = nodes;
+  assert.ok(sleeper);
+  const sendersWith = (...sources: readonly string[]) =>
+    sendersFor(
+      sleeper,
+      { mac: 1, cidr: '192.168.1.1/24' },
+      nodes,
+      ({ id }) => sources[machines.indexOf(id)],
+    ).map(({ id }) => id);
+  const [site, otherSite] = ['203.0.113.1', '198.51.100.1'];
+  assert.deepEqual(sendersWith(site, site, otherSite, site), ['neighbour']);
+  assert.deepEqual(sendersWith('192.168.1.1', '192.168.1.2', otherSite, '192.168.1.4'), [
+    'neighbour',
+  ]);
 });

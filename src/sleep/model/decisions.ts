@@ -14,19 +14,31 @@ export interface WaitingTask {
   readonly needsOwnNode: boolean;
 }
 
-/** Returns the nodes that can send a Wake-on-LAN packet to an interface of `sleeper`. */
+/**
+ * Returns the nodes that can send a Wake-on-LAN packet to an interface of `sleeper`.
+ * @param sourceOf Returns the address from which a node's control link comes, or last came.
+ */
 export function sendersFor(
   sleeper: Node,
   { cidr }: WakeInterface,
   nodes: Iterable<Node>,
+  sourceOf: (node: Node) => string | undefined,
 ): readonly Node[] {
+  const source = sourceOf(sleeper);
+  const isBehindNat = source !== cidr.split('/')[0];
+  // Two sites often use the same private addresses, but their links come from different addresses.
+  const isAtSameSite = (node: Node) => {
+    if (!node.isOutbound || !sleeper.isOutbound) return node.isOutbound === sleeper.isOutbound;
+    const other = sourceOf(node);
+    return other !== undefined && (isBehindNat ? other === source : isNeighbour(cidr, other));
+  };
   return [...nodes].filter(
     (node) =>
       node !== sleeper &&
       node.online &&
       !node.isUntrusted &&
-      // Two sites often use the same private addresses.
-      node.isOutbound === sleeper.isOutbound &&
+      !node.isEphemeral &&
+      isAtSameSite(node) &&
       node.registration?.hardware_specs.network_interfaces.some(({ address }) =>
         isNeighbour(cidr, address),
       ),
