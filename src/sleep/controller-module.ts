@@ -7,6 +7,7 @@ import { Collection, commitWith } from '../platform/store/controller/collection.
 import type { Queue } from '../tasks/controller/queue.ts';
 import { nodesToWake, sendersFor, sleepRefusal, type WaitingTask } from './model/decisions.ts';
 import type { WakeInterface } from './model/link-messages.ts';
+import { isNeighbour } from './model/wake-on-lan.ts';
 
 /** How often the queue is checked, and packets are repeated, while a node is asleep. */
 const checkMs = 2000;
@@ -24,9 +25,16 @@ interface Sleeper {
   readonly source: string;
 }
 
+interface SleepDeps {
+  readonly queue: Queue;
+  readonly enrolment: Enrolment;
+  /** Whether the node starts and stops the workers of a pool. */
+  runsProvider(this: void, nodeId: string): boolean;
+}
+
 export function sleepModule(
   { store, clock, log }: ControllerContext,
-  { queue, enrolment }: { readonly queue: Queue; readonly enrolment: Enrolment },
+  { queue, enrolment, runsProvider }: SleepDeps,
 ): ControllerModule {
   const sleepers = new Collection<Sleeper>('sleeping_nodes');
   /** When the first packet was sent to each node that is needed, in monotonic ms. */
@@ -35,6 +43,13 @@ export function sleepModule(
 
   const sourceOf = ({ id }: { readonly id: string }) =>
     queue.links.get(id)?.address ?? sleepers.get(id)?.source;
+
+  function hasSleepingNeighbour({ cidr }: WakeInterface): boolean {
+    return sleepers
+      .all()
+      .flatMap(([, { interfaces }]) => interfaces)
+      .some((other) => isNeighbour(cidr, other.cidr.split('/')[0] ?? ''));
+  }
 
   function waitingTasks(): readonly WaitingTask[] {
     const { dispatcher } = queue;
@@ -110,11 +125,14 @@ export function sleepModule(
         // Unlike a refusal, an error makes the node register again.
         if (node === undefined || node.isAsleep)
           throw new MusterError('CONFLICT', 'the node is recorded as asleep');
+        const withoutSender = interfaces.filter(
+          (one) => sendersFor(node, one, queue.dispatcher.nodes(), sourceOf).length === 0,
+        );
         const refusal = sleepRefusal(node, {
           isController: enrolment.node(nodeId)?.roles.includes('controller') ?? false,
-          hasSender: interfaces.some(
-            (one) => sendersFor(node, one, queue.dispatcher.nodes(), sourceOf).length > 0,
-          ),
+          runsProvider: runsProvider(nodeId),
+          hasSender: withoutSender.length < interfaces.length,
+          isLastSender: withoutSender.some(hasSleepingNeighbour),
           waiting: waitingTasks(),
           wallMs: clock.wallNow(),
         });

@@ -290,6 +290,8 @@ export function createControllerModules(
     live: { devices: inventory.operations.counts, tasks: tasks.operations.liveTasks.counts },
     linkCounts: () => ({ ...link.counters }),
   });
+  const pools = poolsModule(context, { enrolment, queue, joinAddresses: joining.joinAddresses });
+  const runsProvider = (id: string) => pools.pools.all.some(({ nodeId }) => nodeId === id);
 
   // Modules start in this order and stop in reverse.
   const modules = {
@@ -324,7 +326,7 @@ export function createControllerModules(
     scheduler,
     tasks,
     observer,
-    sleep: sleepModule(context, { queue, enrolment }),
+    sleep: sleepModule(context, { queue, enrolment, runsProvider }),
     usage: usageModule(context, { queue, enrolment }),
     failurePlan: failurePlanModule({ queue, services: services.services, controllerStates }),
     grants: grantsModule({ ...taskCreators, ...scheduling(), grants: accounts.grants }),
@@ -346,7 +348,7 @@ export function createControllerModules(
     link,
     // `gossip` starts after `link`, because it distributes encryption keys over the control links.
     gossip,
-    pools: poolsModule(context, { enrolment, queue, joinAddresses: joining.joinAddresses }),
+    pools,
   };
   const list: readonly ControllerModule[] = Object.values(modules);
   return modules;

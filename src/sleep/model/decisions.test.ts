@@ -1,10 +1,20 @@
 /** Tests which nodes may sleep and which are woken, on the nodes of a real dispatcher. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { unrestrictedLending } from '../../cluster/lending/model/rules.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { newRecord, registration, TestCluster } from '../../tasks/testing/cluster.ts';
 import { nodesToWake, sendersFor, sleepRefusal } from './decisions.ts';
 import { broadcastAddress, isNeighbour, magicPacket } from './wake-on-lan.ts';
+
+const idle = {
+  isController: false,
+  runsProvider: false,
+  hasSender: true,
+  isLastSender: false,
+  waiting: [],
+  wallMs: 0,
+};
 
 function fixture() {
   const cluster = new TestCluster();
@@ -43,7 +53,6 @@ test('a controller, a busy node and the last node of a subnet stay awake', () =>
     tasksOf,
   } = fixture();
   assert.ok(node);
-  const idle = { isController: false, hasSender: true, waiting: [], wallMs: 0 };
   assert.equal(sleepRefusal(node, idle), null);
   assert.equal(sleepRefusal(node, { ...idle, waiting: tasksOf(1, { gpus: 1 }) }), null);
   assert.match(sleepRefusal(node, { ...idle, waiting: tasksOf(1) }) ?? '', /work is waiting/);
@@ -108,4 +117,20 @@ test('an outbound-only node is woken only by a permanent node at its own site', 
   assert.deepEqual(sendersWith('192.168.1.1', '192.168.1.2', otherSite, '192.168.1.4'), [
     'neighbour',
   ]);
+});
+
+test('a node stays awake if others depend on it, or if no work could wake it', () => {
+  const {
+    nodes: [node],
+  } = fixture();
+  assert.ok(node);
+  assert.match(sleepRefusal(node, { ...idle, runsProvider: true }) ?? '', /provider/);
+  assert.match(sleepRefusal(node, { ...idle, isLastSender: true }) ?? '', /sleeping nodes/);
+  const closed = { is_open: false, reasons: ['in use'], cpus: 4, memory_bytes: 2 ** 33 };
+  node.lend({ ...closed, next_change_at: null, rules: unrestrictedLending });
+  assert.match(sleepRefusal(node, idle) ?? '', /user activity/);
+  node.lend({ ...closed, next_change_at: 1000, rules: unrestrictedLending });
+  assert.equal(sleepRefusal(node, idle), null, 'the node is outside its lending hours');
+  node.lend({ ...closed, next_change_at: null, rules: { ...unrestrictedLending, is_on: false } });
+  assert.equal(sleepRefusal(node, idle), null, 'the owner has turned lending off');
 });

@@ -50,12 +50,20 @@ export function sleepRefusal(
   node: Node,
   cluster: {
     readonly isController: boolean;
+    readonly runsProvider: boolean;
     readonly hasSender: boolean;
+    /** Whether a subnet of the node has a sleeping node, but no other node that could wake it. */
+    readonly isLastSender: boolean;
     readonly waiting: readonly WaitingTask[];
     readonly wallMs: number;
   },
 ): string | null {
   if (cluster.isController) return 'the node is a controller';
+  if (cluster.runsProvider) return 'the node runs the provider of a pool';
+  if (cluster.isLastSender) return 'no other node could wake the sleeping nodes in its subnet';
+  // A sleeping node cannot report that its sensors allow lending again, so `mayLend` would stay false.
+  if (node.lending?.rules.is_on && !node.lending.is_open && node.lending.next_change_at === null)
+    return 'a rule on user activity, power or temperature has interrupted lending';
   if (node.attemptCount > 0) return 'the node runs a task or a replica';
   if (nodesToWake([node], cluster.waiting, cluster.wallMs).length > 0)
     return 'work is waiting for the node';
