@@ -1,5 +1,6 @@
 /** Node module that applies the owner's lending rules and reports the lending state. */
 
+import { isEphemeral } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
@@ -21,6 +22,8 @@ export function lendingModule(
   { link, measuring, onChanged }: LendingModuleDeps,
 ) {
   const { cpus, memoryBytes } = adapters.capacity();
+  const { platform } = adapters.probe.deviceInfo();
+  const platformObstacle = platform === 'linux' ? undefined : `its platform is ${platform}`;
   /** The state that was last sent to the controller. */
   let sent: LendingState | null = null;
   const lending = new Lending({
@@ -33,7 +36,8 @@ export function lendingModule(
     zone: (wallMs) => -new Date(wallMs).getTimezoneOffset(),
     machine: { milliCpus: Math.floor(cpus * 1000), memoryBytes },
     defaults: defaultRules(config, membership().node.roles.includes('controller')),
-    isPhone: adapters.probe.deviceInfo().platform === 'android',
+    isPhone: platform === 'android',
+    sleepObstacle: isEphemeral(config) ? 'it is an ephemeral worker' : platformObstacle,
     async measure() {
       await measuring.measure();
       return measuring.latest.system_metrics;

@@ -99,3 +99,11 @@ test('cluster admins can change rules only if the owner allows it, and never the
   assert.equal((await lending.change({ is_on: false }, admin)).is_open, false);
   await assert.rejects(lending.change({ admins: true }, admin), { code: 'PERMISSION_DENIED' });
 });
+
+test('a node that cannot suspend its machine rejects the rule', async () => {
+  const { lending, kept: written } = setUp({ sleepObstacle: 'its platform is windows' });
+  await lending.start();
+  await assert.rejects(lending.change({ sleep_after_ms: 60_000 }, owner), /cannot suspend/);
+  assert.deepEqual(written, []);
+  await lending.change({ sleep_after_ms: null }, owner);
+});

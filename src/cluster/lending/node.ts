@@ -42,6 +42,8 @@ export interface LendingDeps {
   /** Values for the rules that the owner has not set. */
   readonly defaults: LendingRules;
   readonly isPhone: boolean;
+  /** Why this node can never suspend its machine. Absent if it can. */
+  readonly sleepObstacle?: string | undefined;
   /** Takes a new metrics sample. */
   measure(): Promise<SystemMetrics>;
   /** Called when the lending state changes. */
@@ -110,6 +112,12 @@ export class Lending {
     return this.#serialise(async () => {
       const { clock, machine, defaults, file, log, approvedRules } = this.#deps;
       if (!isOwner) checkAdminMayChange(this.#rules, change);
+      if (change.sleep_after_ms && this.#deps.sleepObstacle !== undefined) {
+        throw new MusterError('INVALID_ARGUMENT', 'this node cannot suspend its machine', {
+          details: this.#deps.sleepObstacle,
+          suggestion: 'omit --sleep-after, which needs a permanent Linux node',
+        });
+      }
       const approved = await approvedRules();
       const changed = changedRules(
         this.#within(this.#rules, approved),
