@@ -63,7 +63,7 @@ export interface Demand extends PolicyDemand {
   /** Null stands for Linux and Android, and for a node that `where` names. */
   readonly platform: string | null;
   /** What the task needs of Linux, apart from `features`, or null. */
-  readonly linuxNeed: 'services' | 'terminals' | null;
+  readonly linuxNeed: string | null;
   readonly architecture: string | null;
   readonly tags: readonly string[];
   /** Whether the task listens on a port below 1024, which requires its own network namespace. */
@@ -196,7 +196,7 @@ export function demandOf(
     node,
     where,
     platform: spec.requirements?.platform ?? null,
-    linuxNeed: spec.lifetime === 'service' ? 'services' : spec.terminal ? 'terminals' : null,
+    linuxNeed: linuxNeedOf(spec),
     architecture: spec.requirements?.architecture ?? null,
     tags: spec.requirements?.tags ?? none,
     role: placementRole(spec, role),
@@ -209,6 +209,13 @@ export function demandOf(
     speed,
     policy,
   };
+}
+
+function linuxNeedOf({ lifetime, terminal, limits }: TaskSpec): string | null {
+  if (lifetime === 'service') return 'services';
+  if (terminal) return 'terminals';
+  const limit = limits?.cpus ?? limits?.memory_bytes ?? limits?.pids ?? limits?.file_size_bytes;
+  return limit === undefined ? null : 'limits on CPU, memory, processes or file size';
 }
 
 function hasSystemPort(ports: NonNullable<TaskSpec['ports']>): boolean {

@@ -39,7 +39,12 @@ test('work that needs Linux is not placed on Windows, even on request', () => {
     { terminal: true },
     { image: 'alpine' },
     { ports: { http: {} } },
+    { limits: { pids: 10 } },
+    { limits: { cpus: 1 } },
+    { limits: { memory_bytes: 1 << 30 } },
+    { limits: { file_size_bytes: 0 } },
   ];
   for (const spec of specs)
     assert.equal(nodeFor({ ...spec, requirements }), undefined, JSON.stringify(spec));
+  assert.equal(nodeFor({ limits: { output_bytes: 1000 }, requirements }), 'windows');
 });
