@@ -4,6 +4,7 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
 import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { isPortableSystem, needsLinux } from '../../lib/operating-system.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
@@ -99,6 +100,8 @@ export function poolOperations(
           suggestion: 'define the pool on a permanent node',
         });
       }
+      if (isPortableSystem(queue.dispatcher.node(nodeId)?.platform ?? ''))
+        throw needsLinux('running the provider of a pool');
       const offer = await queue.links.request(nodeId, 'pool_offer_request', { pool: name });
       const added: PoolRecord = {
         ...{ name, nodeId, offer, isUntrusted, state: 'active', createdAt: clock.wallNow() },
