@@ -141,8 +141,12 @@ export class PortableDriver implements Driver {
       detached: true,
       windowsHide: true,
     });
-    await Promise.race([once(child.stdout, 'data'), once(child, 'exit')]);
-    const connection = await Connection.open(address);
+    const isListening = await Promise.race([
+      once(child.stdout, 'data').then(() => true),
+      once(child, 'exit').then(() => false),
+    ]);
+    // Any Windows user can create a pipe with this name first, and must not receive the task's secrets.
+    const connection = isListening ? await Connection.open(address) : null;
     child.stdout.destroy();
     child.unref();
     // A supervisor that has received no launch exits when its standard input closes.
