@@ -45,8 +45,10 @@ function taskScheduler({ home, env }: Cli, scope: BootEntry['scope']): ServiceMa
     '--detach',
   ] as const;
   const definition = renderScheduledTask({ scope, user, home, command, path: '' });
+  // Windows would search the working directory first, and this command runs as an administrator.
+  const program = join(env['SystemRoot'] ?? 'C:\\Windows', 'System32', 'schtasks.exe');
   const schtasks = (verb: string, ...args: string[]) =>
-    run('schtasks.exe', verb, '/tn', scheduledTaskName, ...args);
+    run(program, verb, '/tn', scheduledTaskName, ...args);
   return {
     name: `scheduled task ${scheduledTaskName}`,
     definition,
