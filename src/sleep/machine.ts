@@ -8,10 +8,16 @@ import { MusterError } from '../lib/errors.ts';
 import { type WakeInterface, wakeInterfacesMax } from './model/link-messages.ts';
 import { broadcastAddress, magicPacket, wakePort } from './model/wake-on-lan.ts';
 
+/** The node has no control link while the command runs. The timer does not count the time asleep. */
+const suspendCommandMsMax = 300_000;
+
 /** Runs the `worker.suspend_command` setting, and waits for it. Rejects with UNAVAILABLE. */
 export async function runSuspendCommand([program = '', ...args]: readonly string[]): Promise<void> {
   try {
-    await promisify(execFile)(program, args);
+    await promisify(execFile)(program, args, {
+      timeout: suspendCommandMsMax,
+      killSignal: 'SIGKILL',
+    });
   } catch (error) {
     throw new MusterError('UNAVAILABLE', 'the suspend command failed', {
       details: error instanceof Error ? error.message.trim().slice(0, 512) : program,
