@@ -88,9 +88,13 @@ export function sleepModule(
       .filter((node) => !overdue.includes(node))
       .toSorted((a, b) => waitedMs(b) - waitedMs(a));
     const waiting = waitingTasks();
-    const needed = [overdue, others].flatMap((nodes) =>
-      nodesToWake(nodes, waiting, clock.wallNow()),
-    );
+    const needed = [
+      ...new Set([
+        ...[overdue, others].flatMap((nodes) => nodesToWake(nodes, waiting, clock.wallNow())),
+        // A node that sleeps through a rotation of the CA would have to join again.
+        ...asleep.filter(({ id }) => !enrolment.usesCurrentCa(id)),
+      ]),
+    ];
     for (const node of needed) {
       if (!wakingSince.has(node.id)) log.info('waking a node', { node: node.name });
       for (const data of sleepers.get(node.id)?.interfaces ?? []) {

@@ -69,6 +69,18 @@ describe('sleep and wake', () => {
       await controller.expect('run', '--on', 'desktop', '--', 'echo', 'awake'),
       'awake\n',
     );
+  });
+
+  test('a rotation of the CA wakes the node, so that it gets a new certificate', async () => {
+    const renewals = async () =>
+      (await readFile(join(desktop.home, 'logs/muster.log'), 'utf8')).split('certificate renewed');
+    await until('the desktop is asleep again', isAsleep);
+    const before = (await renewals()).length;
+    await controller.expect('ca', 'regen', '--yes');
+    await until(
+      'the desktop has a new certificate',
+      async () => (await renewals()).length > before,
+    );
     await desktop.expect('lend', 'set', '--sleep-after', 'off');
   });
 });
