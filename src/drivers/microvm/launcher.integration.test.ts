@@ -32,8 +32,13 @@ async function launch(guest: string) {
   }
 }
 
-/** Records the monitor's commands. Gives up if the launcher has missed the exit. */
-const untilQuit = `timeout 60 sed '/^quit$/q' <monitor.in >../monitor`;
+/**
+ * Records the monitor's commands. Gives up if the launcher has missed the exit. This does not use `sed`,
+ * because BusyBox's version reads a line ahead and would wait after `quit`.
+ */
+const untilQuit =
+  'timeout 60 sh -c \'while read -r line; do echo "$line"; [ "$line" != quit ] || break; done\' ' +
+  '<monitor.in >../monitor';
 
 describe('the launcher of a microVM', { skip }, () => {
   test('a message is not lost if reading it takes longer than the polling interval', async () => {
