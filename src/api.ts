@@ -36,6 +36,7 @@ import { localReplicas } from './tasks/api/local-replicas.ts';
 import { orphans } from './tasks/api/orphans.ts';
 import { tasks } from './tasks/api/tasks.ts';
 import { groups } from './tasks/arrays/api.ts';
+import { taskInsights } from './tasks/insights/api.ts';
 import { receipts } from './tasks/receipts/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
 import { usage } from './tasks/usage/api.ts';
@@ -62,6 +63,7 @@ export const apiResources = {
   network,
   nodes,
   orphans,
+  taskInsights,
   policies,
   pools,
   programs,

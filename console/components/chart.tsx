@@ -1,63 +1,88 @@
 /** Time-series charts and sparklines. */
+import { useSignal } from '@preact/signals';
 import { useEffect, useRef } from 'preact/hooks';
 import { isLight } from '../api/theme.ts';
+import { celsius, percent, size } from '../model/format.ts';
 import { sparklinePath } from '../model/sparkline.ts';
-import type { ChartLine } from './plot.ts';
+import type { ChartLine, ChartTimes, ChartUnit, Plot } from './plot.ts';
+import './chart.css';
 
-const chartHeight = 110;
-/** CSS custom properties for the series colours, in series order. */
-const colors = ['--accent', '--success'] as const;
+export const chartUnits = {
+  /** Up to 100 %. */
+  share: { format: percent, max: 100 },
+  /** 100 % is one core. */
+  cores: { format: percent },
+  bytes: { format: size, isBinary: true },
+  rate: { format: (bytes) => `${size(bytes)}/s`, isBinary: true },
+  temperature: { format: celsius },
+} as const satisfies Record<string, ChartUnit>;
 
-/** A time-series line chart. The chart library is loaded lazily. */
+/** Number of `--series-N` colours in chart.css. Further lines repeat them, dashed. */
+const colorCount = 8;
+
+/**
+ * A time-series line chart. Its legend shows the latest values, or those under the pointer. The chart
+ * library is loaded lazily.
+ */
 export function Chart({
   title,
-  atMs,
+  times,
   lines,
-  max,
-  format,
+  unit,
 }: {
   readonly title: string;
-  readonly atMs: readonly number[];
+  readonly times: ChartTimes;
   readonly lines: readonly ChartLine[];
-  /** Maximum of the y-axis; by default it is fitted to the data. */
-  readonly max?: number;
-  readonly format: (value: number) => string;
+  readonly unit: ChartUnit;
 }) {
   const container = useRef<HTMLDivElement>(null);
-  const update = useRef<((atMs: readonly number[], lines: readonly ChartLine[]) => void) | null>(
-    null,
-  );
+  const chart = useSignal<Plot | null>(null);
+  const hoveredMs = useSignal<number | null>(null);
+  const styles = lines.map((_, index) => ({
+    token: `--series-${index % colorCount}`,
+    isDashed: index >= colorCount,
+  }));
   useEffect(() => {
-    let destroy = () => {};
     let isUnmounted = false;
+    const onHover = (atMs: number | null) => {
+      hoveredMs.value = atMs;
+    };
     void import('./plot.ts').then(({ plot }) => {
       if (isUnmounted || container.current === null) return;
-      const names = lines.map(({ label }, index) => ({ label, token: colors[index] ?? '--muted' }));
-      const chart = plot(container.current, { names, max, format, height: chartHeight });
-      update.current = chart.update;
-      destroy = chart.destroy;
-      chart.update(atMs, lines);
+      chart.value = plot(container.current, { unit, styles, onHover });
     });
     return () => {
       isUnmounted = true;
-      destroy();
+      chart.value?.destroy();
+      chart.value = null;
     };
-  }, [isLight.value]);
-  useEffect(() => update.current?.(atMs, lines), [atMs, lines]);
-  const now = lines.map(({ label, values }) => {
-    const last = values.at(-1);
-    return `${label} ${last === undefined || last === null ? '–' : format(last)}`;
-  });
+  }, [isLight.value, lines.length]);
+  useEffect(() => chart.peek()?.update(times, lines), [chart.value, times, lines]);
+  const hovered = hoveredMs.value;
+  const shownValue = (values: ChartLine['values']) =>
+    hovered === null
+      ? values.findLast((value) => value !== null)
+      : values[times.atMs.indexOf(hovered)];
   return (
     <figure class="chart">
       <figcaption>
-        {title} <span class="muted">{now.join(' · ')}</span>
+        {title}{' '}
+        {hovered === null ? null : <span class="muted">{new Date(hovered).toLocaleString()}</span>}
       </figcaption>
-      <div
-        ref={container}
-        role="img"
-        aria-label={`${title}, last 15 minutes; now ${now.join(', ')}`}
-      />
+      <div ref={container} role="img" aria-label={`Line chart: ${title}`} />
+      <ul class="chart-legend">
+        {lines.map(({ label, values }, index) => {
+          const value = shownValue(values) ?? null;
+          return (
+            <li key={label}>
+              <span
+                class={`swatch series-${index % colorCount}${index < colorCount ? '' : ' dashed'}`}
+              />
+              {label} <b>{value === null ? '–' : unit.format(value)}</b>
+            </li>
+          );
+        })}
+      </ul>
     </figure>
   );
 }

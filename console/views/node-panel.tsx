@@ -1,21 +1,14 @@
 /** The detail panel of a node. */
 
 import { useSignal } from '@preact/signals';
-import type {
-  GpuView,
-  HistoryView,
-  NodeDetailView,
-  NodeView,
-  TaskView,
-} from '../../src/client/client.ts';
+import type { GpuView, NodeDetailView, NodeView, TaskView } from '../../src/client/client.ts';
 import { formatSize } from '../../src/lib/size.ts';
 import { request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useEndpoint, useLive } from '../api/live.ts';
 import { useFleet } from '../api/live-tables.ts';
-import { Chart } from '../components/chart.tsx';
 import { Confirm, ConfirmButton, DialogButton } from '../components/dialog.tsx';
-import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
+import { LoadingOrError } from '../components/feedback.tsx';
 import { TextField } from '../components/form.tsx';
 import { Panel, PropertyList } from '../components/panel.tsx';
 import { State } from '../components/state.tsx';
@@ -31,6 +24,7 @@ import {
 } from '../model/format.ts';
 import { userText } from './fleet-row.ts';
 import { groupHref } from './groups.tsx';
+import { NodeCharts } from './node-charts.tsx';
 import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';
 import { ChangeTrust, MapLocalUser } from './node-trust.tsx';
@@ -325,80 +319,5 @@ function Rename({ node, onClose }: { readonly node: NodeView; readonly onClose: 
         hint="Letters, digits and hyphens"
       />
     </Confirm>
-  );
-}
-
-type SeriesName = keyof HistoryView['series'];
-
-interface ChartSpec {
-  readonly title: string;
-  readonly lines: readonly (readonly [name: SeriesName, label: string])[];
-  readonly max?: number;
-  readonly format: (value: number) => string;
-}
-
-const rate = (bytes: number) => `${size(bytes)}/s`;
-
-const charts: readonly ChartSpec[] = [
-  {
-    title: 'Usage',
-    lines: [
-      ['cpu_usage', 'CPU'],
-      ['memory_usage', 'memory'],
-    ],
-    max: 100,
-    format: percent,
-  },
-  {
-    title: 'GPU',
-    lines: [
-      ['gpu_utilization', 'utilisation'],
-      ['gpu_memory_usage', 'VRAM'],
-    ],
-    max: 100,
-    format: percent,
-  },
-  {
-    title: 'Network',
-    lines: [
-      ['network_in_bytes_per_s', 'in'],
-      ['network_out_bytes_per_s', 'out'],
-    ],
-    format: rate,
-  },
-  {
-    title: 'Disk',
-    lines: [
-      ['disk_read_bytes_per_s', 'read'],
-      ['disk_write_bytes_per_s', 'write'],
-    ],
-    format: rate,
-  },
-  { title: 'Temperature', lines: [['temperature', 'CPU']], format: celsius },
-];
-
-/** Charts of the node's metrics over the last 15 minutes. */
-function NodeCharts({ nodeId }: { readonly nodeId: string }) {
-  const { data, error } = useEndpoint('GET /nodes/:id/metrics', { id: nodeId });
-  if (data.value === null) return <ErrorMessage error={error.value} />;
-  const { at_ms: atMs, series } = data.value.recent;
-  const shown = charts.filter(({ lines }) => lines.some(([name]) => series[name] !== undefined));
-  if (shown.length === 0) return <p class="muted">No metrics yet.</p>;
-  return (
-    <>
-      <h3>Last 15 minutes</h3>
-      <div class="charts">
-        {shown.map(({ title, lines, max, format }) => (
-          <Chart
-            key={title}
-            {...{ title, atMs, format, ...(max !== undefined && { max }) }}
-            lines={lines.map(([name, label]) => ({
-              label,
-              values: series[name] ?? atMs.map(() => null),
-            }))}
-          />
-        ))}
-      </div>
-    </>
   );
 }

@@ -17,18 +17,22 @@ import { endStates } from '../model/task-query.ts';
 import { editAndRun } from './submit-panel.tsx';
 import { titleOf } from './task-columns.tsx';
 import { TaskFiles } from './task-files.tsx';
+import { TaskGraph } from './task-graph.tsx';
 import { TaskLog } from './task-log.tsx';
 import { TaskReceipt } from './task-receipt.tsx';
+import { TaskTimeline } from './task-timeline.tsx';
 
 const tabs = [
   ['log', 'Logs'],
+  ['timeline', 'Timeline'],
   ['why', 'Placement'],
+  ['graph', 'Dependencies'],
   ['files', 'Files'],
   ['receipt', 'Receipt'],
   ['details', 'Details'],
 ] as const;
 
-/** A task's actions, with tabs for logs, placement, files and details. */
+/** A task's actions, with tabs for logs, timeline, placement, dependencies, files and details. */
 export function TaskPanel({ taskId }: { readonly taskId: string }) {
   const { data, error, refresh } = useEndpoint('GET /tasks/:id', { id: taskId });
   const task = data.value;
@@ -59,7 +63,7 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
         </p>
       ) : null}
       <TaskActions task={task} onChanged={refresh} />
-      <nav class="tabs" aria-label="Task details">
+      <nav class="tabs wrap" aria-label="Task details">
         {tabsOf(task).map(([key, label]) => (
           <a
             key={key}
@@ -74,6 +78,8 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
         <TaskLog key={`${task.id} ${attempt ?? ''}`} taskId={task.id} attempt={attempt} />
       ) : null}
       {tab === 'why' ? <TaskPlacement taskId={task.id} /> : null}
+      {tab === 'timeline' ? <TaskTimeline task={task} /> : null}
+      {tab === 'graph' ? <TaskGraph task={task} /> : null}
       {tab === 'files' ? <TaskFiles task={task} /> : null}
       {tab === 'receipt' ? <TaskReceipt key={task.id} taskId={task.id} /> : null}
       {tab === 'details' ? <TaskDetails task={task} /> : null}
@@ -212,7 +218,7 @@ function TaskPlacement({ taskId }: { readonly taskId: string }) {
   );
 }
 
-/** A task's properties, resource usage, attempts and spec. */
+/** A task's properties, resource usage and spec. */
 function TaskDetails({ task }: { readonly task: TaskView }) {
   return (
     <>
@@ -235,24 +241,6 @@ function TaskDetails({ task }: { readonly task: TaskView }) {
           ['Usage', usageText(task)],
         ]}
       />
-      <h3>Attempts</h3>
-      <ul class="plain">
-        {(task.attempts ?? []).map((attempt) => (
-          <li key={attempt.attempt}>
-            <a href={`/tasks/${task.id}?tab=log&attempt=${attempt.attempt}`}>
-              Attempt {attempt.attempt}
-            </a>{' '}
-            <State state={attempt.state} /> on {sanitise(attempt.node ?? attempt.node_id)}{' '}
-            <span class="muted">
-              {attempt.started_at !== null && attempt.ended_at !== null
-                ? duration(Date.parse(attempt.ended_at) - Date.parse(attempt.started_at))
-                : ''}{' '}
-              {attempt.reason === null ? '' : sanitise(attempt.reason)}
-            </span>
-          </li>
-        ))}
-        {(task.attempts ?? []).length === 0 ? <li class="muted">No attempts yet.</li> : null}
-      </ul>
       <h3>Spec</h3>
       <pre>{escapeInvisible(JSON.stringify(task.spec ?? {}, null, 2))}</pre>
     </>

@@ -85,6 +85,7 @@ export type {
   TaskView,
 } from '../tasks/api/tasks.ts';
 export type { GroupResultView, GroupView } from '../tasks/arrays/api.ts';
+export type { GraphNodeView, GraphView, UsageSampleView } from '../tasks/insights/api.ts';
 export type { FileRef, TaskSpec } from '../tasks/model/spec.ts';
 export type { ComparisonView, ReceiptView } from '../tasks/receipts/api.ts';
 export type { ScheduleView } from '../tasks/schedules/api.ts';

@@ -84,6 +84,12 @@ export const clusterLimits = {
    * first.
    */
   downsampledPointsMax: 288,
+  /** GPUs per node that have their own metric series. The others count only in the combined series. */
+  gpusWithHistoryMax: 16,
+  /** Attempts per node whose resource usage a controller holds in memory. Ended ones are dropped first. */
+  attemptsWithHistoryMax: 64,
+  /** Resource usage samples per attempt. At the limit, neighbouring samples are merged. */
+  attemptPointsMax: 120,
   /**
    * Size of an outgoing beacon. It fits in the minimum IPv6 MTU, so beacons are never fragmented.
    */

@@ -93,6 +93,7 @@ export async function openControllerDeps(
     acmeIssuer: acmeIssuerOf(config, env),
     fileRetention: fileRetentionPolicy(config),
     stdinDirectory: join(home, 'stdin'),
+    metricsDirectory: join(home, 'metrics'),
     alertChannels: await alertChannels(config, clock, env, host.readSecretSetting),
     alertWatcher: config['alerts.watcher'].text,
     archiver: createArchiver({

@@ -176,6 +176,12 @@ export const taskLimits = {
   connectionsMax: 1024,
   /** Concurrent attempts on one node, regardless of its capacity. */
   attemptsPerNodeMax: 1024,
+  /** Tasks and job arrays in the dependency graph of a task. The nearest are shown. */
+  graphNodesMax: 100,
+  /**
+   * Tasks of the same owner, before and after a task, among which its graph searches for ended dependents.
+   */
+  graphSearchMax: 500,
   /**
    * Free disk space that a node needs to be assigned tasks, because each attempt creates files of
    * its own.

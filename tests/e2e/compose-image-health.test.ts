@@ -84,7 +84,7 @@ describe('the health check of an image', () => {
     if (!needsBusybox(t)) return;
     const { node, deploy } = await start('unchecked', 'runc', await makeImage(t), base);
     const { exitCode, stderr } = await node.muster(deploy);
-    assert.equal(exitCode, 1);
+    assert.equal(exitCode, 1, stderr);
     assert.match(stderr, /app: blocked: the dependency shop-db has no health check, neither in/);
   });
 });

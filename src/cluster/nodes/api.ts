@@ -16,7 +16,7 @@ import {
 import { platformLimits } from '../../platform/limits.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { nodeRoles } from '../identity/model/node-roles.ts';
-import type { MetricName } from '../inventory/model/node-history.ts';
+import { historyRangeNames, type SeriesName } from '../inventory/model/node-history.ts';
 import { AttemptLoad, Gpu, MachineProfile, SystemMetrics } from '../inventory/model/schemas.ts';
 import { LendingChange, LendingRules, LendingState } from '../lending/model/rules.ts';
 import { clusterLimits } from '../limits.ts';
@@ -164,7 +164,7 @@ export type NodeDetailView = Wire<typeof NodeDetail>;
 export interface HistoryView {
   /** Time of each sample, in milliseconds since the Unix epoch. */
   readonly at_ms: readonly number[];
-  readonly series: Readonly<Partial<Record<MetricName, readonly (number | null)[]>>>;
+  readonly series: Readonly<Partial<Record<SeriesName, readonly (number | null)[]>>>;
 }
 const numbers: TSchema = Type.Array(nullable(Type.Number()));
 const History = Type.Unsafe<HistoryView>(
@@ -182,8 +182,12 @@ export const NodeMetrics = namedObject('NodeMetrics', {
   loads: Type.Array(AttemptLoad),
   /** All samples from the last 15 minutes. */
   recent: History,
-  /** The last 24 hours, downsampled to one point per `step_ms`. */
-  downsampled: Type.Object({ step_ms: Count, mean: History, max: History }),
+  downsampled: Type.Optional(
+    Type.Object(
+      { step_ms: Count, mean: History, max: History },
+      { description: 'the requested `range`, with about one point per `step_ms`' },
+    ),
+  ),
 });
 export type NodeMetricsView = Wire<typeof NodeMetrics>;
 
@@ -266,7 +270,12 @@ export const nodes = defineEndpoints('nodes', {
     summary: 'Show the current and historical metrics of a node',
     description: 'While this endpoint is polled, the node samples its metrics every second.',
     role: 'viewer',
-    input: { id: Id },
+    input: {
+      id: Id,
+      range: Type.Optional(
+        Type.Enum(historyRangeNames, { description: 'also return this much downsampled history' }),
+      ),
+    },
     output: refTo(NodeMetrics),
   }),
   trends: endpoint({

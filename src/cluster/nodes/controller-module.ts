@@ -3,6 +3,7 @@
 import { hash } from 'node:crypto';
 import type { Audit } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
+import { errorText } from '../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
@@ -15,14 +16,18 @@ import {
   changeBetween,
   type RestrictedNodes,
 } from '../identity/model/restricted-nodes.ts';
+import { storedStepMs } from '../inventory/model/node-history.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import { nodes as nodeEndpoints } from './api.ts';
 import { NodeMetrics } from './controller/metrics.ts';
+import { MetricsArchive } from './controller/metrics-archive.ts';
 import { leaveCluster, nodeOperations } from './controller/operations.ts';
 
 export interface NodesAdapters {
   /** The gossip encryption keys, primary first. Empty if gossip is not encrypted. */
   gossipKeys(): readonly string[];
+  /** Absolute path of the directory for the hourly summaries of node metrics. */
+  readonly metricsDirectory: string;
 }
 
 interface NodesDeps {
@@ -40,9 +45,22 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   const { links } = queue;
   const metrics = new NodeMetrics({
     clock,
+    archive: new MetricsArchive(context.metricsDirectory),
     requestMetrics: (nodeId, data) =>
       links.get(nodeId)?.send({ message_type: 'metrics_request', data }),
   });
+
+  const saveMetrics = () =>
+    metrics.save().catch((error: unknown) => {
+      context.log.warn('cannot store the metrics history', { error: errorText(error) });
+    });
+  let cancelSave = () => {};
+  function scheduleSave(): void {
+    cancelSave = clock.after(storedStepMs, () => {
+      scheduleSave();
+      void saveMetrics();
+    });
+  }
 
   /** What every member needs to know about the cluster. */
   const clusterInfo = (): ClusterFacts => ({ ...settings(), ...restrictedNodes() });
@@ -95,6 +113,11 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   }
 
   const module: ControllerModule = {
+    start: scheduleSave,
+    stop() {
+      cancelSave();
+      return saveMetrics();
+    },
     addEndpoints: (endpoints) =>
       endpoints.add(nodeEndpoints, nodeOperations({ ...deps, clock, metrics, links })),
     onRegister(nodeId, { restricted_nodes_sha256: sha256 }) {

@@ -54,6 +54,7 @@ import {
   type TasksAdapters,
   tasksModule,
 } from '../../tasks/controller-module.ts';
+import { taskInsightsModule } from '../../tasks/insights/controller-module.ts';
 import { receiptsModule } from '../../tasks/receipts/controller-module.ts';
 import { schedulesModule } from '../../tasks/schedules/controller-module.ts';
 import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
@@ -325,6 +326,12 @@ export function createControllerModules(
     // reads.
     scheduler,
     tasks,
+    taskInsights: taskInsightsModule({
+      queue,
+      groups: taskCreators.groups,
+      tasks: tasks.operations.tasks,
+      metrics: nodes.metrics,
+    }),
     observer,
     sleep: sleepModule(context, { queue, enrolment, runsProvider }),
     usage: usageModule(context, { queue, enrolment }),

@@ -87,6 +87,7 @@ export async function testControllerDeps(
     lanProbe: { domain: () => null, isNodeAt: async () => false, resolveName: async () => [] },
     programs: testPrograms,
     stdinDirectory: join(home, 'stdin'),
+    metricsDirectory: join(home, 'metrics'),
     alertChannels: [],
     alertWatcher: null,
     archiver: createArchiver({

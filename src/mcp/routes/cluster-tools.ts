@@ -120,7 +120,7 @@ const nodeMetrics = readOnlyTool({
 function summaries({ at_ms: at, series }: HistoryView, spanMs: number) {
   const fromMs = (at.at(-1) ?? 0) - spanMs;
   const first = at.findIndex((atMs) => atMs >= fromMs);
-  const entries = Object.entries(series).flatMap(([name, values]) => {
+  const entries = Object.entries(series).flatMap(([name, values = []]) => {
     const known = values.slice(Math.max(0, first)).filter((value) => value !== null);
     if (known.length === 0) return [];
     const mean = known.reduce((sum, value) => sum + value, 0) / known.length;

@@ -68,6 +68,8 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/tasks', 'viewer'],
   ['GET', `/api/v1/tasks/${missing}`, 'viewer'],
   ['GET', `/api/v1/tasks/${missing}/why`, 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}/metrics`, 'viewer'],
+  ['GET', `/api/v1/tasks/${missing}/graph`, 'viewer'],
   ['GET', `/api/v1/tasks/${missing}/wait`, 'viewer'],
   ['GET', `/api/v1/tasks/${missing}/logs`, 'viewer'],
   ['GET', `/api/v1/tasks/${missing}/outputs/a`, 'viewer'],

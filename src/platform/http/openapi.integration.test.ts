@@ -110,6 +110,8 @@ test('every schema is valid JSON Schema 2020-12, and responses match their schem
     ['/api/v1/tasks', '/api/v1/tasks'],
     ['/api/v1/tasks/{id}', `/api/v1/tasks/${id}`],
     ['/api/v1/tasks/{id}/why', `/api/v1/tasks/${id}/why`],
+    ['/api/v1/tasks/{id}/graph', `/api/v1/tasks/${id}/graph`],
+    ['/api/v1/nodes/{id}/metrics', '/api/v1/nodes/first/metrics?range=7d'],
     ['/api/v1/status', '/api/v1/status'],
     ['/api/v1/cluster', '/api/v1/cluster'],
     ['/api/v1/nodes', '/api/v1/nodes'],

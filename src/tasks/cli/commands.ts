@@ -103,6 +103,14 @@ function defineReading(tasks: MusterCommand, run: Run): void {
   defineList(tasks, run);
 
   defineShow(tasks, run);
+  leaf(tasks, 'metrics <task>', 'show a task’s CPU, memory and GPU memory usage over time', [
+    ['muster tasks metrics train', 'by name, ID or ID prefix'],
+    ['muster tasks metrics train --format csv', 'for a spreadsheet'],
+  ]).remoteAction(run(async () => (await import('../insights/cli.ts')).showTaskMetrics));
+  leaf(tasks, 'graph <task>', 'show the tasks that are connected to a task by dependencies', [
+    ['muster tasks graph train', 'each task after those that it waits for'],
+    ['muster tasks graph train --format json', 'with the IDs of the dependencies'],
+  ]).remoteAction(run(async () => (await import('../insights/cli.ts')).showTaskGraph));
 
   leaf(tasks, 'logs <task>', 'print a task’s output', [
     ['muster tasks logs 01hf3k', 'stdout and stderr of the latest attempt'],

@@ -53,11 +53,6 @@ const measured: NodeMetricsView = {
     at_ms: [1, 2, 3],
     series: { cpu_usage: [10, null, 20], network_in_bytes_per_s: [1024, 2048, 3072] },
   },
-  downsampled: {
-    step_ms: 300_000,
-    mean: { at_ms: [], series: {} },
-    max: { at_ms: [], series: {} },
-  },
 };
 
 async function serving(t: TestContext, data: unknown): Promise<string> {

@@ -5,7 +5,7 @@ import { type Fields, viewOf } from '../../../cli/render/column.ts';
 import { formatSize } from '../../../lib/size.ts';
 import type { NodeMetricsView } from '../../nodes/api.ts';
 import { gpuListView } from '../../nodes/cli/views.ts';
-import { type MetricName, metricNames } from '../model/node-history.ts';
+import type { HistoryRange } from '../model/node-history.ts';
 import type { AttemptLoad } from '../model/schemas.ts';
 
 type Arguments = readonly string[];
@@ -21,9 +21,9 @@ export async function listGpus(cli: Cli, _: Arguments, { node }: { node?: string
 export async function showMetrics(
   cli: Cli,
   [name = '']: Arguments,
-  { follow }: { follow?: boolean },
+  { follow, range }: { follow?: boolean; range?: HistoryRange },
 ): Promise<void> {
-  const read = () => cli.request('GET /nodes/:id/metrics', { id: name });
+  const read = () => cli.request('GET /nodes/:id/metrics', { id: name, ...(range && { range }) });
   const first = await read();
   if (follow) return followMetrics(cli, read);
   if (cli.format === 'json') {
@@ -49,7 +49,7 @@ async function followMetrics(cli: Cli, read: () => Promise<NodeMetricsView>): Pr
 
 /** Summary of one metric series. */
 interface MetricRow {
-  readonly name: MetricName;
+  readonly name: string;
   readonly now: number | null;
   readonly least: number;
   readonly mean: number;
@@ -60,15 +60,18 @@ const percent = (value: number | undefined) =>
   value === undefined ? '-' : `${value.toFixed(1)} %`;
 const size = (value: number | undefined) => (value === undefined ? '-' : formatSize(value));
 
-/** Summarises the samples of the last 15 minutes. */
-function metricRows({ recent }: NodeMetricsView): readonly MetricRow[] {
-  return metricNames.flatMap((name) => {
-    const points = recent.series[name] ?? [];
-    const samples = points.filter((value) => value !== null);
+/** Summarises the requested range, or else the last 15 minutes. */
+function metricRows({ recent, downsampled }: NodeMetricsView): readonly MetricRow[] {
+  const latest = new Map(Object.entries(recent.series).map(([name, all]) => [name, all?.at(-1)]));
+  const maxima = new Map(Object.entries((downsampled?.max ?? recent).series));
+  const measured = (points: readonly (number | null)[] = []) =>
+    points.filter((value) => value !== null);
+  return Object.entries((downsampled?.mean ?? recent).series).flatMap(([name, points]) => {
+    const samples = measured(points);
     if (samples.length === 0) return [];
     const mean = samples.reduce((sum, value) => sum + value, 0) / samples.length;
-    const now = points.at(-1) ?? null;
-    return [{ name, now, least: Math.min(...samples), mean, most: Math.max(...samples) }];
+    const [least, most] = [Math.min(...samples), Math.max(...measured(maxima.get(name)))];
+    return [{ name, now: latest.get(name) ?? null, least, mean, most }];
   });
 }
 
@@ -97,11 +100,11 @@ const loadListView = viewOf<AttemptLoad>('task_id', {
 });
 
 /** Shortens a metric name: `network_in_bytes_per_s` becomes `network in`. */
-function nameText(name: MetricName): string {
+function nameText(name: string): string {
   return name.replace(/_(bytes|percent)(_per_s)?$/, '').replaceAll('_', ' ');
 }
 
-function valueText(name: MetricName, value: number | null): string {
+function valueText(name: string, value: number | null): string {
   if (value === null) return '-';
   if (name.endsWith('_bytes_per_s')) return `${formatSize(value)}/s`;
   if (name.endsWith('_bytes')) return formatSize(value);

@@ -1,4 +1,5 @@
 /** Command definitions for live resource monitoring. */
+import { Option } from 'commander';
 import { type LeafOptions, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 import { topIntervals, topSorts } from './top-view.ts';
 
@@ -33,14 +34,19 @@ export function defineMetrics(parent: MusterCommand, run: Run, options?: LeafOpt
   leaf(
     parent,
     'metrics <node>',
-    'show a node’s metrics for the last 15 minutes',
+    'show a node’s metrics, by default for the last 15 minutes',
     [
       ['muster nodes metrics nas', 'current, minimum, mean and maximum'],
       ['muster nodes metrics nas --follow', 'one line per second until Ctrl-C'],
-      ['muster nodes metrics nas --format json', 'all samples, plus the last day downsampled'],
+      ['muster nodes metrics nas --range 7d --format json', 'a week of hourly means and maxima'],
     ],
     options,
   )
     .option('-f, --follow', 'print new samples every second')
+    .addOption(
+      new Option('--range <range>', 'summarise a longer period')
+        .choices(['1h', '6h', '24h', '7d'])
+        .conflicts('follow'),
+    )
     .remoteAction(run(async () => (await import('./actions.ts')).showMetrics));
 }

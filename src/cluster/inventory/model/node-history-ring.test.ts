@@ -10,6 +10,7 @@ import {
   metricValues,
   NodeHistory,
   recentMs,
+  seriesOf,
 } from './node-history.ts';
 
 test('a ring retains the most recent points', () => {
@@ -63,13 +64,31 @@ test('retains 15 minutes in full, and a day as five-minute means and maxima', ()
     history.record(atMs, { system_metrics: { cpu_usage: cpu } });
   }
   const nowMs = dayMs + downsampleStepMs;
-  const recent = history.recent(nowMs, ['cpu_usage']);
+  const recent = history.recent(nowMs);
   assert.equal(recent.at.length, recentMs / 5000);
   assert.ok(recent.at.every((atMs) => atMs >= nowMs - recentMs));
-  const means = history.means(dayMs, ['cpu_usage']);
-  assert.equal(means.at.length, clusterLimits.downsampledPointsMax);
-  assert.deepEqual([...new Set(means.series.cpu_usage)], [29.5]);
-  assert.deepEqual([...new Set(history.maxima(nowMs).series.cpu_usage)], [59]);
+  const summaries = history.summaries(0);
+  assert.equal(summaries.length, clusterLimits.downsampledPointsMax + 1);
+  assert.deepEqual([...new Set(seriesOf(summaries, 'mean').series.cpu_usage)], [29.5]);
+  assert.deepEqual([...new Set(seriesOf(summaries, 'max').series.cpu_usage)], [59]);
+});
+
+test('each GPU has its own series, also if it appears later', () => {
+  const history = new NodeHistory();
+  const gpu = (id: number, utilization: number) => ({ id, model: 'x', utilization });
+  history.record(0, { system_metrics: { cpu_usage: 1 }, gpus: [gpu(0, 10)] });
+  const gpus = [gpu(0, 20), gpu(1, 90), gpu(clusterLimits.gpusWithHistoryMax, 40)];
+  history.record(1000, { system_metrics: { cpu_usage: 2 }, gpus });
+  assert.deepEqual(history.recent(1000).series, {
+    cpu_usage: [1, 2],
+    tasks: [0, 0],
+    gpu_utilization: [10, 50],
+    gpu0_utilization: [10, 20],
+    gpu1_utilization: [null, 90],
+  });
+  const { mean } = history.takeSummary() ?? assert.fail();
+  assert.deepEqual([mean['gpu0_utilization'], mean['gpu1_utilization']], [15, 90]);
+  assert.equal(history.takeSummary(), null);
 });
 
 test('samples are still recorded after the clock is set back', () => {
@@ -77,7 +96,7 @@ test('samples are still recorded after the clock is set back', () => {
   for (const atMs of [10 * downsampleStepMs, 1000, 2000]) {
     history.record(atMs, { system_metrics: { cpu_usage: 1 } });
   }
-  assert.equal(history.means(10 * downsampleStepMs).at.length, 1);
+  assert.equal(history.summaries(0).length, 2);
 });
 
 test('a trend contains the means of equal buckets, with null for gaps', () => {

@@ -7,40 +7,82 @@ import { clusterLimits } from '../../limits.ts';
 export const recentMs = 15 * 60_000;
 /** Bucket width of the downsampled history. */
 export const downsampleStepMs = 5 * 60_000;
-const downsampledRetentionMs = clusterLimits.downsampledPointsMax * downsampleStepMs;
+/** Period of the summaries that are stored on disk. */
+export const storedStepMs = 3_600_000;
+
+/** The ranges of downsampled history that a client can request, in ms. */
+export const historyRanges = {
+  '1h': 3_600_000,
+  '6h': 6 * 3_600_000,
+  '24h': 24 * 3_600_000,
+  '7d': 7 * 24 * 3_600_000,
+} as const;
+export type HistoryRange = keyof typeof historyRanges;
+// `Object.keys` loses the key type.
+export const historyRangeNames = Object.keys(historyRanges) as HistoryRange[];
 
 /** Selected series of a node, with their timestamps. A null value was not measured. */
 export interface HistoryPart {
   /** Unix time in ms. */
   readonly at: readonly number[];
-  readonly series: Readonly<Partial<Record<MetricName, readonly (number | null)[]>>>;
+  readonly series: Readonly<Partial<Record<SeriesName, readonly (number | null)[]>>>;
 }
 
-/** A node's metrics: every sample for 15 minutes, and 5-minute means and maxima for one day. */
+/** The means and maxima of the samples in a period. Series without a sample are omitted. */
+export interface Summary {
+  /** Unix time of the first sample, in ms. */
+  readonly at_ms: number;
+  readonly mean: Readonly<Record<string, number>>;
+  readonly max: Readonly<Record<string, number>>;
+}
+
+/**
+ * A node's metrics: every sample for 15 minutes, and 5-minute means and maxima for one day. For
+ * longer periods, the caller stores the results of `takeSummary`.
+ */
 export class NodeHistory {
+  /** The name of each column of the rings. The series of a GPU are appended when it first appears. */
+  readonly #names: SeriesName[] = [...metricNames];
   readonly #recent = new MetricRing(metricNames.length, clusterLimits.recentPointsMax);
   readonly #means = new MetricRing(metricNames.length, clusterLimits.downsampledPointsMax);
   readonly #maxima = new MetricRing(metricNames.length, clusterLimits.downsampledPointsMax);
   #bucket: Bucket | null = null;
+  /** The samples since the last `takeSummary`. */
+  #unsaved: Bucket | null = null;
 
   /**
    * Records a sample.
    * @param atMs Wall-clock time in ms. It decreases only if the clock is adjusted.
    */
   record(atMs: number, sample: DataOf<'metrics'>): void {
-    const values = metricValues(sample);
+    const values = [...metricValues(sample), ...this.#gpuValues(sample.gpus ?? [])];
     this.#recent.push(atMs, values);
-    if (this.#bucket && (atMs >= this.#bucket.endMs || atMs < this.#bucket.startMs)) {
+    const startMs = Math.floor(atMs / downsampleStepMs) * downsampleStepMs;
+    if (this.#bucket && this.#bucket.startMs !== startMs) {
       this.#means.push(this.#bucket.startMs, this.#bucket.means());
       this.#maxima.push(this.#bucket.startMs, this.#bucket.maxima);
       this.#bucket = null;
     }
-    this.#bucket ??= new Bucket(atMs);
+    this.#bucket ??= new Bucket(startMs);
     this.#bucket.add(values);
+    this.#unsaved ??= new Bucket(atMs);
+    this.#unsaved.add(values);
   }
 
-  recent(nowMs: number, names: readonly MetricName[] = metricNames): HistoryPart {
-    return readSeries(this.#recent, nowMs - recentMs, names);
+  /** Returns the values of the per-GPU columns, and adds columns for new GPUs. */
+  #gpuValues(gpus: Gpus): number[] {
+    const charted = gpus.filter(({ id }) => id < clusterLimits.gpusWithHistoryMax);
+    const measured = new Map<SeriesName, number | undefined>(charted.flatMap(gpuSeries));
+    const added = [...measured.keys()].filter((name) => !this.#names.includes(name));
+    if (added.length > 0) {
+      this.#names.push(...added);
+      for (const ring of [this.#recent, this.#means, this.#maxima]) ring.widen(this.#names.length);
+    }
+    return this.#names.slice(metricNames.length).map((name) => measured.get(name) ?? Number.NaN);
+  }
+
+  recent(nowMs: number): HistoryPart {
+    return this.#read(this.#recent, nowMs - recentMs);
   }
 
   /** Returns the last 15 minutes of one series as `count` equal buckets, rounded to integers. */
@@ -53,53 +95,88 @@ export class NodeHistory {
     return means.map((mean) => (mean === null ? null : Math.round(mean)));
   }
 
-  means(nowMs: number, names: readonly MetricName[] = metricNames): HistoryPart {
-    return readSeries(this.#means, nowMs - downsampledRetentionMs, names);
+  /** Returns the 5-minute summaries from `sinceMs` on, oldest first. The last may be incomplete. */
+  summaries(sinceMs: number): readonly Summary[] {
+    const columns = (ring: MetricRing) => this.#names.map((_, at) => ring.series(at, sinceMs));
+    const [means, maxima] = [columns(this.#means), columns(this.#maxima)];
+    const complete = this.#means.times(sinceMs).map((atMs, point) => ({
+      at_ms: atMs,
+      mean: this.#byName(means.map((values) => values[point] ?? Number.NaN)),
+      max: this.#byName(maxima.map((values) => values[point] ?? Number.NaN)),
+    }));
+    const current = this.#bucket;
+    return current && current.startMs >= sinceMs ? [...complete, this.#summary(current)] : complete;
   }
 
-  maxima(nowMs: number, names: readonly MetricName[] = metricNames): HistoryPart {
-    return readSeries(this.#maxima, nowMs - downsampledRetentionMs, names);
+  /** The summary of the samples since the last `takeSummary`, or null if there are none. */
+  get unsavedSummary(): Summary | null {
+    return this.#unsaved && this.#summary(this.#unsaved);
+  }
+
+  /** Returns `unsavedSummary` and starts a new period. */
+  takeSummary(): Summary | null {
+    const summary = this.unsavedSummary;
+    this.#unsaved = null;
+    return summary;
+  }
+
+  #summary(bucket: Bucket): Summary {
+    const [mean, max] = [this.#byName(bucket.means()), this.#byName(bucket.maxima)];
+    return { at_ms: bucket.startMs, mean, max };
+  }
+
+  #byName(values: readonly number[]): Record<string, number> {
+    const all = this.#names.map((name, at) => [name, values[at] ?? Number.NaN] as const);
+    const measured = all.filter(([, value]) => Number.isFinite(value));
+    return Object.fromEntries(
+      measured.map(([name, value]) => [name, Number(value.toPrecision(4))]),
+    );
+  }
+
+  /** Reads all series from a ring, omitting those that have no values. */
+  #read(ring: MetricRing, sinceMs: number): HistoryPart {
+    const found = this.#names
+      .map((name, at) => [name, ring.series(at, sinceMs)] as const)
+      .filter(([, values]) => values.some((value) => value !== null));
+    return { at: ring.times(sinceMs), series: Object.fromEntries(found) };
   }
 }
 
-/** Reads series from a ring, omitting those that have no values. */
-function readSeries(ring: MetricRing, sinceMs: number, names: readonly MetricName[]): HistoryPart {
-  const found = names
-    .map((name) => [name, ring.series(metricNames.indexOf(name), sinceMs)] as const)
-    .filter(([, values]) => values.some((value) => value !== null));
-  return { at: ring.times(sinceMs), series: Object.fromEntries(found) };
+/** Converts the means or the maxima of consecutive summaries into series. */
+export function seriesOf(summaries: readonly Summary[], statistic: 'mean' | 'max'): HistoryPart {
+  const names = new Set(summaries.flatMap((summary) => Object.keys(summary[statistic])));
+  const valuesOf = (name: string) => summaries.map((summary) => summary[statistic][name] ?? null);
+  return {
+    at: summaries.map(({ at_ms: atMs }) => atMs),
+    series: Object.fromEntries([...names].map((name) => [name, valuesOf(name)])),
+  };
 }
 
-/** Accumulates the samples of one downsampling bucket. */
+/** Accumulates the means and maxima of samples. A later sample may have more values. */
 class Bucket {
   readonly startMs: number;
-  readonly maxima: number[] = metricNames.map(() => Number.NaN);
-  readonly #sums: number[] = metricNames.map(() => 0);
-  readonly #counts: number[] = metricNames.map(() => 0);
+  readonly maxima: number[] = [];
+  readonly #sums: number[] = [];
+  readonly #counts: number[] = [];
 
-  constructor(atMs: number) {
-    this.startMs = Math.floor(atMs / downsampleStepMs) * downsampleStepMs;
+  constructor(startMs: number) {
+    this.startMs = startMs;
   }
 
-  get endMs(): number {
-    return this.startMs + downsampleStepMs;
-  }
-
+  /** @param values NaN marks a value that was not measured. */
   add(values: readonly number[]): void {
     for (const [index, value] of values.entries()) {
-      if (Number.isNaN(value)) continue;
-      this.#sums[index] = (this.#sums[index] ?? 0) + value;
-      this.#counts[index] = (this.#counts[index] ?? 0) + 1;
+      const isMeasured = !Number.isNaN(value);
+      this.#sums[index] = (this.#sums[index] ?? 0) + (isMeasured ? value : 0);
+      this.#counts[index] = (this.#counts[index] ?? 0) + Number(isMeasured);
       const max = this.maxima[index] ?? Number.NaN;
-      this.maxima[index] = Number.isNaN(max) ? value : Math.max(max, value);
+      this.maxima[index] = Number.isNaN(max) || value > max ? value : max;
     }
   }
 
+  /** NaN marks a series without samples. */
   means(): number[] {
-    return this.#sums.map((sum, index) => {
-      const count = this.#counts[index] ?? 0;
-      return count === 0 ? Number.NaN : sum / count;
-    });
+    return this.#sums.map((sum, index) => sum / (this.#counts[index] ?? 0));
   }
 }
 
@@ -110,7 +187,7 @@ const firstCapacity = 64;
  * oldest points are overwritten.
  */
 export class MetricRing {
-  readonly #seriesCount: number;
+  #seriesCount: number;
   readonly #capacity: number;
   /** Wall-clock time of each point, in ms. */
   #times: Float64Array;
@@ -145,6 +222,17 @@ export class MetricRing {
     }
     this.#next += 1;
     this.#length = Math.min(this.#length + 1, this.#times.length);
+  }
+
+  /** Adds series, up to `seriesCount` in total. They have no values at the existing points. */
+  widen(seriesCount: number): void {
+    const before = this.#seriesCount;
+    const values = new Float32Array(this.#times.length * seriesCount).fill(Number.NaN);
+    for (let slot = 0; slot < this.#times.length; slot++) {
+      values.set(this.#values.subarray(slot * before, (slot + 1) * before), slot * seriesCount);
+    }
+    this.#values = values;
+    this.#seriesCount = seriesCount;
   }
 
   /** Returns the timestamps from `sinceMs` on, oldest first. */
@@ -235,6 +323,10 @@ const series = {
 
 export type MetricName = keyof typeof series;
 
+/** A series of one GPU, such as `gpu0_utilization`. The units are those of the combined series. */
+type GpuSeriesName = `gpu${number}_${'utilization' | 'memory_usage' | 'temperature'}`;
+export type SeriesName = MetricName | GpuSeriesName;
+
 // `Object.keys` loses the key type.
 export const metricNames = Object.keys(series) as readonly MetricName[];
 
@@ -244,6 +336,14 @@ export function metricValues(sample: DataOf<'metrics'>): readonly number[] {
 }
 
 type Gpus = NonNullable<DataOf<'metrics'>['gpus']>;
+
+function gpuSeries(gpu: Gpus[number]): (readonly [GpuSeriesName, number | undefined])[] {
+  return [
+    [`gpu${gpu.id}_utilization`, gpu.utilization],
+    [`gpu${gpu.id}_memory_usage`, memoryShare([gpu])],
+    [`gpu${gpu.id}_temperature`, gpu.temperature],
+  ];
+}
 
 function known(values: readonly (number | undefined)[]): readonly number[] {
   return values.filter((value) => value !== undefined);

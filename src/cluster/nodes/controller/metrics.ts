@@ -1,10 +1,19 @@
 /**
- * Keeps the metrics history of all nodes in memory. While a client is viewing a node's metrics, the
+ * Keeps the metrics history of all nodes. While a client is viewing a node's metrics, the
  * node is *watched*, and is asked to report more often.
  */
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
-import { NodeHistory } from '../../inventory/model/node-history.ts';
+import { AttemptHistories, type UsagePoint } from '../../inventory/model/attempt-histories.ts';
+import {
+  downsampleStepMs,
+  type HistoryRange,
+  historyRanges,
+  NodeHistory,
+  type Summary,
+  storedStepMs,
+} from '../../inventory/model/node-history.ts';
+import type { MetricsArchive } from './metrics-archive.ts';
 
 /** Reporting interval of a watched node. It applies for `watchedForMs` after each request. */
 export const watchedIntervalMs = 1000;
@@ -16,30 +25,73 @@ const watchedForMs = 15_000;
 /** A watch request is renewed after this long. */
 const renewWatchMs = 5000;
 
-/** Metrics history of all nodes. It is held in the controller's memory and is lost on restart. */
+/** Metrics history of all nodes. The last day is in memory, and hourly summaries are on disk. */
 export class NodeMetrics {
   readonly #clock: Clock;
   readonly #send: (nodeId: string, request: DataOf<'metrics_request'>) => void;
   readonly #histories = new Map<string, NodeHistory>();
+  readonly #attempts = new Map<string, AttemptHistories>();
+  readonly #archive: MetricsArchive;
   readonly #watches = new Map<string, { readonly atMs: number; readonly intervalMs: number }>();
 
   /** `deps.requestMetrics` sends a request to a node if its control link is open. */
   constructor(deps: {
     clock: Clock;
+    archive: MetricsArchive;
     requestMetrics: (nodeId: string, request: DataOf<'metrics_request'>) => void;
   }) {
     this.#clock = deps.clock;
+    this.#archive = deps.archive;
     this.#send = deps.requestMetrics;
   }
 
   /** Records a sample from a member. */
   record(nodeId: string, sample: DataOf<'metrics'>): void {
-    let history = this.#histories.get(nodeId);
-    if (!history) {
-      history = new NodeHistory();
-      this.#histories.set(nodeId, history);
-    }
-    history.record(this.#clock.wallNow(), sample);
+    const atMs = this.#clock.wallNow();
+    const history = this.#histories.get(nodeId) ?? new NodeHistory();
+    const attempts = this.#attempts.get(nodeId) ?? new AttemptHistories();
+    this.#histories.set(nodeId, history);
+    this.#attempts.set(nodeId, attempts);
+    history.record(atMs, sample);
+    attempts.record(atMs, sample);
+  }
+
+  /** Stores a summary of each node's samples since the last call. Rejects if the disk fails. */
+  async save(): Promise<void> {
+    const summaries = [...this.#histories].flatMap(([nodeId, history]) => {
+      const summary = history.takeSummary();
+      return summary === null ? [] : [[nodeId, summary] as const];
+    });
+    if (summaries.length > 0) await this.#archive.append(new Map(summaries), this.#clock.wallNow());
+  }
+
+  /**
+   * Returns the summaries of a range, oldest first, and their usual distance in ms. Ranges of up to a
+   * day use the 5-minute summaries, preceded by hourly ones for the time before the controller started.
+   */
+  async downsampled(
+    nodeId: string,
+    range: HistoryRange,
+  ): Promise<{ readonly stepMs: number; readonly summaries: readonly Summary[] }> {
+    const nowMs = this.#clock.wallNow();
+    const sinceMs = nowMs - historyRanges[range];
+    const stored = await this.#archive.read(nodeId, nowMs);
+    const history = this.#histories.get(nodeId);
+    const isHourly = range === '7d';
+    const unsaved = history?.unsavedSummary;
+    const fromMemory = isHourly ? (unsaved ? [unsaved] : []) : (history?.summaries(sinceMs) ?? []);
+    const untilMs = fromMemory[0]?.at_ms ?? Number.POSITIVE_INFINITY;
+    const earlier = stored.filter(({ at_ms: atMs }) => atMs >= sinceMs && atMs < untilMs);
+    return {
+      stepMs: isHourly ? storedStepMs : downsampleStepMs,
+      // The clock may have been set back.
+      summaries: [...earlier, ...fromMemory].toSorted((a, b) => a.at_ms - b.at_ms),
+    };
+  }
+
+  /** Returns the resource usage of an attempt, as reported by the node that ran it. */
+  attemptUsage(nodeId: string, taskId: string, attempt: number): readonly UsagePoint[] {
+    return this.#attempts.get(nodeId)?.points(taskId, attempt) ?? [];
   }
 
   history(nodeId: string): NodeHistory | undefined {
@@ -66,6 +118,7 @@ export class NodeMetrics {
   /** Drops the history of a removed node. */
   forget(nodeId: string): void {
     this.#histories.delete(nodeId);
+    this.#attempts.delete(nodeId);
     this.#watches.delete(nodeId);
   }
 }

@@ -23,10 +23,10 @@ import {
   untrustNotes,
 } from '../../identity/model/trust.ts';
 import {
-  downsampleStepMs,
   type HistoryPart,
   type MetricName,
   type NodeHistory,
+  seriesOf,
 } from '../../inventory/model/node-history.ts';
 import { clusterLimits } from '../../limits.ts';
 import {
@@ -117,10 +117,15 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
      * Returns a node's metrics. Also makes the node report every second for a short time, because
      * the client is likely to poll again.
      */
-    metrics({ id }) {
+    async metrics({ id, range }) {
       const node = find(id);
       metrics.watch(node.id);
-      return metricsView(node, metrics.history(node.id), clock.wallNow());
+      const view = metricsView(node, metrics.history(node.id), clock.wallNow());
+      if (range === undefined) return view;
+      const { stepMs, summaries } = await metrics.downsampled(node.id, range);
+      const mean = historyView(seriesOf(summaries, 'mean'));
+      const max = historyView(seriesOf(summaries, 'max'));
+      return { ...view, downsampled: { step_ms: stepMs, mean, max } };
     },
     trends: () => trends.now(),
     /** Sorted by node name, then by GPU index. */
@@ -302,11 +307,6 @@ function metricsView(
     gpus: gpuViews(node),
     loads: node.loads,
     recent: historyView(history?.recent(nowMs)),
-    downsampled: {
-      step_ms: downsampleStepMs,
-      mean: historyView(history?.means(nowMs)),
-      max: historyView(history?.maxima(nowMs)),
-    },
   };
 }
 

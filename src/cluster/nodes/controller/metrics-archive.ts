@@ -1,0 +1,73 @@
+/**
+ * Stores summaries of node metrics as `WEEK/NODE_ID.jsonl`, one line per summary. Files are only appended
+ * to and old weeks are deleted whole, which keeps the writes small on SD cards. Nothing is synced,
+ * because losing the last summary in a power cut is acceptable.
+ */
+import { appendFile, mkdir, readdir, readFile, rm } from 'node:fs/promises';
+import { join } from 'node:path';
+import { Type } from '../../../lib/schema.ts';
+import { matches } from '../../../lib/validate.ts';
+import { historyRanges, type Summary } from '../../inventory/model/node-history.ts';
+
+const weekMs = historyRanges['7d'];
+const Values = Type.Record(Type.String(), Type.Number());
+const SummaryLine = Type.Object({ at_ms: Type.Number(), mean: Values, max: Values });
+
+/** Holds the current and the previous week, and so always at least seven days. */
+export class MetricsArchive {
+  readonly #directory: string;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** Appends summaries, which are given by node id, and deletes the weeks that have expired. */
+  async append(summaries: ReadonlyMap<string, Summary>, nowMs: number): Promise<void> {
+    const [previous, current] = weeksAt(nowMs);
+    await mkdir(join(this.#directory, current), { recursive: true, mode: 0o700 });
+    for (const week of await readdir(this.#directory)) {
+      if (Number(week) < Number(previous))
+        await rm(join(this.#directory, week), { recursive: true });
+    }
+    for (const [nodeId, summary] of summaries) {
+      // The line break comes first, so that a line cut short by a crash does not damage the next one.
+      await appendFile(this.#path(current, nodeId), `\n${JSON.stringify(summary)}`, {
+        mode: 0o600,
+      });
+    }
+  }
+
+  /** Returns the summaries of a node in the order of storage. Damaged lines are skipped. */
+  async read(nodeId: string, nowMs: number): Promise<readonly Summary[]> {
+    const texts = await Promise.all(
+      weeksAt(nowMs).map((week) =>
+        readFile(this.#path(week, nodeId), 'utf8').catch(emptyIfMissing),
+      ),
+    );
+    return texts.flatMap((text) => text.split('\n')).flatMap(parseLine);
+  }
+
+  #path(week: string, nodeId: string): string {
+    return join(this.#directory, week, `${nodeId}.jsonl`);
+  }
+}
+
+/** The directory names of the previous and the current week, counted from the Unix epoch. */
+function weeksAt(nowMs: number): readonly [string, string] {
+  const week = Math.floor(nowMs / weekMs);
+  return [String(week - 1), String(week)];
+}
+
+function emptyIfMissing(error: unknown): string {
+  if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return '';
+  throw error;
+}
+
+function parseLine(line: string): Summary[] {
+  try {
+    const value: unknown = JSON.parse(line);
+    return matches(SummaryLine, value) ? [value] : [];
+  } catch {
+    return [];
+  }
+}

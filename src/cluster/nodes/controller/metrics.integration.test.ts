@@ -1,0 +1,63 @@
+/** Tests that the history of node metrics survives a restart and stays bounded on disk. */
+import assert from 'node:assert/strict';
+import { appendFile, mkdtemp, readdir, rm } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { type TestContext, test } from 'node:test';
+import { createSystemClock } from '../../../lib/system/clock.ts';
+import { NodeMetrics } from './metrics.ts';
+import { MetricsArchive } from './metrics-archive.ts';
+
+const hourMs = 3_600_000;
+
+async function setUp(t: TestContext) {
+  const directory = await mkdtemp(join(tmpdir(), 'muster-metrics-'));
+  t.after(() => rm(directory, { recursive: true }));
+  let nowMs = Date.UTC(2026, 0, 1);
+  const clock = { ...createSystemClock(), wallNow: () => nowMs };
+  const open = () =>
+    new NodeMetrics({ clock, archive: new MetricsArchive(directory), requestMetrics: () => {} });
+  /** Records two samples in each hour, and saves at its end. */
+  async function run(metrics: NodeMetrics, hours: number): Promise<void> {
+    for (let hour = 0; hour < hours; hour++) {
+      for (const cpu of [10, 30]) {
+        metrics.record('n1', { system_metrics: { cpu_usage: cpu } });
+        nowMs += hourMs / 2;
+      }
+      await metrics.save();
+    }
+  }
+  return { directory, open, run };
+}
+
+test('seven days of hourly summaries survive a restart, and older weeks are deleted', async (t) => {
+  const { directory, open, run } = await setUp(t);
+  await run(open(), 24 * 22);
+  const { stepMs, summaries } = await open().downsampled('n1', '7d');
+  assert.deepEqual([stepMs, summaries.length], [hourMs, 7 * 24]);
+  assert.ok(
+    summaries.every(({ mean, max }) => mean['cpu_usage'] === 20 && max['cpu_usage'] === 30),
+  );
+  assert.equal((await readdir(directory)).length, 2);
+});
+
+test('after a restart, hourly summaries precede the five-minute ones', async (t) => {
+  const { open, run } = await setUp(t);
+  await run(open(), 2);
+  const restarted = open();
+  await run(restarted, 1);
+  const { summaries } = await restarted.downsampled('n1', '6h');
+  assert.deepEqual(
+    summaries.map(({ mean }) => mean['cpu_usage']),
+    [20, 20, 10, 30],
+  );
+});
+
+test('a line that was cut short by a crash does not affect the others', async (t) => {
+  const { directory, open, run } = await setUp(t);
+  await run(open(), 1);
+  const [week = ''] = await readdir(directory);
+  await appendFile(join(directory, week, 'n1.jsonl'), '\nnull\n{"at_ms":17');
+  await run(open(), 1);
+  assert.equal((await open().downsampled('n1', '7d')).summaries.length, 2);
+});

@@ -1,0 +1,83 @@
+/** Controller module that serves the resource usage and the dependency graph of tasks. */
+import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
+import type { ControllerModule } from '../../platform/controller/module.ts';
+import { endStateOf, type Groups } from '../arrays/controller/arrays.ts';
+import type { GroupRecord } from '../arrays/model/array.ts';
+import type { Queue } from '../controller/queue.ts';
+import type { TaskOperations } from '../controller/tasks.ts';
+import { taskLimits } from '../limits.ts';
+import type { TaskRecord } from '../model/records.ts';
+import { type GraphNodeView, taskInsights } from './api.ts';
+import { connectedGraph } from './controller.ts';
+
+interface InsightsDeps {
+  readonly queue: Queue;
+  readonly groups: Groups;
+  readonly tasks: Pick<TaskOperations, 'find'>;
+  readonly metrics: NodeMetrics;
+}
+
+export function taskInsightsModule(deps: InsightsDeps): ControllerModule {
+  const { queue, groups, tasks, metrics } = deps;
+
+  function arrayNode(group: GroupRecord): GraphNodeView {
+    const { id, spec } = group;
+    const progress = groups.progressOf(group);
+    const isWaiting = spec.after !== undefined && !progress.isOpen;
+    const activeState = isWaiting ? 'pending' : 'running';
+    const state = progress.endedAt === null ? activeState : endStateOf(group, progress);
+    return { id, kind: 'job_array', name: spec.name ?? null, state, after: spec.after ?? {} };
+  }
+
+  async function findNode(id: string): Promise<GraphNodeView | undefined> {
+    const group = groups.find(id);
+    if (group) return arrayNode(group);
+    const task = await queue.task(id);
+    return task && taskNode(task);
+  }
+
+  /** Returns the tasks and job arrays that have dependencies and may be connected to this task. */
+  async function candidatesFor({ id, owner, createdAt }: TaskRecord): Promise<GraphNodeView[]> {
+    const page = { offset: 0, limit: taskLimits.graphSearchMax };
+    const later = await queue.tasks(
+      { owner, group: null, createdSince: createdAt },
+      { ...page, order: 'oldest' },
+    );
+    const earlier = await queue.tasks({ owner, group: null }, { ...page, after: id });
+    const hasDependencies = ({ spec }: Pick<TaskRecord, 'spec'>) => spec.after !== undefined;
+    const records = [...queue.dispatcher.activeTasks(), ...later.items, ...earlier.items];
+    return [
+      ...records.filter((task) => task.group === null && hasDependencies(task)).map(taskNode),
+      ...groups.all.filter(hasDependencies).map(arrayNode),
+    ];
+  }
+
+  return {
+    addEndpoints: (endpoints) =>
+      endpoints.add(taskInsights, {
+        async metrics({ id }, { caller }) {
+          const task = await tasks.find(id, caller);
+          const current =
+            task.state === 'running' && task.nodeId !== null
+              ? [{ nodeId: task.nodeId, attempt: task.attempt }]
+              : [];
+          for (const { nodeId } of current) metrics.watch(nodeId);
+          const attempts = [...(await queue.attempts(task)), ...current];
+          return attempts.flatMap(({ nodeId, attempt }) =>
+            metrics.attemptUsage(nodeId, task.id, attempt).map((point) => ({ attempt, ...point })),
+          );
+        },
+        async graph({ id }, { caller }) {
+          const task = await tasks.find(id, caller);
+          // An element has the dependencies of its job array.
+          const group = task.group === null ? undefined : groups.find(task.group.id);
+          const start = group ? arrayNode(group) : taskNode(task);
+          return await connectedGraph(start, await candidatesFor(task), findNode);
+        },
+      }),
+  };
+}
+
+function taskNode({ id, state, spec }: Readonly<TaskRecord>): GraphNodeView {
+  return { id, kind: 'task', name: spec.name ?? null, state, after: spec.after ?? {} };
+}
