@@ -9,10 +9,11 @@ export const shortcuts: readonly (readonly [keys: string, meaning: string])[] = 
   ['enter', 'Open row'],
   ['x', 'Select row'],
   ['esc', 'Close details'],
-  ['g f', 'Go to Fleet'],
+  ['g o', 'Go to Overview'],
+  ['g h', 'Go to node hardware'],
   ['g n', 'Go to Nodes'],
   ['g t', 'Go to Tasks'],
-  ['g m', 'Go to Members'],
+  ['g m', 'Go to gossip members'],
   ['g e', 'Go to Events'],
   ['g a', 'Go to Alerts'],
   ['g s', 'Go to Settings'],
@@ -22,7 +23,8 @@ export const shortcuts: readonly (readonly [keys: string, meaning: string])[] = 
 ];
 
 const pathsByKey: Readonly<Record<string, string>> = {
-  f: '/fleet',
+  o: '/overview',
+  h: '/hardware',
   n: '/nodes',
   t: '/tasks',
   m: '/members',

@@ -2,12 +2,22 @@
 import { computed, signal } from '@preact/signals';
 
 /** The current URL, such as `/tasks/ID?q=state:running`. */
-const url = signal(new URL(window.location.href));
+const url = signal(currentUrl());
 
-/** Path segments, such as `['tasks', 'ID']`. The root path maps to `['fleet']`. */
+/** Returns the browser's URL, after it has redirected the former paths of pages that moved. */
+function currentUrl(): URL {
+  const current = new URL(window.location.href);
+  current.pathname = current.pathname
+    .replace(/^\/fleet(?=\/|$)/, '/hardware')
+    .replace(/^\/settings\/controllers$/, '/controllers');
+  if (current.href !== window.location.href) history.replaceState(null, '', current);
+  return current;
+}
+
+/** Path segments, such as `['tasks', 'ID']`. The root path maps to `['overview']`. */
 export const segments = computed(() => {
   const parts = url.value.pathname.split('/').filter(Boolean).map(decoded);
-  return parts.length === 0 ? ['fleet'] : parts;
+  return parts.length === 0 ? ['overview'] : parts;
 });
 export const query = computed(() => url.value.searchParams);
 
@@ -15,7 +25,7 @@ export const query = computed(() => url.value.searchParams);
 export function navigate(to: string, { replace = false } = {}): void {
   if (replace) history.replaceState(null, '', to);
   else history.pushState(null, '', to);
-  url.value = new URL(window.location.href);
+  url.value = currentUrl();
 }
 
 /** Updates the given query parameters and keeps the others. Null or an empty string removes one. */
@@ -36,7 +46,7 @@ export function search(changes: Readonly<Record<string, string | null>> = {}): s
 /** Handles internal links and the back button without a page load. Call once at startup. */
 export function followLinks(): void {
   window.addEventListener('popstate', () => {
-    url.value = new URL(window.location.href);
+    url.value = currentUrl();
   });
   document.addEventListener('click', (event) => {
     if (event.defaultPrevented || event.button !== 0) return;

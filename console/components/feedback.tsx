@@ -1,4 +1,5 @@
 /** Error, empty and loading states. */
+import { Inbox } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import type { ApiError } from '../api/api.ts';
 import { sanitise } from '../model/format.ts';
@@ -29,6 +30,7 @@ export function Empty({
 }) {
   return (
     <div class="empty">
+      <Inbox aria-hidden="true" />
       <h2>{title}</h2>
       {children}
     </div>

@@ -1,5 +1,7 @@
 /** The form component and its input fields. */
+
 import { type Signal, useSignal } from '@preact/signals';
+import { X } from 'lucide-preact';
 import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { useContext, useEffect, useId, useRef } from 'preact/hooks';
 import { toApiError } from '../api/api.ts';
@@ -303,7 +305,7 @@ export function FileLine({
         aria-label={`Remove ${sanitise(name)}`}
         onClick={onRemove}
       >
-        ✕
+        <X aria-hidden="true" />
       </button>
     </li>
   );

@@ -1,5 +1,7 @@
 /** The toolbar above a list, and its quick filters. */
+
 import { useSignal } from '@preact/signals';
+import { X } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import { download } from '../api/files.ts';
 import { search } from '../api/location.ts';
@@ -137,7 +139,7 @@ function ViewsMenu({ list, view }: { readonly list: string; readonly view: ViewS
                   aria-label={`Delete view ${sanitise(saved.name)}`}
                   onClick={() => store(views.value.filter((other) => other.name !== saved.name))}
                 >
-                  ✕
+                  <X aria-hidden="true" />
                 </button>
               </li>
             ))}

@@ -1,4 +1,5 @@
 /** The detail panel and its property list. */
+import { X } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { closePanel } from '../api/keyboard.ts';
@@ -27,7 +28,7 @@ export function Panel({
         </h2>
         {subtitle}
         <button type="button" class="close" aria-label="Close details" onClick={closePanel}>
-          ✕
+          <X aria-hidden="true" />
         </button>
       </header>
       <div class="panel-body">{children}</div>

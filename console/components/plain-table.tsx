@@ -33,7 +33,7 @@ export function PlainTable<Row>({
 }) {
   if (rows.length === 0) return empty;
   return (
-    <div class="table plain-rows">
+    <div class="table plain-rows" tabIndex={0}>
       <table aria-label={label}>
         <thead>
           <tr>

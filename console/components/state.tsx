@@ -1,46 +1,60 @@
 /** Status badges for nodes, tasks, services and other resources. */
+import {
+  Circle,
+  CircleCheck,
+  CircleDashed,
+  CircleDot,
+  CircleMinus,
+  CircleOff,
+  CirclePlay,
+  CircleX,
+  Clock,
+  type LucideIcon,
+  TriangleAlert,
+  Undo2,
+} from 'lucide-preact';
 import type { NodeView } from '../../src/client/client.ts';
 import { asleepCause } from '../../src/cluster/nodes/model/liveness.ts';
 import { sanitise } from '../model/format.ts';
 
 export type Level = 'ok' | 'warning' | 'danger' | 'off';
 
-/** Each state has a symbol as well as a colour, so that colour is never the only cue. */
-const badges: Readonly<Record<string, readonly [level: Level, sign: string]>> = {
-  online: ['ok', '●'],
-  joining: ['warning', '◌'],
-  suspect: ['warning', '▲'],
-  offline: ['danger', '■'],
-  left: ['off', '○'],
-  removed: ['off', '×'],
-  running: ['ok', '▶'],
-  assigned: ['ok', '▷'],
-  queued: ['warning', '…'],
-  pending: ['warning', '…'],
-  completed: ['off', '✓'],
-  cancelled: ['off', '–'],
-  failed: ['danger', '✗'],
-  timeout: ['danger', '✗'],
-  rejected: ['danger', '✗'],
-  lost: ['danger', '✗'],
-  returned: ['off', '↩'],
-  preempted: ['off', '↩'],
-  lent: ['ok', '●'],
-  withheld: ['warning', '▲'],
-  firing: ['danger', '▲'],
-  resolved: ['off', '✓'],
-  ok: ['ok', '●'],
-  stale: ['warning', '▲'],
-  failing: ['danger', '✗'],
-  unused: ['off', '○'],
-  starting: ['warning', '…'],
-  updating: ['warning', '…'],
-  sleeping: ['off', '◌'],
-  stopped: ['off', '○'],
-  alive: ['ok', '●'],
-  leaving: ['warning', '▲'],
-  enabled: ['ok', '●'],
-  disabled: ['off', '○'],
+/** Each state has an icon as well as a colour, so that colour is never the only cue. */
+const badges: Readonly<Record<string, readonly [level: Level, icon: LucideIcon]>> = {
+  online: ['ok', CircleDot],
+  joining: ['warning', CircleDashed],
+  suspect: ['warning', TriangleAlert],
+  offline: ['danger', CircleOff],
+  left: ['off', Circle],
+  removed: ['off', CircleX],
+  running: ['ok', CirclePlay],
+  assigned: ['ok', CircleDashed],
+  queued: ['warning', Clock],
+  pending: ['warning', Clock],
+  completed: ['off', CircleCheck],
+  cancelled: ['off', CircleMinus],
+  failed: ['danger', CircleX],
+  timeout: ['danger', CircleX],
+  rejected: ['danger', CircleX],
+  lost: ['danger', CircleX],
+  returned: ['off', Undo2],
+  preempted: ['off', Undo2],
+  lent: ['ok', CircleDot],
+  withheld: ['warning', TriangleAlert],
+  firing: ['danger', TriangleAlert],
+  resolved: ['off', CircleCheck],
+  ok: ['ok', CircleDot],
+  stale: ['warning', TriangleAlert],
+  failing: ['danger', CircleX],
+  unused: ['off', Circle],
+  starting: ['warning', Clock],
+  updating: ['warning', Clock],
+  sleeping: ['off', CircleDashed],
+  stopped: ['off', Circle],
+  alive: ['ok', CircleDot],
+  leaving: ['warning', TriangleAlert],
+  enabled: ['ok', CircleDot],
+  disabled: ['off', Circle],
 };
 
 /** A node's state, with a note if it is untrusted, outbound-only, draining or not lending. */
@@ -57,10 +71,10 @@ export function NodeState({ node }: { readonly node: NodeView }) {
 }
 
 export function State({ state, note }: { readonly state: string; readonly note?: string }) {
-  const [level, symbol] = badges[state] ?? ['off', '○'];
+  const [level, Icon] = badges[state] ?? ['off', Circle];
   return (
     <span class={`state ${level}`}>
-      <span aria-hidden="true">{symbol}</span> {sanitise(state)}
+      <Icon aria-hidden="true" /> {sanitise(state)}
       {note === undefined ? null : <span class="muted"> {note}</span>}
     </span>
   );

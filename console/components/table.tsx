@@ -1,5 +1,7 @@
 /** The main data table, with sorting, row selection and virtual scrolling. */
+
 import { type Signal, signal, useSignal } from '@preact/signals';
+import { ArrowDown, ArrowUp } from 'lucide-preact';
 import type { ComponentChildren, RefObject } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { navigate } from '../api/location.ts';
@@ -155,6 +157,7 @@ function Header<Row>({
 }) {
   const isSorted = view.sort === column.key && !isFixed;
   const order = view.isDescending ? 'descending' : 'ascending';
+  const Arrow = view.isDescending ? ArrowDown : ArrowUp;
   const tooltip = `tip-${column.key}`;
   return (
     <th scope="col" class={column.isNumber ? 'number' : ''} aria-sort={isSorted ? order : 'none'}>
@@ -167,7 +170,7 @@ function Header<Row>({
         }}
       >
         {column.title}
-        <span aria-hidden="true">{isSorted ? (view.isDescending ? ' ↓' : ' ↑') : ''}</span>
+        {isSorted ? <Arrow aria-hidden="true" /> : null}
       </button>
       <span role="tooltip" id={tooltip} class="tip">
         {column.tooltip}

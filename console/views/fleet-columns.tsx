@@ -1,4 +1,5 @@
-/** The columns and cells of the Fleet table. */
+/** The columns and cells of the Hardware table. */
+import { TriangleAlert } from 'lucide-preact';
 import { trends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';
@@ -22,8 +23,7 @@ import {
 } from './fleet-row.ts';
 
 /**
- * The columns of the Fleet table. Each row is a GPU, or a node without GPUs. Memory, utilisation
- * and temperature refer to that GPU or node.
+ * The columns of the Hardware table. Each row is a GPU, or a node without GPUs.
  */
 export const fleetColumns: readonly Column<FleetRow>[] = [
   {
@@ -68,33 +68,52 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     cell: (row) => <GpuUsers {...row} />,
   },
   {
-    key: 'memory',
-    title: 'Memory GiB',
-    tooltip:
-      'Used and total GPU memory, or system memory for nodes without a GPU. To filter, use vram>8g for GPU memory and memory>8g for system memory.',
+    key: 'vram',
+    title: 'VRAM GiB',
+    tooltip: 'Used and total GPU memory. To filter, use vram>8g.',
     isNumber: true,
-    value: ({ gpu, node }) => (gpu === null ? node.memory_bytes : gpu.memory_total_bytes),
-    cell: (row) => memoryText(row),
-    share: ({ gpu, node }) => (gpu === null ? node.memory_usage : memoryShare(gpu)),
+    value: ({ gpu }) => gpu?.memory_total_bytes ?? null,
+    cell: (row) => (row.gpu === null ? '–' : memoryText(row)),
+    share: ({ gpu }) => memoryShare(gpu),
   },
   {
     key: 'util',
-    title: 'Usage %',
-    tooltip: 'GPU utilisation, or CPU usage for nodes without a GPU.',
+    title: 'GPU %',
+    tooltip: 'GPU utilisation.',
     isNumber: true,
-    value: ({ gpu, node }) => (gpu === null ? node.cpu_usage : gpu.utilization),
-    cell: ({ gpu, node }) => integer(gpu === null ? node.cpu_usage : gpu.utilization),
-    share: ({ gpu, node }) => (gpu === null ? node.cpu_usage : gpu.utilization),
+    value: ({ gpu }) => gpu?.utilization ?? null,
+    cell: ({ gpu }) => integer(gpu?.utilization),
+    share: ({ gpu }) => gpu?.utilization ?? null,
   },
   {
     key: 'temp',
-    title: 'Temp °C',
-    tooltip:
-      'GPU temperature, or CPU temperature for nodes without a GPU. Yellow from 80 °C, red from 90 °C.',
+    title: 'GPU °C',
+    tooltip: 'GPU temperature. Yellow from 80 °C, red from 90 °C.',
     isNumber: true,
-    value: ({ gpu, node }) => (gpu === null ? node.temperature : gpu.temperature),
-    cell: ({ gpu, node }) => integer(gpu === null ? node.temperature : gpu.temperature),
-    level: ({ gpu, node }) => temperatureLevel(gpu === null ? node.temperature : gpu.temperature),
+    value: ({ gpu }) => gpu?.temperature ?? null,
+    cell: ({ gpu }) => integer(gpu?.temperature),
+    level: ({ gpu }) => temperatureLevel(gpu?.temperature),
+  },
+  {
+    key: 'memory',
+    title: 'RAM GiB',
+    tooltip: 'Used and total system memory. To filter, use memory>8g.',
+    isNumber: true,
+    isGroupLevel: true,
+    value: ({ node }) => node.memory_bytes,
+    cell: ({ node }) => memoryText({ node, gpu: null }),
+    share: ({ node }) => node.memory_usage,
+  },
+  {
+    key: 'cputemp',
+    title: 'CPU °C',
+    tooltip: 'CPU temperature. Yellow from 80 °C, red from 90 °C.',
+    isNumber: true,
+    isGroupLevel: true,
+    isHiddenByDefault: true,
+    value: ({ node }) => node.temperature,
+    cell: ({ node }) => integer(node.temperature),
+    level: ({ node }) => temperatureLevel(node.temperature),
   },
   {
     key: 'disk',
@@ -109,12 +128,12 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   },
   {
     key: 'trend',
-    title: 'Last 15 min',
-    tooltip:
-      'GPU utilisation over the last 15 minutes (0–100 %), or CPU usage for nodes without a GPU.',
+    title: 'GPU (15 min)',
+    isHiddenByDefault: true,
+    tooltip: 'GPU utilisation over the last 15 minutes (0–100 %).',
     isGroupLevel: true,
     value: ({ node }) => meanOf(trendOf(node.id)),
-    cell: ({ node }) => <Sparkline label="Usage" values={trendOf(node.id)} />,
+    cell: ({ node }) => <Sparkline label="GPU" values={trendOf(node.id)} />,
   },
   {
     key: 'use',
@@ -136,7 +155,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'CPU %',
     tooltip: 'Usage across all CPUs of the node.',
     isNumber: true,
-    isHiddenByDefault: true,
     isGroupLevel: true,
     value: ({ node }) => node.cpu_usage,
     cell: ({ node }) => integer(node.cpu_usage),
@@ -185,6 +203,7 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
   {
     key: 'uptime',
     title: 'Uptime',
+    isHiddenByDefault: true,
     tooltip: 'Time since the machine booted.',
     isNumber: true,
     isGroupLevel: true,
@@ -226,7 +245,7 @@ export function NodeStateWithWarnings({ node }: Pick<FleetRow, 'node'>) {
       {warningsOf(node).map((warning) => (
         <span key={warning} class="warning">
           {' '}
-          ▲ {warning}
+          <TriangleAlert aria-hidden="true" /> {warning}
         </span>
       ))}
     </>
@@ -281,9 +300,7 @@ export function modelOf(gpu: FleetRow['gpu']): string {
 }
 
 function trendOf(nodeId: string): readonly (number | null)[] {
-  const trend = trends.value.get(nodeId);
-  if (trend === undefined) return [];
-  return trend.gpu_utilization.length === 0 ? trend.cpu_usage : trend.gpu_utilization;
+  return trends.value.get(nodeId)?.gpu_utilization ?? [];
 }
 
 function integer(value: number | null | undefined): string {
@@ -296,5 +313,16 @@ function drift(seconds: number | null | undefined): string {
 }
 
 /** Columns that are hidden when the cluster has no GPUs. */
-const gpuColumnKeys = new Set(['model', 'use', 'gpu', 'bottleneck', 'power', 'uuid']);
+const gpuColumnKeys = new Set([
+  'model',
+  'vram',
+  'util',
+  'temp',
+  'trend',
+  'use',
+  'gpu',
+  'bottleneck',
+  'power',
+  'uuid',
+]);
 export const columnsWithoutGpus = fleetColumns.filter(({ key }) => !gpuColumnKeys.has(key));

@@ -1,4 +1,4 @@
-/** Tests for the Fleet page's filters. */
+/** Tests for the Hardware tab's filters. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { LiveGpuView, NodeView } from '../../src/client/client.ts';

@@ -1,4 +1,4 @@
-/** The rows of the Fleet table, and the values and filters that are derived from them. */
+/** The rows of the Hardware table, and the values and filters that are derived from them. */
 import type { LiveGpuView, NodeView } from '../../src/client/client.ts';
 import type { Fields } from '../../src/lib/filter.ts';
 import {
@@ -83,7 +83,7 @@ export function gpuStatusOf({ node, gpu }: FleetRow): 'free' | 'used' | null {
   return gpu.state === 'ok' && freeCapacityOf(node) !== null ? 'free' : null;
 }
 
-/** Returns the Fleet page's quick filters, omitting those with no matches. */
+/** Returns the Hardware tab's quick filters, omitting those with no matches. */
 export function fleetQuickFilters(rows: readonly FleetRow[]): readonly QuickFilter[] {
   const machines = [...new Set(rows.map(({ node }) => node))];
   const gpus = Map.groupBy(rows, gpuStatusOf);

@@ -1,5 +1,7 @@
-/** The job arrays on the Tasks page, with their progress and results. */
+/** Job arrays with their progress and results, on their own page and above the task list. */
+
 import { useSignal } from '@preact/signals';
+import { CircleX, Download } from 'lucide-preact';
 import { useEffect } from 'preact/hooks';
 import type { GroupResultView, GroupView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
@@ -8,7 +10,7 @@ import { decodeBase64 } from '../api/follow-stream.ts';
 import { useLive } from '../api/live.ts';
 import { search } from '../api/location.ts';
 import { useAction } from '../api/use-action.ts';
-import { ErrorMessage } from '../components/feedback.tsx';
+import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { State } from '../components/state.tsx';
 import { count, duration, escapeInvisible, plural, sanitise } from '../model/format.ts';
 import { FileList } from './task-files.tsx';
@@ -18,26 +20,53 @@ const newestMax = 50;
 /** Number of job arrays shown until the list is expanded, which leaves space for the task table. */
 const shownMax = 3;
 
+/** The page that lists the most recent job arrays. */
+export function JobArrays() {
+  return (
+    <main>
+      <div class="title">
+        <h1>Job arrays</h1>
+      </div>
+      <Groups only={undefined} includesGroup={() => true} isPage />
+    </main>
+  );
+}
+
 /** One row per job array: the most recent arrays, or only the one that the task filter names. */
 export function Groups({
   only,
   includesGroup,
+  isPage = false,
 }: {
+  /** The list has a page to itself, so it is expanded and has an empty state. */
+  readonly isPage?: boolean;
   readonly only: string | undefined;
   readonly includesGroup: (group: GroupView) => boolean;
 }) {
-  const { data, refresh } = useLive(`groups ${only}`, async (abort) =>
+  const {
+    data,
+    error: loadError,
+    refresh,
+  } = useLive(`groups ${only}`, async (abort) =>
     only === undefined
       ? (await request('GET /groups', { page_size: newestMax }, { signal: abort })).items
       : [await request('GET /groups/:id', { id: only }, { signal: abort })],
   );
   const { error, run } = useAction();
-  const isExpanded = useSignal(false);
+  const isExpanded = useSignal(isPage);
   // Sort unfinished arrays first.
   const groups = (data.value ?? [])
     .filter(includesGroup)
     .toSorted((a, b) => Number(a.ended_at !== null) - Number(b.ended_at !== null));
-  if (groups.length === 0) return null;
+  if (isPage && data.value === null) return <LoadingOrError error={loadError.value} />;
+  if (groups.length === 0) {
+    return isPage ? (
+      <Empty title="No job arrays yet">
+        <p>A job array runs one command for each index or item of a list.</p>
+        <code>muster map --help</code>
+      </Empty>
+    ) : null;
+  }
   const hidden = isExpanded.value ? 0 : Math.max(0, groups.length - shownMax);
   const act = (endpoint: 'cancel' | 'retry', id: string) =>
     run(() => request(`POST /groups/:id/${endpoint}`, { id })).then(refresh);
@@ -97,7 +126,12 @@ function GroupLine({
         ) : (
           <GroupProgress group={group} />
         )}
-        {failed === 0 ? null : <span class="danger"> ✗ {count(failed)} failed</span>}
+        {failed === 0 ? null : (
+          <span class="danger">
+            {' '}
+            <CircleX aria-hidden="true" /> {count(failed)} failed
+          </span>
+        )}
       </span>
       <span>
         {remainingMs === null ? (
@@ -163,7 +197,7 @@ function GroupResults({
       <summary>Results</summary>
       <p>
         <a download="" href={`/api/v1/groups/${id}/archive`}>
-          ↓ Download all
+          <Download aria-hidden="true" /> Download all
         </a>
       </p>
       <ErrorMessage error={error} />

@@ -1,4 +1,4 @@
-/** The Members page: gossip members and other machines discovered on the LAN. */
+/** The Gossip tab of the Nodes page: gossip members and other machines discovered on the LAN. */
 
 import type { MemberView, NetworkView, UnknownPeerView } from '../../src/client/client.ts';
 import { countedNames } from '../../src/lib/counted-names.ts';
@@ -10,6 +10,7 @@ import { State } from '../components/state.tsx';
 import { type Column, Table } from '../components/table.tsx';
 import { shownRows, viewState } from '../components/view-state.ts';
 import { duration, plural, sanitise } from '../model/format.ts';
+import { NodeTabs } from './node-tabs.tsx';
 
 /** Lists gossip members as seen by the responding node, followed by discovered non-members. */
 export function Members() {
@@ -20,12 +21,10 @@ export function Members() {
   return (
     <main>
       <div class="title">
-        <h1>Members</h1>
+        <h1>Nodes</h1>
         <span class="muted">{plural(shown.rows.length, 'gossip member')}</span>
-        <a class="button" href="/nodes">
-          Nodes
-        </a>
       </div>
+      <NodeTabs />
       <ListBar
         name="members"
         columns={memberColumns}

@@ -1,5 +1,7 @@
-/** The phone layout of the Fleet page. */
+/** The phone layout of the Nodes page. */
+
 import { useSignal } from '@preact/signals';
+import { TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { celsius, percent, sanitise } from '../model/format.ts';
@@ -39,7 +41,10 @@ export function NodeCards({
             <p class="muted">
               Available: {freeCapacityText(node)}
               {(node.disk_usage ?? 0) < 90 ? null : (
-                <span class="warning"> ▲ disk {percent(node.disk_usage)} full</span>
+                <span class="warning">
+                  {' '}
+                  <TriangleAlert aria-hidden="true" /> disk {percent(node.disk_usage)} full
+                </span>
               )}
             </p>
             {[first, ...others].map((row) => (
@@ -98,7 +103,7 @@ function Device({ row }: { readonly row: FleetRow }) {
   }
   return (
     <div class="device">
-      <Line left={gpu === null ? 'Memory' : modelOf(gpu)}>
+      <Line left={gpu === null ? 'RAM' : modelOf(gpu)}>
         {memoryText(row)} GiB
         {temperature === null ? null : (
           <span class={temperatureLevel(temperature) ?? ''}> · {celsius(temperature)}</span>

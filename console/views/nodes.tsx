@@ -1,4 +1,5 @@
 /** The Nodes page. */
+
 import { useSignal } from '@preact/signals';
 import type { JoinRequestView, NodeView } from '../../src/client/client.ts';
 import { request as apiRequest } from '../api/api.ts';
@@ -18,6 +19,7 @@ import { type FleetRow, fleetFields, fleetRows } from './fleet-row.ts';
 import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
 import { NodePanel } from './node-panel.tsx';
+import { NodeTabs } from './node-tabs.tsx';
 import { AdmissionFields, trustedAdmission } from './node-trust.tsx';
 import { UpgradeNodes } from './upgrade-nodes.tsx';
 
@@ -40,16 +42,8 @@ export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
         <div class="title">
           <h1>Nodes</h1>
           <span class="muted">{plural(shown.rows.length, 'node')}</span>
-          <a class="button" href="/members">
-            Members
-          </a>
-          <a class="button" href="/settings/controllers">
-            Controllers
-          </a>
-          <a class="button narrow" href="/memory">
-            Memory
-          </a>
         </div>
+        <NodeTabs />
         <ListBar
           name="nodes"
           columns={nodeColumns}
@@ -223,7 +217,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   },
   {
     key: 'memory',
-    title: 'Reserved GiB',
+    title: 'RAM reserved GiB',
     tooltip: 'Memory reserved by tasks, and total memory.',
     isNumber: true,
     value: (node) => node.memory_bytes,
@@ -257,7 +251,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
   },
   {
     key: 'used',
-    title: 'Memory %',
+    title: 'RAM %',
     tooltip: 'Latest memory usage.',
     isNumber: true,
     value: (node) => node.memory_usage,

@@ -1,41 +1,52 @@
-/** The schedules on the Tasks page. */
+/** The Schedules page. */
 import type { ScheduleView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { useAction } from '../api/use-action.ts';
-import { ErrorMessage } from '../components/feedback.tsx';
+import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
 import { plural, sanitise, until } from '../model/format.ts';
 
-/** A collapsible list of schedules, shown above the task table. */
+/** Lists the cron schedules, and runs, pauses and resumes them. */
 export function Schedules() {
-  const { data, refresh } = useLive(
+  const {
+    data,
+    error: loadError,
+    refresh,
+  } = useLive(
     'schedules',
     async (abort) => (await request('GET /schedules', {}, { signal: abort })).items,
   );
   const { error, isBusy, run } = useAction();
-  if (data.value === null || data.value.length === 0) return null;
+  if (data.value === null) return <LoadingOrError error={loadError.value} />;
   const change: Change = (action, { id }) =>
     void run(() => request(`POST /schedules/:id/${action}`, { id })).then(refresh);
   const [next] = data.value
     .filter(({ next_at: nextAt }) => nextAt !== null)
     .toSorted((a, b) => Date.parse(a.next_at ?? '') - Date.parse(b.next_at ?? ''));
   return (
-    <details class="box" aria-label="Schedules">
-      <summary>
-        {plural(data.value.length, 'schedule')}{' '}
+    <main>
+      <div class="title">
+        <h1>Schedules</h1>
         <span class="muted">
+          {plural(data.value.length, 'schedule')}
           {next === undefined
-            ? 'paused'
-            : `next: ${titleOf(next)}, ${until(next.next_at ?? '', Date.now())}`}
+            ? ''
+            : `; next: ${titleOf(next)}, ${until(next.next_at ?? '', Date.now())}`}
         </span>
-      </summary>
+      </div>
       <ErrorMessage error={error} />
       <PlainTable
         label="Schedules"
         rows={data.value}
+        empty={
+          <Empty title="No schedules yet">
+            <p>A schedule submits a task at the times of a cron expression.</p>
+            <code>muster schedules --help</code>
+          </Empty>
+        }
         keyOf={({ id }) => id}
         columns={[
           {
@@ -69,7 +80,7 @@ export function Schedules() {
         ]}
         actions={(schedule) => <Actions schedule={schedule} isBusy={isBusy} change={change} />}
       />
-    </details>
+    </main>
   );
 }
 

@@ -1,29 +1,24 @@
-/** The Secrets and Volumes sections of the Services page. */
+/** The Secrets section of the Services page. */
 
 import { useSignal } from '@preact/signals';
 import type { SecretView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
-import { useLive } from '../api/live.ts';
+import { useEndpoint } from '../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
 import { TextField } from '../components/form.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { sanitise } from '../model/format.ts';
 import { GrantsButton } from './grants.tsx';
-import { Volumes } from './volumes.tsx';
 
 const usedBy = {
   title: 'Used by',
   cell: ({ used_by: users }: SecretView) => users.join(', ') || '–',
 };
 
-/** Lists secrets, volumes and caches. */
-export function SecretsAndVolumes() {
-  const { data, refresh } = useLive('secrets and volumes', async (abort) => ({
-    secrets: await request('GET /secrets', {}, { signal: abort }),
-    volumes: await request('GET /volumes', {}, { signal: abort }),
-  }));
-  if (data.value === null) return null;
-  const { secrets, volumes } = data.value;
+export function Secrets() {
+  const { data, refresh } = useEndpoint('GET /secrets');
+  const secrets = data.value;
+  if (secrets === null) return null;
   return (
     <>
       <div class="title second">
@@ -58,7 +53,6 @@ export function SecretsAndVolumes() {
           </p>
         }
       />
-      <Volumes volumes={volumes} refresh={refresh} />
     </>
   );
 }

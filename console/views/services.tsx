@@ -9,7 +9,7 @@ import { type Column, Table } from '../components/table.tsx';
 import { shownRows, viewState } from '../components/view-state.ts';
 import { sanitise } from '../model/format.ts';
 import { Certificates } from './certificates.tsx';
-import { SecretsAndVolumes } from './secrets.tsx';
+import { Secrets } from './secrets.tsx';
 import { DeployPanel } from './service-form.tsx';
 import { ServiceLink, ServicePanel } from './service-panel.tsx';
 
@@ -80,22 +80,19 @@ const columns: readonly Column<ServiceView>[] = [
  */
 const deploySegment = '_new';
 
-/** Services, secrets, volumes and certificates. */
+/** Services, secrets and certificates. */
 export function Services({ name }: { readonly name: string | undefined }) {
   return (
     <>
-      <main>
+      <main class="stacked">
         <div class="title">
           <h1>Services</h1>
-          <a class="button narrow" href="/projects">
-            Projects
-          </a>
           <a class="button primary" href={`/services/${deploySegment}`}>
             Deploy service
           </a>
         </div>
         <ServiceList name={name} />
-        <SecretsAndVolumes />
+        <Secrets />
         <Certificates />
       </main>
       {name === deploySegment ? <DeployPanel /> : null}

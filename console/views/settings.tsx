@@ -9,7 +9,6 @@ import { PropertyList } from '../components/panel.tsx';
 import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
 import { ago, escapeInvisible, ownerName, sanitise, until } from '../model/format.ts';
 import { Backups } from './settings/backups.tsx';
-import { Controllers } from './settings/controllers.tsx';
 import { JoinCodes } from './settings/join-codes.tsx';
 import { Keys } from './settings/keys.tsx';
 import { Sessions } from './settings/sessions.tsx';
@@ -22,7 +21,6 @@ const tabs: readonly (readonly [key: string, label: string, part: ComponentType]
   ['keys', 'API keys', Keys],
   ['sessions', 'Sessions', Sessions],
   ['join', 'Join codes', JoinCodes],
-  ['controllers', 'Controllers', Controllers],
   ['certificate', 'Certificate authority', CaSettings],
   ['backups', 'Backups', Backups],
   ['audit', 'Audit log', AuditLog],

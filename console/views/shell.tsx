@@ -1,5 +1,7 @@
 /** The application shell: top bar, navigation, routing and the signed-out page. */
+
 import { signal, useSignal } from '@preact/signals';
+import { Bell, BellRing, Moon, Sun, TriangleAlert } from 'lucide-preact';
 import type { ComponentType } from 'preact';
 import { useEffect } from 'preact/hooks';
 import type { LiveGpuView, StatusView } from '../../src/client/client.ts';
@@ -19,26 +21,16 @@ import { Empty, ErrorMessage, Loading } from '../components/feedback.tsx';
 import { count, ownerName, percent, plural, sanitise } from '../model/format.ts';
 import { Alerts } from './alerts.tsx';
 import { Events } from './events.tsx';
-import { Fleet } from './fleet.tsx';
+import { JobArrays } from './groups.tsx';
+import { Hardware } from './hardware.tsx';
+import { Navigation, pageTitle } from './navigation.tsx';
 import { Nodes } from './nodes.tsx';
+import { Overview } from './overview.tsx';
 import { Tasks } from './tasks.tsx';
 
-const navItems = [
-  ['fleet', '▦', 'Fleet'],
-  ['nodes', '⬡', 'Nodes'],
-  ['tasks', '≡', 'Tasks'],
-  ['services', '◎', 'Services'],
-  ['projects', '▣', 'Projects'],
-  ['memory', '▤', 'Memory'],
-  ['terminal', '❯', 'Terminal'],
-  ['events', '◷', 'Events'],
-  ['alerts', '△', 'Alerts'],
-  ['usage', '◔', 'Usage'],
-  ['pools', '⊕', 'Pools'],
-  ['policies', '§', 'Policies'],
-  ['settings', '⚙', 'Settings'],
-] as const;
-
+const Controllers = lazy(async () => (await import('./controllers.tsx')).Controllers);
+const Schedules = lazy(async () => (await import('./schedules.tsx')).Schedules);
+const Volumes = lazy(async () => (await import('./volumes.tsx')).Volumes);
 const Members = lazy(async () => (await import('./members.tsx')).Members);
 const Memory = lazy(async () => (await import('./memory.tsx')).Memory);
 const Policies = lazy(async () => (await import('./policies.tsx')).Policies);
@@ -52,13 +44,6 @@ const Terminal = lazy(async () => (await import('./terminal.tsx')).Terminal);
 const TerminalDrawer = lazy(async () => (await import('./terminal.tsx')).TerminalDrawer);
 const TrustPage = lazy(async () => (await import('./trust/trust-guide.tsx')).TrustPage);
 
-/** Pages without a navigation entry: their title, and the entry that is highlighted for them. */
-const secondaryPages: Readonly<Record<string, readonly [title: string, parent: string]>> = {
-  members: ['Members', 'nodes'],
-  requests: ['Request logs', 'events'],
-  trust: ['Trust this cluster', 'settings'],
-};
-
 /** The layout around every page. */
 export function Shell() {
   const isHelpOpen = useSignal(false);
@@ -69,11 +54,9 @@ export function Shell() {
       }),
     [],
   );
-  const [view = 'fleet', id] = segments.value;
+  const [view = 'overview', id] = segments.value;
   useEffect(() => {
-    const name =
-      navItems.find(([key]) => key === view)?.[2] ?? secondaryPages[view]?.[0] ?? 'Console';
-    document.title = `${name} · Muster`;
+    document.title = `${pageTitle(view)} · Muster`;
   }, [view]);
   if (view === 'trust') return <TrustPage />;
   if (isSignedOut.value) return <SignedOut />;
@@ -83,31 +66,19 @@ export function Shell() {
         Skip to content
       </a>
       <header class="top">
+        <a class="brand" href="/overview" aria-label="Muster">
+          <span class="logo" />
+          <span class="wide">Muster</span>
+        </a>
         <ClusterSummary />
         <Account />
       </header>
-      <nav class="rail" aria-label="Main">
-        {navItems.map(([key, icon, label]) => (
-          <a
-            key={key}
-            href={`/${key}`}
-            class={['memory', 'projects', 'usage', 'pools', 'policies'].includes(key) ? 'wide' : ''}
-            aria-current={(secondaryPages[view]?.[1] ?? view) === key ? 'page' : undefined}
-          >
-            <span aria-hidden="true">{icon}</span>
-            {label}
-          </a>
-        ))}
-        <button
-          type="button"
-          onClick={() => {
-            isHelpOpen.value = true;
-          }}
-        >
-          <span aria-hidden="true">?</span>
-          Shortcuts
-        </button>
-      </nav>
+      <Navigation
+        page={view}
+        onShortcuts={() => {
+          isHelpOpen.value = true;
+        }}
+      />
       <ConnectionBanner />
       <div id="content" class={id === undefined ? 'content' : 'content has-panel'}>
         <View view={view} id={id} />
@@ -124,43 +95,46 @@ export function Shell() {
   );
 }
 
+/** The pages that have no detail panel, by the first segment of their path. */
+const plainPages = new Map<string, ComponentType>([
+  ['overview', Overview],
+  ['arrays', JobArrays],
+  ['schedules', Schedules],
+  ['volumes', Volumes],
+  ['controllers', Controllers],
+  ['events', Events],
+  ['alerts', Alerts],
+  ['memory', Memory],
+  ['terminal', Terminal],
+  ['usage', Usage],
+  ['pools', Pools],
+  ['policies', Policies],
+  ['members', Members],
+]);
+
 function View({ view, id }: { readonly view: string; readonly id: string | undefined }) {
+  const Page = plainPages.get(view);
+  if (Page !== undefined) return <Page />;
   switch (view) {
-    case 'fleet':
-      return <Fleet nodeId={id} />;
+    case 'hardware':
+      return <Hardware nodeId={id} />;
     case 'nodes':
       return <Nodes nodeId={id} />;
     case 'tasks':
       return <Tasks taskId={id} />;
-    case 'events':
-      return <Events />;
     case 'requests':
       return <RequestPage id={id} />;
-    case 'alerts':
-      return <Alerts />;
     case 'services':
       return <Services name={id} />;
     case 'projects':
       return <Projects name={id} />;
-    case 'memory':
-      return <Memory />;
-    case 'terminal':
-      return <Terminal />;
-    case 'usage':
-      return <Usage />;
-    case 'pools':
-      return <Pools />;
-    case 'policies':
-      return <Policies />;
-    case 'members':
-      return <Members />;
     case 'settings':
       return <Settings part={id} />;
     default:
       return (
         <main>
           <Empty title="Page not found">
-            <a href="/fleet">Go to Fleet</a>
+            <a href="/overview">Go to Overview</a>
           </Empty>
         </main>
       );
@@ -181,8 +155,8 @@ function Help({ onClose }: { readonly onClose: () => void }) {
         ))}
       </dl>
       <p>
-        <a href="/docs" data-leave>
-          API reference
+        <a href="/docs/" data-leave>
+          Documentation and API reference
         </a>
       </p>
     </Dialog>
@@ -197,9 +171,10 @@ function ConnectionBanner() {
   const knownBy = fleet?.knownBy ?? null;
   return (
     <div class="lost" role="alert">
+      <TriangleAlert aria-hidden="true" />{' '}
       {knownBy === null
-        ? `▲ Connection lost at ${since}. Showing the last known data. Reconnecting…`
-        : `▲ Controller unreachable since ${since}. Nodes are shown as seen by ${sanitise(knownBy)}; ` +
+        ? `Connection lost at ${since}. Showing the last known data. Reconnecting…`
+        : `Controller unreachable since ${since}. Nodes are shown as seen by ${sanitise(knownBy)}; ` +
           'other data may be out of date. Reconnecting…'}
     </div>
   );
@@ -217,7 +192,10 @@ function SignedOut() {
   }, []);
   return (
     <main class="signed-out">
-      <h1>Muster</h1>
+      <h1 class="brand">
+        <span class="logo" />
+        Muster
+      </h1>
       <p>You are not signed in, or your session has expired.</p>
       <p>
         To sign in, run this command on a cluster node and open the link:
@@ -247,7 +225,7 @@ function ClusterSummary() {
   if (fleet === null && status === null)
     return <div class="cluster-summary muted">Connecting…</div>;
   return (
-    <div class="cluster-summary" aria-label="Cluster summary">
+    <div class="cluster-summary" role="group" aria-label="Cluster summary">
       {status === null ? null : <b class="cluster wide">{sanitise(status.cluster.name)}</b>}
       {fleet === null ? null : <NodeSummary fleet={fleet} />}
       {status === null ? null : <TaskSummary status={status} />}
@@ -264,14 +242,14 @@ function NodeSummary({ fleet: { nodes, gpus } }: { readonly fleet: LiveFleet }) 
         href={areAllOnline ? '/nodes' : '/nodes?q=-state%3Donline'}
         class={areAllOnline ? '' : 'warning'}
       >
-        {areAllOnline ? '' : '▲ '}
+        {areAllOnline ? null : <TriangleAlert aria-hidden="true" />}{' '}
         <b>
           {count(online)} of {count(nodes.length)}
         </b>{' '}
         nodes<span class="wide"> online</span>
       </a>
       {gpus.length === 0 ? null : (
-        <a href="/fleet" class="wide">
+        <a href="/hardware" class="wide">
           <b>{plural(gpus.length, 'GPU')}</b>, {percent(memoryShare(gpus))} VRAM
         </a>
       )}
@@ -294,11 +272,14 @@ function TaskSummary({ status: { tasks, alerts, store } }: { readonly status: St
       )}
       {alerts.open === 0 ? null : (
         <a href="/alerts" class="danger">
-          ▲ <b>{plural(alerts.open, 'alert')}</b>
+          <TriangleAlert aria-hidden="true" /> <b>{plural(alerts.open, 'alert')}</b>
         </a>
       )}
       {store.healthy ? null : (
-        <span class="danger">✗ {sanitise(store.message ?? 'the database is not writable')}</span>
+        <span class="danger">
+          <TriangleAlert aria-hidden="true" />{' '}
+          {sanitise(store.message ?? 'the database is not writable')}
+        </span>
       )}
     </>
   );
@@ -359,7 +340,7 @@ function Account() {
           aria-pressed={areNotificationsOn.value}
           onClick={() => void toggleNotifications()}
         >
-          <span aria-hidden="true">{areNotificationsOn.value ? '◉' : '○'}</span>
+          {areNotificationsOn.value ? <BellRing aria-hidden="true" /> : <Bell aria-hidden="true" />}
         </button>
       ) : null}
       <button
@@ -368,7 +349,7 @@ function Account() {
         aria-label={isLight.value ? 'Switch to dark theme' : 'Switch to light theme'}
         onClick={toggleTheme}
       >
-        <span aria-hidden="true">{isLight.value ? '☾' : '☀'}</span>
+        {isLight.value ? <Moon aria-hidden="true" /> : <Sun aria-hidden="true" />}
       </button>
       <button type="button" class="wide" onClick={() => void signOut()}>
         Sign out

@@ -14,7 +14,6 @@ import { plural } from '../model/format.ts';
 import { endStates, taskQuery, taskStates } from '../model/task-query.ts';
 import { Groups } from './groups.tsx';
 import { Orphans } from './orphans.tsx';
-import { Schedules } from './schedules.tsx';
 import { SubmitPanel } from './submit-panel.tsx';
 import { taskColumns, titleOf } from './task-columns.tsx';
 import { TaskPanel } from './task-panel.tsx';
@@ -57,7 +56,7 @@ const tabs: readonly Tab[] = [
   },
 ];
 
-/** A paginated list of tasks, newest first, with schedules and job arrays above it. */
+/** A paginated list of tasks, newest first, with recent job arrays above it. */
 export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   const view = viewState('tasks', taskColumns);
   const parsed = taskQuery(view.filter);
@@ -103,7 +102,6 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
           filters={tabs.map((each) => ({ ...each, found: countOf(each.states) }))}
         />
         {(status.value?.orphans ?? 0) > 0 ? <Orphans /> : null}
-        {view.filter === '' ? <Schedules /> : null}
         {group === undefined && tab === undefined ? null : (
           <Groups only={group} includesGroup={tab?.includesGroup ?? (() => true)} />
         )}

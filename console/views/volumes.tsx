@@ -1,9 +1,11 @@
-/** The Volumes section of the Services page. */
+/** The Volumes page. */
+
 import { useSignal } from '@preact/signals';
 import type { VolumeView } from '../../src/client/client.ts';
 import { call, request } from '../api/api.ts';
-import { useLive } from '../api/live.ts';
+import { useEndpoint, useLive } from '../api/live.ts';
 import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
+import { Empty, LoadingOrError } from '../components/feedback.tsx';
 import { Checkbox, Field, SelectField, TextField } from '../components/form.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
@@ -41,22 +43,19 @@ function operationText({ operation }: VolumeView): string {
   return sanitise(`${kind} ${state}${error === null ? '' : `: ${error}`}`);
 }
 
-export function Volumes({
-  volumes,
-  refresh,
-}: {
-  readonly volumes: readonly VolumeView[];
-  readonly refresh: () => void;
-}) {
+export function Volumes() {
+  const { data, error, refresh } = useEndpoint('GET /volumes');
+  const volumes = data.value;
+  if (volumes === null) return <LoadingOrError error={error.value} />;
   const dialogs = [
     ['Back up…', BackUp],
     ['Restore…', Restore],
     ['Move…', Move],
   ] as const;
   return (
-    <>
-      <div class="title second">
-        <h2>Volumes and caches</h2>
+    <main>
+      <div class="title">
+        <h1>Volumes and caches</h1>
         <DialogButton label="Import volume…" onClosed={refresh}>
           {(onClose) => <Import onClose={onClose} />}
         </DialogButton>
@@ -102,12 +101,15 @@ export function Volumes({
           </>
         )}
         empty={
-          <p class="muted">
-            No volumes. A volume is created when you deploy a service that uses one.
-          </p>
+          <Empty title="No volumes yet">
+            <p>
+              Muster creates a volume when you <a href="/services/_new">deploy a service</a> that
+              uses one.
+            </p>
+          </Empty>
         }
       />
-    </>
+    </main>
   );
 }
 

@@ -16,10 +16,13 @@ after(() => second?.stop());
 
 const newPage = (href: string) => openPage(browser, href, pageErrors);
 
-test('a sign-in link opens the Fleet page, which lists every node', async () => {
-  await page.getByRole('heading', { name: 'Fleet' }).waitFor();
+test('a sign-in link opens the Overview page, which lists every node', async () => {
+  await page.getByRole('heading', { name: 'Overview' }).waitFor();
   await page.getByText('1 of 1').waitFor();
-  assert.equal(await page.getByRole('row').count(), 2);
+  assert.equal(
+    await page.getByRole('region', { name: 'Cluster map' }).getByRole('listitem').count(),
+    1,
+  );
   await page.getByRole('button', { name: 'Add node' }).click();
   await page
     .getByRole('dialog')
@@ -36,7 +39,7 @@ test('a sign-in link opens the Fleet page, which lists every node', async () => 
     [false, true],
   );
   await page.getByRole('button', { name: 'Close' }).click();
-  assert.equal(await page.title(), 'Fleet · Muster');
+  assert.equal(await page.title(), 'Overview · Muster');
 });
 
 test('an unauthenticated user sees only sign-in instructions', async () => {

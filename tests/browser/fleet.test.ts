@@ -1,5 +1,6 @@
-/** Browser tests for the Fleet page, using a real controller and simulated GPU nodes. */
+/** Browser tests for the Overview and Nodes pages, using a real controller and simulated GPU nodes. */
 import assert from 'node:assert/strict';
+import { readFile } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
@@ -57,14 +58,60 @@ after(async () => {
   await cluster?.stop();
 });
 
-test('the Fleet page shows free capacity, GPU users and running tasks', async () => {
-  const rows = page.getByRole('table', { name: 'Fleet' }).getByRole('row', { name: /4090/ });
+const origin = () => `https://127.0.0.1:${cluster.apiServer.port}`;
+
+test('the overview shows capacity, problems, GPU users and the workloads of each node', async () => {
+  const region = (name: string) => page.getByRole('region', { name });
+  await region('Capacity').getByText('1 / 2', { exact: true }).last().waitFor();
+  await region('Needs attention').getByText('rig: clock drift 12 s').waitFor();
+  await region('Running now').getByRole('link', { name: 'train llama' }).waitFor();
+  await region('GPUs')
+    .getByRole('link', { name: /^train llama \(key:submitter/ })
+    .waitFor();
+  const rig = region('Cluster map').getByRole('listitem').filter({ hasText: 'rig' });
+  await rig.getByRole('link', { name: 'train llama' }).waitFor();
+});
+
+test('axe-core reports no serious findings on any page in either theme', async () => {
+  const axe = await readFile(new URL(import.meta.resolve('axe-core/axe.min.js')), 'utf8');
+  await page.evaluate(axe);
+  const links = await page
+    .getByRole('navigation', { name: 'Main' })
+    .locator('a:not([data-leave])')
+    .all();
+  const findings: string[] = [];
+  const scan = async () => {
+    await page.locator('#content h1').first().waitFor();
+    await page.getByText('Loading…').first().waitFor({ state: 'detached' });
+    for (const colorScheme of ['dark', 'light'] as const) {
+      await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
+      findings.push(
+        ...(await page.evaluate<
+          string[]
+        >(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
+    .filter(({ impact }) => impact === 'serious' || impact === 'critical')
+    .map(({ id, nodes }) => [location.pathname, '${colorScheme}', id, nodes[0].html].join(' ')))`)),
+      );
+    }
+  };
+  for (const link of links) {
+    await link.click();
+    await scan();
+  }
+  await page.getByRole('link', { name: 'Nodes', exact: true }).click();
+  await page.getByRole('link', { name: 'Hardware' }).click();
+  await scan();
+  assert.deepEqual(findings, []);
+});
+
+test('/fleet redirects to the Hardware tab, which shows free capacity and GPU users', async () => {
+  await page.goto(`${origin()}/fleet`);
+  await page.waitForURL(/\/hardware$/);
+  const rows = page.getByRole('table', { name: 'Hardware' }).getByRole('row', { name: /4090/ });
   await rows.getByRole('link', { name: /^train llama \(key:submitter/ }).waitFor();
   await rows.getByText('free', { exact: true }).waitFor();
   await rows.getByText('6 CPUs, 30 GiB, 1 GPU').first().waitFor();
   await rows.getByText('clock drift 12 s').first().waitFor();
-  const runs = page.getByRole('region', { name: 'Running now' });
-  await runs.getByRole('link', { name: 'train llama' }).waitFor();
   await page.getByLabel(/^Filter/).fill('users:llama');
   await rows.getByText('free', { exact: true }).waitFor({ state: 'detached' });
   assert.equal(await rows.count(), 1);
@@ -75,16 +122,13 @@ test('the Fleet page shows free capacity, GPU users and running tasks', async ()
   await page.keyboard.press('Escape');
 });
 
-test('on a phone, each node is a card with one line per GPU, below the running tasks', async () => {
+test('on a phone, each node is a card with one line per GPU', async () => {
   await page.setViewportSize({ width: 390, height: 844 });
   const card = page.getByRole('list', { name: 'Nodes' }).getByRole('listitem');
   const rig = card.filter({ hasText: 'rig' });
   await rig.getByRole('link', { name: /^train llama/ }).waitFor();
   assert.equal(await rig.count(), 1);
   assert.equal(await rig.getByText('GeForce RTX 4090').count(), 2);
-  const runs = await page.getByRole('region', { name: 'Running now' }).boundingBox();
-  const first = await card.first().boundingBox();
-  assert.ok(runs !== null && first !== null && runs.y + runs.height <= first.y);
   assert.equal(await page.evaluate('document.documentElement.scrollWidth'), 390);
   await rig.getByRole('link', { name: 'rig' }).click();
   await page.getByRole('heading', { name: 'Running tasks' }).waitFor();
@@ -108,7 +152,7 @@ test('on a phone, more node cards load as the user scrolls', async () => {
       localRole: 'submitter',
     });
   }
-  await page.goto(`https://127.0.0.1:${cluster.apiServer.port}/fleet`);
+  await page.goto(`${origin()}/hardware`);
   const cards = page.getByRole('list', { name: 'Nodes' }).getByRole('listitem');
   await cards.getByText('Loading…').waitFor();
   assert.ok((await cards.count()) < 100);
@@ -124,7 +168,7 @@ test('the Tasks page lists orphans, and an admin can stop them', async () => {
   });
   const ref = { task_id: 'forgotten', attempt: 1 };
   worker.connect([{ ...ref, state: 'running' }]);
-  await page.goto(`https://127.0.0.1:${cluster.apiServer.port}/tasks`);
+  await page.goto(`${origin()}/tasks`);
   const row = page.getByRole('row', { name: /forgotten .*restored/ });
   await row.getByRole('button', { name: 'Stop…' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Stop', exact: true }).click();

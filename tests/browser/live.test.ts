@@ -24,7 +24,7 @@ before(async () => {
   page = await context.newPage();
   page.on('request', (request) => requestedPaths.push(new URL(request.url()).pathname));
   await page.goto(await controller.signinLink());
-  await page.getByRole('heading', { name: 'Fleet' }).waitFor();
+  await page.getByRole('heading', { name: 'Overview' }).waitFor();
 });
 after(async () => {
   await browser?.close();
@@ -120,6 +120,7 @@ test('logs and events streamed through a worker resume after a controller restar
 test('without a controller, a node shows its local view of the fleet and later recovers', async () => {
   const link = (await controller.signinLink()).replace(controller.origin, second.origin);
   await page.goto(link);
+  await page.goto(`${second.origin}/nodes`);
   await page.getByText('2 of 2').waitFor();
   await controller.muster('down');
   await page.getByText(/Controller unreachable since .* as seen by/).waitFor();

@@ -129,7 +129,7 @@ const { secret } = await cluster.sessions.createLink(
 );
 const url = `https://127.0.0.1:${cluster.apiServer.port}/signin?token=${secret}`;
 const page = await openPage(browser, url, []);
-await page.setViewportSize({ width: 1280, height: 490 });
+await page.setViewportSize({ width: 1280, height: 820 });
 await page.getByText('thumbnails').first().waitFor();
 await page.getByText('RTX 3060').first().waitFor();
 await page.screenshot({ path: process.argv[2] ?? 'console.png' });

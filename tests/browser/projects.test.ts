@@ -101,7 +101,7 @@ test('the panel shows the logs of each service, and the sizes of the volumes', a
   await page.getByText('the database is up').waitFor();
   await button('web').click();
   await page.getByText('hello debug welcome').waitFor();
-  await page.getByRole('link', { name: 'Volumes', exact: true }).click();
+  await page.locator('.panel').getByRole('link', { name: 'Volumes', exact: true }).click();
   await page.getByRole('row', { name: /shop_data .*\d (Ki)?B none Back up/ }).waitFor();
   assert.deepEqual(pageErrors, []);
 });

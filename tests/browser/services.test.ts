@@ -44,6 +44,7 @@ test('deploys a service with a secret and a volume', async () => {
   await page.getByRole('textbox', { name: /^Volume/ }).fill('/data');
   await page.getByRole('button', { name: 'Deploy', exact: true }).click();
   await page.getByText('1 of 1 ready').waitFor();
+  await page.goto(`${muster.origin}/volumes`);
   await page
     .getByRole('table', { name: 'Volumes and caches' })
     .getByText('keeper')
@@ -53,7 +54,7 @@ test('deploys a service with a secret and a volume', async () => {
 });
 
 test('exports a volume, imports it under another name and backs it up', async () => {
-  await page.goto(`${muster.origin}/services`);
+  await page.goto(`${muster.origin}/volumes`);
   const table = page.getByRole('table', { name: 'Volumes and caches' });
   const downloaded = page.waitForEvent('download');
   await table.getByRole('link', { name: 'Export' }).click();

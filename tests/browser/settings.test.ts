@@ -20,7 +20,7 @@ const tab = (name: string) =>
 const button = (name: string | RegExp) => page.getByRole('dialog').getByRole('button', { name });
 
 test('creates, edits, disables, enables and removes a user', async () => {
-  await page.getByRole('heading', { name: 'Fleet' }).waitFor();
+  await page.getByRole('heading', { name: 'Overview' }).waitFor();
   await page.keyboard.press('g');
   await page.keyboard.press('s');
   await tab('Users').click();
@@ -100,7 +100,7 @@ test('signs out another session and renders its user agent as text', async () =>
   const other = await openPage(browser, await muster.signinLink(), pageErrors, {
     userAgent: evilAgent,
   });
-  await other.getByRole('heading', { name: 'Fleet' }).waitFor();
+  await other.getByRole('heading', { name: 'Overview' }).waitFor();
   await tab('Sessions').click();
   await row('this browser').waitFor();
   await row('<img src=x').getByRole('button', { name: 'Sign out…' }).click();

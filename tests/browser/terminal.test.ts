@@ -37,7 +37,7 @@ before(async () => {
     void dialog.dismiss();
   });
   await page.goto(await muster.signinLink());
-  await page.getByRole('heading', { name: 'Fleet' }).waitFor();
+  await page.getByRole('heading', { name: 'Overview' }).waitFor();
 });
 after(async () => {
   await browser?.close();
@@ -147,8 +147,8 @@ test('a command keeps running during navigation and reappears in the drawer and 
   await page.keyboard.type('events --follow');
   await page.keyboard.press('Enter');
   await see(/events --follow[^]*task/);
-  await page.getByRole('link', { name: 'Fleet' }).click();
-  await page.getByRole('heading', { name: 'Fleet' }).waitFor();
+  await page.getByRole('link', { name: 'Overview' }).click();
+  await page.getByRole('heading', { name: 'Overview' }).waitFor();
   await muster.muster('run', '--detach', '--name', 'meanwhile', '--', 'true');
   await page.keyboard.press('`');
   const drawer = page.getByRole('region', { name: 'Terminal' });
@@ -209,8 +209,8 @@ test('Ctrl-V pastes at the prompt', async () => {
 });
 
 test('the backtick key opens the terminal drawer and Ctrl-D closes it', async () => {
-  await page.goto(`${muster.origin}/fleet`);
-  await page.getByRole('heading', { name: 'Fleet' }).waitFor();
+  await page.goto(`${muster.origin}/overview`);
+  await page.getByRole('heading', { name: 'Overview' }).waitFor();
   await page.keyboard.press('`');
   await page.getByRole('region', { name: 'Terminal' }).waitFor();
   await see(/muster> /);

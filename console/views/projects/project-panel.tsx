@@ -253,7 +253,7 @@ function ProjectVolumes({ project }: ProjectProps) {
         }
       />
       <p class="muted">
-        To export, restore or move a volume, open <a href="/services">Services</a>.
+        To export, restore or move a volume, open <a href="/volumes">Volumes</a>.
       </p>
     </>
   );

@@ -10,6 +10,12 @@ import { errorPage } from '../../platform/http/page.ts';
 /** The console's client-side routes. All of them return the same page. */
 const consolePaths = [
   '/',
+  '/overview',
+  '/hardware',
+  '/arrays',
+  '/schedules',
+  '/volumes',
+  '/controllers',
   '/fleet',
   '/nodes',
   '/tasks',

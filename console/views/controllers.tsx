@@ -1,15 +1,17 @@
-/** The "Controllers" tab of the Settings page. */
+/** The Controllers page. */
+
 import { useSignal } from '@preact/signals';
-import type { ControllerStateView, ControllersView } from '../../../src/client/client.ts';
-import { request } from '../../api/api.ts';
-import { useEndpoint } from '../../api/live.ts';
-import { useFleet } from '../../api/live-tables.ts';
-import { Confirm, ConfirmButton, DialogButton, RemoveButton } from '../../components/dialog.tsx';
-import { LoadingOrError } from '../../components/feedback.tsx';
-import { SelectField } from '../../components/form.tsx';
-import { type PlainColumn, PlainTable } from '../../components/plain-table.tsx';
-import { State } from '../../components/state.tsx';
-import { count, sanitise } from '../../model/format.ts';
+import { CircleCheck, TriangleAlert } from 'lucide-preact';
+import type { ControllerStateView, ControllersView } from '../../src/client/client.ts';
+import { request } from '../api/api.ts';
+import { useEndpoint } from '../api/live.ts';
+import { useFleet } from '../api/live-tables.ts';
+import { Confirm, ConfirmButton, DialogButton, RemoveButton } from '../components/dialog.tsx';
+import { LoadingOrError } from '../components/feedback.tsx';
+import { SelectField } from '../components/form.tsx';
+import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
+import { State } from '../components/state.tsx';
+import { count, sanitise } from '../model/format.ts';
 
 function roleOf({ leader, voter }: ControllerStateView): string {
   if (leader) return 'leader';
@@ -31,7 +33,10 @@ export function Controllers() {
   const view = data.value;
   if (view === null) return <LoadingOrError error={error.value} />;
   return (
-    <section aria-label="Controllers">
+    <main class="stacked">
+      <div class="title">
+        <h1>Controllers</h1>
+      </div>
       <Summary view={view} />
       <div class="buttons">
         <DialogButton label="Add controller…" class="primary" onClosed={refresh}>
@@ -45,7 +50,7 @@ export function Controllers() {
         keyOf={({ id }) => id}
         actions={(row) => (row.leader ? null : <Actions controller={row} refresh={refresh} />)}
       />
-    </section>
+    </main>
   );
 }
 
@@ -60,9 +65,13 @@ function Summary({ view }: { readonly view: ControllersView }) {
     <div class={survives || controllers.length === 1 ? 'box' : 'box warning-edge'}>
       <p role="status">
         {survives ? (
-          <span class="ok">● The cluster survives the loss of any one controller.</span>
+          <span class="ok">
+            <CircleCheck aria-hidden="true" /> The cluster survives the loss of any one controller.
+          </span>
         ) : (
-          <span class="warning">▲ The cluster has no automatic failover.</span>
+          <span class="warning">
+            <TriangleAlert aria-hidden="true" /> The cluster has no automatic failover.
+          </span>
         )}
         {controllers.length === 1 ? ' Add two controllers to enable it.' : null}
       </p>

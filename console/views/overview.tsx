@@ -1,0 +1,315 @@
+/** The Overview page: health, free capacity, GPU users, running work and the cluster map. */
+import { CircleCheck, TriangleAlert } from 'lucide-preact';
+import type { ComponentChildren } from 'preact';
+import type { NodeView } from '../../src/client/client.ts';
+import { asleepCause } from '../../src/cluster/nodes/model/liveness.ts';
+import { request } from '../api/api.ts';
+import { useLive } from '../api/live.ts';
+import { status, useFleet, useTaskPage } from '../api/live-tables.ts';
+import { LoadingOrError } from '../components/feedback.tsx';
+import { NodeState, State } from '../components/state.tsx';
+import { count, duration, ownerName, percent, sanitise, size } from '../model/format.ts';
+import { GpuUsers, modelOf } from './fleet-columns.tsx';
+import { type FleetRow, fleetRows, freeCapacityOf, gpuStatusOf, warningsOf } from './fleet-row.ts';
+import { GroupProgress, groupHref } from './groups.tsx';
+import { AddNodeButton } from './invite.tsx';
+import { runtimeMs, titleOf } from './task-columns.tsx';
+
+/** Limits that keep the page short in a large cluster. Each section links to its full list. */
+const listRowsMax = 6;
+const mapNodesMax = 24;
+const mapTasksMax = 100;
+const tasksPerNodeMax = 3;
+
+export function Overview() {
+  const { fleet, error } = useFleet();
+  if (fleet === null)
+    return (
+      <main>
+        <LoadingOrError error={error} />
+      </main>
+    );
+  const gpus = fleetRows(fleet.nodes, fleet.gpus).filter(({ gpu }) => gpu !== null);
+  return (
+    <main class="overview">
+      <div class="title">
+        <h1>Overview</h1>
+        <a class="button primary" href="/tasks/new">
+          Submit task
+        </a>
+      </div>
+      {fleet.nodes.length <= 1 ? <AddNodePrompt /> : null}
+      <Capacity nodes={fleet.nodes} gpus={gpus} />
+      <div class="cards">
+        <Attention nodes={fleet.nodes} gpus={gpus} />
+        <RunningNow rowsMax={listRowsMax} />
+      </div>
+      {gpus.length === 0 ? null : <Gpus gpus={gpus} />}
+      <ClusterMap nodes={fleet.nodes} />
+    </main>
+  );
+}
+
+interface Inventory {
+  readonly nodes: readonly NodeView[];
+  readonly gpus: readonly FleetRow[];
+}
+
+function Capacity({ nodes, gpus }: Inventory) {
+  const sum = (amountOf: (node: NodeView) => number) =>
+    nodes.reduce((total, node) => total + amountOf(node), 0);
+  const figures = [
+    ['Nodes online', sum(({ state }) => Number(state === 'online')), nodes.length, count],
+    ['Free CPUs', sum((node) => freeCapacityOf(node)?.cpus ?? 0), sum(({ cpus }) => cpus), count],
+    [
+      'Free RAM',
+      sum((node) => freeCapacityOf(node)?.bytes ?? 0),
+      sum((node) => node.memory_bytes),
+      size,
+    ],
+    ['Free GPUs', gpus.filter((row) => gpuStatusOf(row) === 'free').length, gpus.length, count],
+  ] as const;
+  return (
+    <section class="figures" aria-label="Capacity">
+      {figures.map(([label, value, total, format]) => (
+        <div key={label} class="card">
+          <span class="muted">{label}</span>
+          <p>
+            <b>{format(value)}</b> <span class="muted">/ {format(total)}</span>
+          </p>
+          <meter value={value} max={total || 1} aria-label={label} />
+        </div>
+      ))}
+    </section>
+  );
+}
+
+type Problem = readonly [text: string, href: string];
+
+function problemsOf(node: NodeView): readonly Problem[] {
+  const isDown = ['offline', 'suspect'].includes(node.state) && node.cause !== asleepCause;
+  return [
+    ...(isDown ? [node.state] : warningsOf(node)),
+    ...((node.disk_usage ?? 0) >= 90 ? [`disk ${percent(node.disk_usage)} full`] : []),
+  ].map((text) => [`${node.name}: ${text}`, `/nodes/${node.id}`]);
+}
+
+function Attention({ nodes, gpus }: Inventory) {
+  const services = useLive('failing services', async (abort) => {
+    const { items } = await request('GET /services', {}, { signal: abort });
+    return items.filter(({ state }) => state === 'failing');
+  }).data.value;
+  const alerts = status.value?.alerts.open ?? 0;
+  const problems: Problem[] = [];
+  if (status.value?.store.healthy === false)
+    problems.push(['The database is not writable', '/controllers']);
+  if (alerts > 0) problems.push([`Unacknowledged alerts: ${count(alerts)}`, '/alerts']);
+  for (const { name } of services ?? [])
+    problems.push([`Service ${name} is failing`, `/services/${name}`]);
+  for (const { node, gpu } of gpus) {
+    if (gpu === null || gpu.state === 'ok') continue;
+    problems.push([`${node.name}: GPU ${gpu.id} ${gpu.state}`, `/nodes/${node.id}`]);
+  }
+  problems.push(...nodes.flatMap(problemsOf));
+  return (
+    <Card title="Needs attention">
+      {problems.length === 0 ? (
+        <p class="ok">
+          <CircleCheck aria-hidden="true" /> No problems detected.
+        </p>
+      ) : null}
+      <ul class="plain problems">
+        {problems.slice(0, listRowsMax).map(([text, href]) => (
+          <li key={text} class="warning">
+            <TriangleAlert aria-hidden="true" /> <a href={href}>{sanitise(text)}</a>
+          </li>
+        ))}
+      </ul>
+      <More total={problems.length} shown={listRowsMax} href="/hardware" />
+    </Card>
+  );
+}
+
+/** The GPUs with their users. GPUs that are in use come first. */
+function Gpus({ gpus }: Pick<Inventory, 'gpus'>) {
+  const isUsed = (row: FleetRow) => Number(gpuStatusOf(row) === 'used');
+  const shown = gpus.toSorted((a, b) => isUsed(b) - isUsed(a)).slice(0, listRowsMax);
+  return (
+    <Card title="GPUs">
+      <ul class="plain gpu-list">
+        {shown.map(({ node, gpu }) => (
+          <li key={`${node.id}/${gpu?.id}`}>
+            <span>
+              <a href={`/nodes/${node.id}`}>{sanitise(node.name)}</a>{' '}
+              <span class="muted">GPU {gpu?.id}</span>
+            </span>
+            <span>{modelOf(gpu)}</span>
+            <span>
+              <GpuUsers node={node} gpu={gpu} />
+            </span>
+            <span class="muted">
+              {size(gpu?.memory_used_bytes)} / {size(gpu?.memory_total_bytes)} VRAM
+            </span>
+          </li>
+        ))}
+      </ul>
+      <More total={gpus.length} shown={listRowsMax} href="/hardware" />
+    </Card>
+  );
+}
+
+/** One tile per node, with its reserved resources and its tasks. The busiest nodes come first. */
+function ClusterMap({ nodes }: Pick<Inventory, 'nodes'>) {
+  const { data } = useTaskPage({ state: 'assigned,running' }, { page: 1, pageSize: mapTasksMax });
+  const tasksByNode = Map.groupBy(data?.items ?? [], ({ node }) => node);
+  const shown = nodes
+    .toSorted((a, b) => b.tasks_running - a.tasks_running || a.name.localeCompare(b.name))
+    .slice(0, mapNodesMax);
+  return (
+    <section aria-label="Cluster map">
+      <h2>
+        Cluster map <small class="muted">Bars show reserved resources.</small>
+      </h2>
+      <ul class="plain tiles">
+        {shown.map((node) => {
+          const tasks = (tasksByNode.get(node.name) ?? []).slice(0, tasksPerNodeMax);
+          return (
+            <li key={node.id} class="card">
+              <div class="line-of">
+                <a href={`/nodes/${node.id}`} data-row>
+                  {sanitise(node.name)}
+                </a>
+                <NodeState node={node} />
+              </div>
+              <Reserved label="CPU" value={node.cpus_reserved} total={node.cpus} />
+              <Reserved label="RAM" value={node.memory_reserved_bytes} total={node.memory_bytes} />
+              <Reserved label="GPU" value={node.gpus_reserved} total={node.gpu_count} />
+              <div class="chips">
+                {tasks.map((task) => (
+                  <a key={task.id} href={`/tasks/${task.id}`}>
+                    {titleOf(task)}
+                  </a>
+                ))}
+                <More total={node.tasks_running} shown={tasks.length} href={`/nodes/${node.id}`} />
+                {node.tasks_running + tasks.length === 0 ? (
+                  <span class="muted">No workloads</span>
+                ) : null}
+              </div>
+            </li>
+          );
+        })}
+      </ul>
+      <More total={nodes.length} shown={mapNodesMax} href="/nodes" />
+    </section>
+  );
+}
+
+function Reserved({
+  label,
+  value,
+  total,
+}: {
+  readonly label: string;
+  readonly value: number;
+  readonly total: number;
+}) {
+  if (total === 0) return null;
+  return (
+    <div class="reserved muted">
+      {label} <meter value={value} max={total} aria-label={`${label} reserved`} />
+      <span>{percent((100 * value) / total)}</span>
+    </div>
+  );
+}
+
+function Card({
+  title,
+  children,
+}: {
+  readonly title: string;
+  readonly children: ComponentChildren;
+}) {
+  return (
+    <section class="card" aria-label={title}>
+      <h2>{title}</h2>
+      {children}
+    </section>
+  );
+}
+
+function More({
+  total,
+  shown,
+  href,
+}: {
+  readonly total: number;
+  readonly shown: number;
+  readonly href: string;
+}) {
+  return total <= shown ? null : <a href={href}>{count(total - shown)} more</a>;
+}
+
+/** A prompt to add a second node, shown in single-node clusters. */
+function AddNodePrompt() {
+  return (
+    <section class="box verdict" aria-label="Add a second node">
+      <span>
+        <b>This cluster has only one node.</b> To add another machine, run one command on it to
+        install Muster and join.
+      </span>
+      <AddNodeButton isPrimary />
+    </section>
+  );
+}
+
+/** Running job arrays with their progress, followed by the newest running tasks. */
+function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
+  const groups = useLive('running groups', async (abort) => {
+    const { items } = await request('GET /groups', { page_size: 20 }, { signal: abort });
+    return items.filter(({ running }) => running > 0);
+  }).data.value;
+  const { data } = useTaskPage(
+    { state: 'assigned,running', group: 'none' },
+    { page: 1, pageSize: 8 },
+  );
+  if (groups === null || data === null) return null;
+  const shownGroups = groups.slice(0, rowsMax);
+  const tasks = data.items.slice(0, rowsMax - shownGroups.length);
+  const hidden = groups.length - shownGroups.length + data.pagination.total_items - tasks.length;
+  return (
+    <section class="rows card" aria-labelledby="runs-now">
+      <h2 id="runs-now">Running now</h2>
+      {groups.length + data.items.length === 0 ? (
+        <p class="muted">
+          No running tasks. <a href="/tasks/new">Submit a task</a>
+        </p>
+      ) : null}
+      <ul>
+        {shownGroups.map((group) => (
+          <li key={group.id}>
+            <a href={groupHref(group.id)}>{sanitise(group.name ?? group.id)}</a>
+            <span>
+              <GroupProgress group={group} />
+            </span>
+            <span class="muted">
+              {group.remaining_ms === null ? '' : `${duration(group.remaining_ms)} left`}
+            </span>
+          </li>
+        ))}
+        {tasks.map((task) => (
+          <li key={task.id}>
+            <a href={`/tasks/${task.id}`}>{titleOf(task)}</a>
+            <span>
+              {task.state === 'running' ? null : <State state={task.state} />}{' '}
+              {task.node === null ? null : sanitise(task.node)}{' '}
+              <span class="muted">{sanitise(ownerName(task.owner))}</span>{' '}
+              {task.reason === null ? null : sanitise(task.reason)}
+            </span>
+            <span class="muted">{duration(runtimeMs(task))}</span>
+          </li>
+        ))}
+      </ul>
+      {hidden === 0 ? null : <a href="/tasks?q=state:active">{count(hidden)} more</a>}
+    </section>
+  );
+}
