@@ -24,7 +24,7 @@ const columns: readonly PlainColumn<ControllerStateView>[] = [
   { title: 'State', cell: ({ online }) => <State state={online ? 'online' : 'offline'} /> },
   { title: 'Lag (commits)', cell: ({ lag }) => (lag === null ? '–' : count(lag)) },
   { title: 'Version', cell: ({ version }) => sanitise(version ?? '–') },
-  { title: 'Address', cell: ({ https }) => sanitise(https) },
+  { title: 'Address', isLong: true, cell: ({ https }) => sanitise(https) },
 ];
 
 /** Lists, adds and removes controllers, and transfers the leadership. */

@@ -204,6 +204,7 @@ const nodeColumns: readonly Column<NodeView>[] = [
     key: 'address',
     title: 'Address',
     tooltip: 'Source address of the node’s control link.',
+    isHiddenByDefault: true,
     value: ({ address }) => address,
   },
   {
