@@ -216,7 +216,7 @@ test('submits a task with input files, variables and outputs, then edits and rer
   await group.getByText('good bye').nth(2).waitFor();
   assert.equal(await group.getByRole('link', { name: '↓ sorted.txt' }).count(), 3);
   const saving = page.waitForEvent('download');
-  await group.getByRole('link', { name: '↓ Download all' }).click();
+  await group.getByRole('link', { name: 'Download all' }).click();
   assert.match((await saving).suggestedFilename(), /^g\d+\.zip$/);
 });
 
