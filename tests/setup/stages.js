@@ -214,6 +214,7 @@ export const stages = [
     filesPerJob: 10,
     sharesModules: true,
     wants: [
+      'actionlint',
       'restic',
       'bubblewrap',
       'busybox',
@@ -274,6 +275,15 @@ export const stages = [
       'nftables',
       'pytorch-cpu',
       'util-linux',
+      // For release.test.ts.
+      'file',
+      'golang-go',
+      'lintian',
+      'mmdebstrap',
+      'openssl',
+      'podman',
+      'python3-pip',
+      'python3-venv',
       // For rust-tls.test.ts.
       'cargo',
       'librust-native-tls-dev',

@@ -36,6 +36,7 @@ export const systemPackages = /** @type {const} */ ({
   e2fsprogs: 'mkfs.ext4',
   'etcd-server': 'etcd',
   faketime: 'faketime',
+  file: 'file',
   fish: 'fish',
   'g++': 'g++',
   garage: 'garage',
@@ -51,10 +52,12 @@ export const systemPackages = /** @type {const} */ ({
   'libnss3-tools': 'certutil',
   // A crate in Debian's registry.
   'librust-native-tls-dev': 'native-tls',
+  lintian: 'lintian',
   // See `testKernel`.
   'linux-image-amd64': 'vmlinuz',
   'llama.cpp=*=cpu*': 'llama-server',
   mlflow: 'mlflow',
+  mmdebstrap: 'mmdebstrap',
   mpich: 'hydra_pmi_proxy',
   munge: 'munged',
   nftables: 'nft',

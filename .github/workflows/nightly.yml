@@ -1,0 +1,27 @@
+# Runs every test suite each night. The tests need root on Debian 12.
+name: Nightly
+on:
+  schedule:
+    - cron: '17 2 * * *'
+  workflow_dispatch:
+  workflow_call:
+permissions:
+  contents: read
+jobs:
+  test:
+    strategy:
+      fail-fast: false
+      matrix:
+        script: [test, 'test:peers', 'test:soak']
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container:
+      image: node:24-bookworm
+      # The tests create namespaces and containers. Container storage cannot be on an overlay.
+      options: --privileged --init --volume /var/lib/containers --volume /tmp
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - uses: ./.github/actions/setup
+      - run: npm run ${{ matrix.script }}

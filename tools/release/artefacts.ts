@@ -1,0 +1,108 @@
+/** The artefacts of a release, and how each one is built from dist/ and the sources. */
+import { existsSync } from 'node:fs';
+import { copyFile, cp, readFile, writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
+import { executableFileName, type Platform, platforms } from '../../src/lib/executable.ts';
+import { version } from '../../src/lib/version.ts';
+import { buildDebianPackage, debianPlatforms } from './debian-package.ts';
+import { root, run } from './run.ts';
+
+interface Build {
+  /** The directory that receives the finished files. */
+  readonly output: string;
+  /** An empty directory that is deleted afterwards. */
+  readonly scratch: string;
+  /** The selected platforms that the artefact supports. */
+  readonly platforms: readonly Platform[];
+  readonly baseImage: string | undefined;
+}
+
+interface Artefact {
+  /** The platforms whose executable the artefact can contain. Absent if it contains none. */
+  readonly platforms?: readonly Platform[];
+  readonly build: (build: Build) => Promise<unknown>;
+}
+
+const chart = join(root, 'deploy', 'helm', 'muster');
+/** A low level keeps the compression of each executable to a few seconds. */
+const gzipLevel = '-3';
+
+/** The artefacts by the name that `--artefact` takes. */
+export const artefacts: Readonly<Record<string, Artefact>> = {
+  archive: { platforms, build: buildArchives },
+  deb: {
+    platforms: debianPlatforms,
+    async build({ platforms: selected, scratch, output }) {
+      for (const platform of selected)
+        await buildDebianPackage(platform, join(scratch, platform), output);
+    },
+  },
+  // The image build runs programs of the base image, so it supports only this machine's architecture.
+  image: { platforms: [process.arch === 'arm64' ? 'linux-arm64' : 'linux-x64'], build: buildImage },
+  // dist/ is already built, so `prepack` is skipped.
+  npm: {
+    build: ({ output }) => run('npm', ['pack', '--ignore-scripts', '--pack-destination', output]),
+  },
+  wheel: { build: buildWheel },
+  sbom: { build: buildSbom },
+  ...(existsSync(chart) && {
+    chart: { build: ({ output }: Build) => run('helm', ['package', chart, '-d', output]) },
+  }),
+};
+
+async function buildArchives({ platforms: selected, output, scratch }: Build): Promise<void> {
+  await copyFile(join(root, 'LICENSE'), join(scratch, 'LICENSE'));
+  await copyFile(join(root, 'src', 'cli', 'licenses.txt'), join(scratch, 'THIRD-PARTY-LICENSES'));
+  const time = (await run('git', ['log', '-1', '--format=%ct'])).trim();
+  for (const platform of selected) {
+    await run('tar', [
+      ...['--create', '--file', join(output, `muster-${version}-${platform}.tar.gz`)],
+      ...['--use-compress-program', `gzip -n ${gzipLevel}`, `--mtime=@${time}`],
+      ...['--owner=0', '--group=0', '--numeric-owner', '--mode=u=rwX,go=rX'],
+      ...['-C', join(root, 'dist'), executableFileName(platform)],
+      ...['-C', scratch, 'LICENSE', 'THIRD-PARTY-LICENSES'],
+    ]);
+  }
+}
+
+/** Builds the last stage of deploy/Dockerfile around the signed executable. */
+async function buildImage({ platforms: selected, output, scratch, baseImage }: Build) {
+  const dockerfile = await readFile(join(root, 'deploy', 'Dockerfile'), 'utf8');
+  const stage = dockerfile
+    .slice(dockerfile.lastIndexOf('\nFROM ') + 1)
+    .replace(/^FROM (\S+)/, (_, base) => `FROM ${baseImage ?? `docker.io/library/${base}`}`)
+    .replace('--from=build /build/muster', 'muster');
+  await writeFile(join(scratch, 'Dockerfile'), stage);
+  // Docker shows a name in this namespace as `muster:VERSION`.
+  const tag = `docker.io/library/muster:${version}`;
+  for (const platform of selected) {
+    await copyFile(join(root, 'dist', executableFileName(platform)), join(scratch, 'muster'));
+    // The OCI image format has no health check.
+    const options = ['--format=docker', '--layers=false', '--network=host'];
+    await run('podman', ['build', ...options, '--tag', tag, scratch]);
+    const archive = join(output, `muster-${version}-${platform}-image.tar`);
+    try {
+      await run('podman', ['save', '--format=docker-archive', '--output', archive, tag]);
+    } finally {
+      await run('podman', ['rmi', '--no-prune', tag]);
+    }
+    await run('gzip', ['-n', gzipLevel, archive]);
+  }
+}
+
+/** Builds from a copy, because setuptools writes into the source directory. */
+async function buildWheel({ output, scratch }: Build): Promise<void> {
+  await cp(join(root, 'clients', 'python'), scratch, { recursive: true });
+  await copyFile(join(root, 'LICENSE'), join(scratch, 'LICENSE'));
+  await run('python3', ['-m', 'pip', 'wheel', '--no-deps', '--wheel-dir', output, scratch]);
+}
+
+/**
+ * Writes a CycloneDX SBOM of the lock file. It includes development dependencies, marked as such,
+ * because the console and the documentation bundle some of them.
+ */
+async function buildSbom({ output }: Build): Promise<void> {
+  const options = ['--sbom-format=cyclonedx', '--sbom-type=application', '--package-lock-only'];
+  const sbom = await run('npm', ['sbom', ...options, '--include=dev']);
+  await writeFile(join(output, `muster-${version}.cdx.json`), sbom);
+}

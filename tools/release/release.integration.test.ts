@@ -1,0 +1,55 @@
+/** Tests the release configuration. tests/large-peers/release.test.ts tests the artefacts. */
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { after, test } from 'node:test';
+import { version } from '../../src/lib/version.ts';
+import { missingPackages, systemPath } from '../../tests/setup/system-packages.js';
+import { goModuleFiles, readRepositoryUrl, setRepositoryUrl } from './repository.ts';
+import { root } from './run.ts';
+
+const manifests = ['clients/rust/Cargo.toml', 'clients/python/pyproject.toml'];
+const options = { cwd: root, env: { PATH: systemPath() }, encoding: 'utf8' } as const;
+const copy = mkdtempSync(join(tmpdir(), 'muster-repository-'));
+after(() => rmSync(copy, { recursive: true, force: true }));
+
+const skip = missingPackages(['actionlint']).length > 0 && 'actionlint is not installed';
+test('the GitHub workflows pass actionlint', { skip }, () => {
+  const files = readdirSync(join(root, '.github/workflows')).map((it) => `.github/workflows/${it}`);
+  const { status, stdout, stderr } = spawnSync('actionlint', files, options);
+  assert.equal(status, 0, stdout + stderr);
+});
+
+test('the client libraries have the version of the program', () => {
+  for (const path of manifests)
+    assert.ok(readFileSync(join(root, path), 'utf8').includes(`\nversion = "${version}"\n`), path);
+});
+
+test('a new repository address replaces the previous one in every manifest', () => {
+  const files = ['package.json', ...manifests, ...goModuleFiles];
+  for (const path of files) cpSync(join(root, path), join(copy, path));
+  setRepositoryUrl(copy, 'https://example.org/first/muster');
+  setRepositoryUrl(copy, 'https://example.org/second/muster');
+  assert.equal(readRepositoryUrl(copy), 'https://example.org/second/muster');
+  for (const path of files) {
+    const text = readFileSync(join(copy, path), 'utf8');
+    assert.match(text, /example\.org\/second\/muster/, path);
+    assert.doesNotMatch(text, /example\.org\/first/, path);
+  }
+  assert.throws(() => setRepositoryUrl(copy, 'git@example.org:a/b'), /invalid repository address/);
+});
+
+for (const [args, message] of [
+  [['--platform', 'vax'], /unknown platform "vax"/],
+  [['--artefact', 'rpm'], /unknown artefact "rpm"/],
+  [['--artefact', 'deb', '--platform', 'darwin-x64'], /"deb" needs one of these platforms/],
+  [[], /MUSTER_SIGNING_KEY_FILE is not set/],
+] as const) {
+  test(`the release command rejects [${args.join(' ')}] before it builds anything`, () => {
+    const { status, stderr } = spawnSync(process.execPath, ['tools/release.ts', ...args], options);
+    assert.equal(status, 1);
+    assert.match(stderr, message);
+  });
+}
