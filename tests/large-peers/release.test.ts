@@ -32,8 +32,7 @@ async function shell(script: string, variables = {}): Promise<string> {
   return (await promisify(execFile)('sh', ['-ec', script], options)).stdout;
 }
 
-const podmanRun =
-  'podman run --network none --cgroups disabled --ulimit nofile=4096 --ulimit nproc=4096';
+const podmanRun = 'podman run --network none --ulimit nofile=4096 --ulimit nproc=4096';
 
 /** Runs a script in a new container without a network. The release is in /release. */
 function inContainer(script: string, options = ''): Promise<string> {
@@ -175,9 +174,10 @@ test('the wheel installs with its dependencies and can be imported', slow, async
 
 test('the SBOM lists the runtime and the bundled libraries', async () => {
   const sbom = JSON.parse(await readFile(join(release, `muster-${version}.cdx.json`), 'utf8'));
-  const names = sbom.components.map(({ name }: { name: string }) => name);
+  const components: readonly { name: string }[] = sbom.components;
+  const names = new Set(components.map(({ name }) => name));
   for (const name of ['@oven/bun-linux-x64', '@oven/bun-windows-x64', 'fastify', 'preact'])
-    assert.ok(names.includes(name), name);
+    assert.ok(names.has(name), name);
 });
 
 test('the Rust crate builds from its package', slow, async () => {
