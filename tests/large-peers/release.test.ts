@@ -129,7 +129,7 @@ test('the Debian package installs, upgrades, and is purged without its data', sl
     mkdir -p /etc/systemd/system
     muster daemon install --print >/etc/systemd/system/muster.service
     apt-get install -y /release/${deb('amd64')}
-    muster daemon status
+    muster status
     muster down
     ${runTask}
     apt-get purge -y muster
