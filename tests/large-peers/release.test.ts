@@ -142,7 +142,7 @@ test('the Debian package installs, upgrades, and is purged without its data', sl
 
 test('the container image passes its health check and runs a task', slow, async () => {
   const name = `muster-release-test-${process.pid}`;
-  await shell(`podman load --input "$RELEASE/muster-${version}-linux-x64-image.tar.gz"`);
+  await shell(`gzip -dc "$RELEASE/muster-${version}-linux-x64-image.tar.gz" | podman load`);
   try {
     await shell(`${podmanRun} --detach --name ${name} --read-only --cap-drop ALL \
       --env MUSTER_BIND=127.0.0.1 ${image}`);
