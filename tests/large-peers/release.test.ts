@@ -108,6 +108,11 @@ test('the Windows executable runs under Wine', slow, async () => {
   const output = await shell(`${unpack('windows-x64')}
     export WINEPREFIX="$PWD/wine" WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml=;winedbg.exe=d'
     trap 'wineserver -k || true; wineserver -w' EXIT
+    wine winecfg -v win10 >setup.out 2>&1
+    # Wine 8 lacks ProcessPrng, so forward it to the older function.
+    library="$WINEPREFIX/drive_c/windows/system32/bcryptprimitives.dll"
+    echo 'LIBRARY bcryptprimitives.dll EXPORTS ProcessPrng = advapi32.SystemFunction036' >prng.def
+    [ -e "$library" ] || ld -m i386pep --shared -e 0 -o "$library" prng.def
     wine muster-windows-x64.exe --version >wine.out 2>&1 <LICENSE || cat wine.out >&2
     cat wine.out`);
   assert.ok(output.includes(version), output);
