@@ -1,7 +1,7 @@
 /** The form component and its input fields. */
 
 import { type Signal, useSignal } from '@preact/signals';
-import { X } from 'lucide-preact';
+import { CircleX, X } from 'lucide-preact';
 import { type ComponentChildren, createContext, type JSX } from 'preact';
 import { useContext, useEffect, useId, useRef } from 'preact/hooks';
 import { toApiError } from '../api/api.ts';
@@ -151,7 +151,7 @@ export function Field({
       {children(control)}
       {control['aria-invalid'] ? (
         <small class="danger" role="alert">
-          ✗ {sanitise(fieldError?.text ?? '')}
+          <CircleX aria-hidden="true" /> {sanitise(fieldError?.text ?? '')}
         </small>
       ) : null}
       {hint === undefined ? null : <small class="muted">{hint}</small>}

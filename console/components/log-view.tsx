@@ -1,5 +1,7 @@
 /** A log viewer with ANSI colours, search and auto-scroll. */
+
 import { type Signal, useSignal } from '@preact/signals';
+import { ArrowDown, ArrowUp, TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import type { Style } from '../model/ansi.ts';
@@ -55,7 +57,9 @@ export function LogView({
         {children}
         {search === '' ? null : <Hits hits={hits} at={hit.value} onStep={goToHit} />}
         {dropped === 0 ? null : (
-          <span class="warning">▲ Download the log to see earlier lines</span>
+          <span class="warning">
+            <TriangleAlert aria-hidden="true" /> Download the log to see earlier lines
+          </span>
         )}
         <Follow isOn={isFollowing} scrollToEnd={scrollToEnd} />
       </div>
@@ -112,10 +116,10 @@ function Hits({
     <>
       <span role="status">{hits === 0 ? 'No matches' : `${at} of ${hits} matches`}</span>
       <button type="button" disabled={hits === 0} onClick={() => onStep(-1)}>
-        ↑ <span class="visually-hidden">Previous match</span>
+        <ArrowUp aria-hidden="true" /> <span class="visually-hidden">Previous match</span>
       </button>
       <button type="button" disabled={hits === 0} onClick={() => onStep(1)}>
-        ↓ <span class="visually-hidden">Next match</span>
+        <ArrowDown aria-hidden="true" /> <span class="visually-hidden">Next match</span>
       </button>
     </>
   );

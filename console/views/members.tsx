@@ -1,5 +1,6 @@
 /** The Gossip tab of the Nodes page: gossip members and other machines discovered on the LAN. */
 
+import { CircleX } from 'lucide-preact';
 import type { MemberView, NetworkView, UnknownPeerView } from '../../src/client/client.ts';
 import { countedNames } from '../../src/lib/counted-names.ts';
 import { useEndpoint } from '../api/live.ts';
@@ -129,7 +130,13 @@ const columns: readonly PlainColumn<UnknownPeerView>[] = [
   {
     title: 'Type',
     cell: ({ kind }) =>
-      kind === 'unproven' ? <span class="danger">✗ {kindLabels[kind]}</span> : kindLabels[kind],
+      kind === 'unproven' ? (
+        <span class="danger">
+          <CircleX aria-hidden="true" /> {kindLabels[kind]}
+        </span>
+      ) : (
+        kindLabels[kind]
+      ),
   },
   { title: 'Cluster', cell: ({ cluster }) => (cluster === null ? '–' : sanitise(cluster)) },
   { title: 'Address', cell: ({ address }) => sanitise(address) },
@@ -153,7 +160,8 @@ function UnknownPeers() {
       <h2 class="second">Other machines on this network</h2>
       {network.duplicate_address === null ? null : (
         <p class="notice danger-edge" role="alert">
-          ✗ Another machine is using this node’s identity: {sanitise(network.duplicate_address)}
+          <CircleX aria-hidden="true" /> Another machine is using this node’s identity:{' '}
+          {sanitise(network.duplicate_address)}
         </p>
       )}
       {network.unknown_peers.length === 0 ? (

@@ -1,5 +1,7 @@
 /** The Settings page, with its account, certificate authority and audit log tabs. */
+
 import { useSignal } from '@preact/signals';
+import { CircleX } from 'lucide-preact';
 import type { ComponentType } from 'preact';
 import type { AuditView } from '../../src/client/client.ts';
 import { call, isSignedOut } from '../api/api.ts';
@@ -164,7 +166,13 @@ const columns: readonly PlainColumn<AuditView>[] = [
       // Use a single element, because on a phone the cell is a flex row that would spread its
       // children.
       <span>
-        {result === 'ok' ? 'ok' : <span class="danger">✗ {result}</span>}{' '}
+        {result === 'ok' ? (
+          'ok'
+        ) : (
+          <span class="danger">
+            <CircleX aria-hidden="true" /> {result}
+          </span>
+        )}{' '}
         <span class="muted">{details === null ? '' : sanitise(details)}</span>
       </span>
     ),

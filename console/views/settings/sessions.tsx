@@ -1,4 +1,5 @@
 /** The Sessions tab of the Settings page. */
+import { CircleDot } from 'lucide-preact';
 import type { SessionView } from '../../../src/client/client.ts';
 import { isSignedOut, request } from '../../api/api.ts';
 import { useEndpoint } from '../../api/live.ts';
@@ -14,7 +15,11 @@ const columns: readonly PlainColumn<SessionView>[] = [
     cell: (session) => (
       <>
         <b>{sanitise(session.name)}</b>{' '}
-        {session.is_current ? <span class="ok">● this browser</span> : null}
+        {session.is_current ? (
+          <span class="ok">
+            <CircleDot aria-hidden="true" /> this browser
+          </span>
+        ) : null}
       </>
     ),
   },
