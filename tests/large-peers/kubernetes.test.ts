@@ -1,9 +1,10 @@
-/** Runs a pool on a real Kubernetes API server with a scheduler, a kubelet and containerd. */
+/** Runs a pool and the Helm chart on a real Kubernetes API server with a scheduler, a kubelet and containerd. */
 import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { copyFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import { fileURLToPath } from 'node:url';
 import { observe } from '../support/pools.ts';
 import { until } from '../support/until.ts';
 import { address, privateNetwork } from './support/private-network.ts';
@@ -44,7 +45,7 @@ test('Kubernetes and Muster start', async () => {
       --service-cluster-ip-range=10.27.3.0/24 --service-account-key-file=sa.key
       --service-account-signing-key-file=sa.key --service-account-issuer=https://test
       --kubelet-preferred-address-types=InternalIP
-      --disable-admission-plugins=ServiceAccount,TaintNodesByCondition`),
+      --disable-admission-plugins=TaintNodesByCondition`),
   );
   const unshare = 'unshare --mount --pid --fork --kill-child --mount-proc sh node.sh';
   network.serve('node', ...words(unshare), address);
@@ -52,6 +53,13 @@ test('Kubernetes and Muster start', async () => {
   await network.ready('api', async () => (await run('kubectl', 'get', '--raw=/readyz')) === 'ok');
   const scheduler = 'kube-scheduler --kubeconfig=kubeconfig --leader-elect=false --secure-port=0';
   network.serve('scheduler', ...words(scheduler));
+  network.serve(
+    'manager',
+    ...words(`kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0
+      --root-ca-file=certs/apiserver.crt --flex-volume-plugin-dir=volumes
+      --controllers=statefulset,serviceaccount,root-ca-cert-publisher,persistentvolume-binder`),
+  );
+  await network.ready('manager', async () => /default/.test(await run('kubectl', 'get', 'sa')));
   await network.ready('node', async () => / Ready /.test(await run('kubectl', 'get', 'nodes')));
 });
 
@@ -81,4 +89,77 @@ test('workers run as pods, and the deletion of a pod costs its task no retry', a
     'no pod or secret is left',
     async () => (await run('kubectl', 'get', 'pods,secrets', '-o', 'name')) === '',
   );
+});
+
+const chart = fileURLToPath(new URL('../../deploy/helm/muster', import.meta.url));
+const kubectl = (text: string) => run('kubectl', ...words(text));
+
+/** Installs the chart with a volume. This cluster has no pod network, so the pods use the host's. */
+async function install(name: string, values: object): Promise<void> {
+  const path = join(directory, `volume-${name}`);
+  await run('install', '-d', '-o', '1000', path);
+  const spec = {
+    ...{ capacity: { storage: '10Gi' }, accessModes: ['ReadWriteOnce'], hostPath: { path } },
+    claimRef: { namespace: 'default', name: `data-${name}-0` },
+  };
+  const volume = { apiVersion: 'v1', kind: 'PersistentVolume', metadata: { name }, spec };
+  await write('volume.json', JSON.stringify(volume));
+  await kubectl('create -f volume.json');
+  const podSpec = { hostNetwork: true };
+  const env = {
+    ...{ KUBERNETES_SERVICE_HOST: address, KUBERNETES_SERVICE_PORT: 6443 },
+    ...('join' in values && { MUSTER_BIND: '127.0.0.1', MUSTER_HTTP_PORT: '0' }),
+    ...('controller' in values && { MUSTER_BIND: address }),
+    MUSTER_GATEWAY_PORT: '0',
+  };
+  const common = {
+    image: 'localhost/muster:1',
+    node: { env, podSpec },
+    pool: { max: 1, memory: '1g', podSpec, podSecurity: 'privileged' },
+  };
+  await write('values.json', JSON.stringify({ ...common, ...values }));
+  await run('helm', 'lint', '--strict', chart, '--values=values.json');
+  await run('helm', 'install', name, chart, '--values=values.json');
+}
+
+/** Like `until`, but a failure includes the log of the release's pod. */
+async function untilInPod(name: string, what: string, check: () => Promise<unknown>) {
+  await until(what, check).catch(async (cause: unknown) => {
+    throw new Error(await kubectl(`logs --tail=30 ${name}-0`), { cause });
+  });
+}
+
+test('the chart rejects incomplete and unknown values', async () => {
+  const template = (values: string) => run('helm', 'template', 'a', chart, `--set=${values}`);
+  await assert.rejects(template('controller.enabled=true'), /image is not set/);
+  await assert.rejects(template('image=a'), /exactly one of/);
+  await assert.rejects(template('image=a,controller.enabled=true,pool.maximum=1'), /maximum/);
+});
+
+test('the chart joins a cluster, and its service account starts a worker that runs a task', async () => {
+  const [code = ''] = /muster1(-\w+)+/.exec(await muster('nodes', 'invite')) ?? [];
+  await write('code', code);
+  await kubectl('create secret generic join --from-file=code');
+  await install('site', { join: { existingSecret: 'join' } });
+  await untilInPod('site', 'the pool is added', () =>
+    muster(...words('pools add site --node site')),
+  );
+  const id = await submit('--on', 'pool=site', '--', 'sleep', '600');
+  assert.match((await running(id)).node ?? '', /^site-/);
+  const account = '--as=system:serviceaccount:default:site';
+  await assert.rejects(kubectl(`get secret join ${account}`), /Forbidden/);
+  await muster('pools', 'remove', 'site');
+  await run('helm', 'uninstall', 'site');
+});
+
+test('the chart creates a cluster whose pool runs a task', async () => {
+  await muster('down', '--kill-tasks');
+  await install('own', { controller: { enabled: true } });
+  const inPod = (text: string) => kubectl(`exec own-0 -- muster ${text}`);
+  await untilInPod('own', 'the pool is added', () => inPod('pools show own'));
+  // The controller's own pod must not take the task, because it has no sandbox.
+  const id = (await inPod('run --detach --quiet --no-stdin -- true')).trim();
+  const show = async () => JSON.parse(await inPod(`tasks show ${id} --format json`));
+  await untilInPod('own', 'the task ends', async () => (await show()).state === 'completed');
+  assert.match((await show()).node, /^own-/);
 });

@@ -264,6 +264,7 @@ export const stages = [
       'containerd',
       'etcd-server',
       'kubernetes-client',
+      'kubernetes-helm',
       'kubernetes-node',
       'kubernetes-server',
       'runc',

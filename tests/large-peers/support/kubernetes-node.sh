@@ -45,10 +45,10 @@ containerd -c containerd.toml >containerd.log 2>&1 &
 
 # One image, built from local files, contains Muster and also serves as the pause image.
 busybox=$(command -v busybox)
-cp bin/muster "$busybox" root/bin/
+cp bin/muster bin/kubectl "$busybox" root/bin/
 ln -s ../bin root/usr/bin
 for name in $("$busybox" --list); do [ -e "root/bin/$name" ] || ln -s busybox "root/bin/$name"; done
-for library in $(ldd bin/muster "$busybox" 2>/dev/null | grep -o '/[^ ]*\.so[^ ]*'); do
+for library in $(ldd bin/muster bin/kubectl "$busybox" 2>/dev/null | grep -o '/[^ ]*\.so[^ ]*'); do
   cp --parents -L "$library" root/
 done
 tar -C root -cf layer.tar .

@@ -1,0 +1,22 @@
+{{/* Labels of all objects, which also select the node's pod. */}}
+{{- define "muster.labels" -}}
+{ app.kubernetes.io/name: muster, app.kubernetes.io/instance: {{ .Release.Name | quote }} }
+{{- end }}
+
+{{/* Rejects combinations of values that the schema does not cover. */}}
+{{- define "muster.validate" -}}
+{{- if not .Values.image }}
+{{- fail "image is not set; set it to an image that contains Muster and kubectl" }}
+{{- end }}
+{{- if eq .Values.controller.enabled (not (empty .Values.join.existingSecret)) }}
+{{- fail "set exactly one of join.existingSecret (join a cluster) and controller.enabled (create one)" }}
+{{- end }}
+{{- with .Values.controller }}
+{{- if and (not .enabled) (or .postgresSecret .advertise (ne .serviceType "ClusterIP")) }}
+{{- fail "the values under controller need controller.enabled=true" }}
+{{- end }}
+{{- end }}
+{{- if not (regexMatch "^[a-z]([a-z0-9-]{0,28}[a-z0-9])?$" .Release.Name) }}
+{{- fail "the release name is also the pool's name; use at most 30 lower-case letters, digits and dashes, starting with a letter" }}
+{{- end }}
+{{- end }}
