@@ -24,6 +24,8 @@ export const poolLimits = {
   wallTimeMsMax: 20 * 24 * 3600 * 1000,
   /** Time that an ephemeral worker takes to hand back its tasks. It then kills them. */
   handBackMsMax: 25_000,
+  /** Time past its idle timeout or wall time after which the provider stops a worker. */
+  workerOverdueMsMax: 2 * 60_000,
   /** Time without contact after which the controller removes an ephemeral worker. */
   workerSilenceMsMax: 5 * 60_000,
 } as const;

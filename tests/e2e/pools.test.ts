@@ -60,6 +60,7 @@ test('an ephemeral worker keeps to its allocation, hands back work and leaves no
   const id = await submit('--tag', 'brief', '--queue-if-unsatisfiable', '--', 'sleep', '600');
   await running(id);
   const node = await json('nodes', 'show', 'brief');
+  assert.equal(node.ephemeral, true);
   assert.deepEqual([node.cpus, node.memory_bytes, node.outbound_only], [1, 600 * 2 ** 20, true]);
   await assert.rejects(
     submit('--on', 'brief', '--timeout', '1h', '--', 'true'),

@@ -1,4 +1,4 @@
-/** Runs a pool and the Helm chart on a real Kubernetes API server with a scheduler, a kubelet and containerd. */
+/** Runs a pool and the Helm chart on a real Kubernetes API server, kubelet and containerd. */
 import assert from 'node:assert/strict';
 import { generateKeyPairSync } from 'node:crypto';
 import { copyFile, writeFile } from 'node:fs/promises';

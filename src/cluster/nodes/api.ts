@@ -49,6 +49,7 @@ export const Node = namedObject('Node', {
   trusted: Type.Boolean({
     description: 'set by an admin; an untrusted node runs only work with `allow_untrusted`',
   }),
+  ephemeral: Type.Boolean({ description: 'whether the node leaves the cluster when it stops' }),
   outbound_only: Type.Boolean({
     description: 'whether the node accepts no connections, and takes no part in gossip',
   }),

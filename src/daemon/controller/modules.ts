@@ -260,6 +260,7 @@ export function createControllerModules(
   const alerts = alertsModule(context, {
     backup,
     volumeBackups: () => volumeTransfers.backups.statuses,
+    pools: () => pools.pools.failureStates(),
     events,
     queue,
     services: services.services,

@@ -53,6 +53,13 @@ function taskScheduler({ home, env }: Cli, scope: BootEntry['scope']): ServiceMa
     name: `scheduled task ${scheduledTaskName}`,
     definition,
     async install() {
+      const expandable = [home, ...command].find((word) => word.includes('%'));
+      if (expandable !== undefined) {
+        throw new MusterError('INVALID_ARGUMENT', 'a scheduled task cannot use a path with %', {
+          details: `Windows would expand it as a variable: ${expandable}`,
+          suggestion: 'move Muster and MUSTER_HOME to directories without % in their paths',
+        });
+      }
       const file = join(home, 'scheduled-task.xml');
       await writeFile(file, `\ufeff${definition}`, 'utf16le');
       await schtasks('/create', '/xml', file, '/f').finally(() => rmSync(file));

@@ -14,7 +14,11 @@ const outcomeView = viewOf<UpgradeOutcome>('name', {
 /** Returns 1 if a node failed. */
 export async function upgradeAll(cli: Cli): Promise<number> {
   const client = await cli.client();
-  const outcomes = await upgradeNodes(client, await client.all('GET /nodes'), (name) =>
+  const all = await client.all('GET /nodes');
+  const nodes = all.filter(({ ephemeral }) => !ephemeral);
+  if (nodes.length < all.length)
+    await cli.note('skipping ephemeral workers; update the image or the program that starts them');
+  const outcomes = await upgradeNodes(client, nodes, (name) =>
     cli.note(`upgrading ${printable(name)} …`),
   );
   await cli.showList(outcomeView, outcomes, 'no nodes');

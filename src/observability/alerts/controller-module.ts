@@ -27,6 +27,7 @@ interface AlertsModuleDeps {
   backup(this: void): ReadingInputs['backup'];
   controllerStates(): ControllersView;
   volumeBackups(this: void): NonNullable<ReadingInputs['volumeBackups']>;
+  pools(this: void): NonNullable<ReadingInputs['pools']>;
 }
 
 export function alertsModule(
@@ -38,6 +39,7 @@ export function alertsModule(
     certificates,
     backup,
     volumeBackups,
+    pools,
     controllerStates,
   }: AlertsModuleDeps,
 ) {
@@ -55,6 +57,7 @@ export function alertsModule(
     backup,
     controllers: controllerStates,
     volumeBackups,
+    pools,
     publishEvents: (all) => events.record(all),
     consoleOrigin,
   });

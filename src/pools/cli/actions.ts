@@ -29,6 +29,7 @@ interface AddOptions {
   readonly untrusted?: boolean;
   readonly cpus?: number;
   readonly memory?: number;
+  readonly disk?: number;
   readonly gpus?: number;
   readonly gpuMemory?: number;
   readonly arch?: string;
@@ -61,6 +62,7 @@ const poolView = viewOf<PoolView>('name', {
   gpus: {},
   trusted: { as: yesNo },
   status: { mayShrink: true },
+  disk_bytes: { title: 'disk', as: formatSize },
   gpu_memory_bytes: { title: 'gpu memory', as: formatSize },
   architecture: {},
   tags: {},
@@ -132,6 +134,7 @@ async function definitionOf(
       max,
       cpus,
       memory_bytes: memory,
+      ...(options.disk !== undefined && { disk_bytes: options.disk }),
       gpus: options.gpus ?? 0,
       gpu_memory_bytes: options.gpuMemory ?? null,
       architecture: options.arch ?? process.arch,
@@ -246,6 +249,12 @@ export async function removePool(
   }
   if (isDefinedHere) await saveProvider(cli.home, id, null);
   if (pool === null) return await cli.note(`deleted the definition of the pool ${id} on this node`);
+  if (force && pool.workers.length > 0) {
+    const ids = pool.workers.map((worker) => worker.id).join(', ');
+    await cli.note(
+      `warning: the provider has not stopped these workers; delete their machines yourself: ${ids}`,
+    );
+  }
   if (cli.format !== 'table') return await cli.showOne(poolView, pool);
   const hint = `; to delete its definition and credentials, repeat this command on ${pool.node}`;
   await cli.note(`removed the pool ${id}${isDefinedHere ? '' : hint}`);

@@ -29,6 +29,7 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--untrusted', 'run only tasks that allow untrusted nodes')
     .number('--cpus <n>', 'CPUs of a worker (default: 1)', { min: 1, max: 4096 })
     .size('--memory <size>', 'memory of a worker (default: 2g per CPU)')
+    .size('--disk <size>', 'free disk space of a worker, for tasks that request some')
     .number('--gpus <n>', 'GPUs of a worker (default: 0)', { min: 0, max: 64 })
     .size('--gpu-memory <size>', 'memory of each GPU, for tasks that request a part of one')
     .choice('--arch <name>', 'CPU architecture of a worker (default: as here)', ['x64', 'arm64'])

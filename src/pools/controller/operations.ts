@@ -41,6 +41,7 @@ export function poolOperations(
       max: offer.max,
       cpus: offer.cpus,
       memory_bytes: offer.memory_bytes,
+      disk_bytes: offer.disk_bytes ?? 0,
       gpus: offer.gpus,
       gpu_memory_bytes: offer.gpu_memory_bytes,
       architecture: offer.architecture,
@@ -132,9 +133,11 @@ export function poolOperations(
     },
     async remove({ id, force = false }, { caller, commit }) {
       const pool: PoolRecord = { ...find(id), state: 'removing' };
+      // The response lists the workers that a forced removal leaves behind.
+      const removed = view(pool, caller);
       if (force || pools.workersOf(id).length === 0) await pools.delete(id, commit);
       else await pools.save(pool, commit);
-      return view(pool, caller);
+      return removed;
     },
   };
 }

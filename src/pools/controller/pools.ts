@@ -81,6 +81,8 @@ export class Pools implements ElasticCapacity {
   readonly #loops = new Map<string, Loop>();
   /** The node of each worker that has joined. The scheduler's state stays readable after a removal. */
   readonly #nodes = new Map<string, { id: string; live: Readonly<FleetNode> | undefined }>();
+  /** When this controller first saw each joined worker, and last saw it with a task. */
+  readonly #activity = new Map<string, { readonly joinedMs: number; busyMs: number }>();
   #waiting: { version: number; tasks: readonly WaitingTasks[] } | null = null;
   #startedMs = 0;
   readonly #stopped = Promise.withResolvers<null>();
@@ -122,6 +124,14 @@ export class Pools implements ElasticCapacity {
     return workers.toSorted((a, b) => a.createdAt - b.createdAt);
   }
 
+  /** Reports for each pool whether failures have paused it. */
+  failureStates(): readonly { readonly name: string; readonly hasFailed: boolean }[] {
+    return this.all.map(({ name, state, failures }) => ({
+      name,
+      hasFailed: state === 'paused' && failures >= poolLimits.poolFailuresMax,
+    }));
+  }
+
   tasksOn(worker: string): number {
     return this.#nodes.get(worker)?.live?.attemptCount ?? 0;
   }
@@ -136,6 +146,8 @@ export class Pools implements ElasticCapacity {
     const workers = this.workersOf(name);
     const steps = [this.#pools.delete(name), ...workers.map(({ id }) => this.#workers.delete(id))];
     await commit.commit(this.#deps.store, [], steps);
+    for (const { id } of workers)
+      this.#deps.log.warn('a pool was removed before its worker stopped', { worker: id });
     void this.#loops.get(name)?.repeater.stop();
     this.#loops.delete(name);
     for (const worker of workers) await this.#expel(worker);
@@ -275,9 +287,13 @@ export class Pools implements ElasticCapacity {
     const { id: nodeId, live } = this.#nodes.get(id) ?? {};
     const isMember = this.#deps.enrolment.node(nodeId ?? '')?.state === 'active';
     const link = (live?.session ?? null) === null ? 'disconnected' : 'connected';
+    const nowMs = this.#deps.clock.now();
+    const { joinedMs = nowMs, busyMs = nowMs } = this.#activity.get(id) ?? {};
     return {
       id,
       state,
+      joinedForMs: nowMs - joinedMs,
+      idleForMs: nowMs - busyMs,
       ageMs: this.#deps.clock.wallNow() - createdAt,
       node: nodeId === undefined ? 'none' : isMember ? link : 'removed',
       hasHadTask: worker.hasHadTask || live?.hasHadTask === true,
@@ -307,12 +323,20 @@ export class Pools implements ElasticCapacity {
     return at < 0 ? 0 : (workersWanted(rooms, this.#waitingTasks())[at] ?? 0);
   }
 
+  #recordActivity(id: string): void {
+    const nowMs = this.#deps.clock.now();
+    const activity = this.#activity.get(id) ?? { joinedMs: nowMs, busyMs: nowMs };
+    if (this.tasksOn(id) > 0) activity.busyMs = nowMs;
+    this.#activity.set(id, activity);
+  }
+
   /** Stores which workers have joined or got a task. The latter ends a series of failures. */
   async #recordProgress(name: string): Promise<void> {
     const steps: Step[] = [];
     let hasSucceeded = false;
     for (const worker of this.workersOf(name)) {
       const { node, hasHadTask } = this.#factsOf(worker, undefined);
+      if (node !== 'none') this.#recordActivity(worker.id);
       const state = worker.state === 'starting' && node !== 'none' ? 'running' : worker.state;
       hasSucceeded ||= hasHadTask && !worker.hasHadTask;
       if (state !== worker.state || hasHadTask !== worker.hasHadTask)
@@ -471,6 +495,7 @@ export class Pools implements ElasticCapacity {
     const node = enrolment.listNodes().find((one) => one.poolWorker === id);
     if (node?.state === 'active') await enrolment.removeNode(node.id, commitWith());
     this.#nodes.delete(id);
+    this.#activity.delete(id);
   }
 
   async #commit(steps: readonly Step[]): Promise<void> {

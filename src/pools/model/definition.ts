@@ -24,6 +24,7 @@ export const offerFields = {
   max: Type.Integer({ minimum: 1, maximum: poolLimits.poolWorkersMax }),
   cpus: Type.Integer({ minimum: 1, maximum: 4096, description: 'per worker' }),
   memory_bytes: Bytes,
+  disk_bytes: Type.Optional(Bytes),
   gpus: Type.Integer({ minimum: 0, maximum: 64 }),
   gpu_memory_bytes: nullable(Bytes),
   architecture: Type.String({ maxLength: 32 }),

@@ -84,6 +84,8 @@ const slurm: Provider = {
       `--mem=${Math.ceil(offer.memory_bytes / 2 ** 20)}M`,
       ...(offer.wall_time_ms === null ? [] : [`--time=${Math.ceil(offer.wall_time_ms / 60_000)}`]),
       ...(offer.gpus === 0 || hasGpuRequest ? [] : [`--gres=gpu:${offer.gpus}`]),
+      // By default, sbatch would copy the provider's credentials into the job.
+      ...(Object.keys(context.env).length > 0 ? ['--export=NONE'] : []),
       ...args,
     ];
     return [{ argv, stdin: workerScript(context, joinCode) }];
@@ -98,11 +100,16 @@ const slurm: Provider = {
 };
 
 const poolLabel = 'app.kubernetes.io/instance';
+const workerLabel = 'muster-worker';
+
+/** Includes the scope, so that a controller cannot read or delete the pods of another cluster. */
+const selectorOf = (context: ProviderContext, worker: string) =>
+  `--selector=${poolLabel}=${jobName(context, context.pool)},${workerLabel}=${worker}`;
 
 function manifests(context: ProviderContext, worker: string, joinCode: string) {
   const { offer, image, pool, pod_spec: podSpec } = context;
   const labels = { 'app.kubernetes.io/name': 'muster-worker', [poolLabel]: jobName(context, pool) };
-  const metadata = { name: worker, labels };
+  const metadata = { name: worker, labels: { ...labels, [workerLabel]: worker } };
   const limits = {
     cpu: String(offer.cpus),
     memory: String(offer.memory_bytes),
@@ -165,14 +172,14 @@ const kubernetes: Provider = {
       // These messages explain why a pod was never scheduled, or why its image could not be pulled.
       argv: kubectl(
         context,
-        ...['get', 'pod', worker],
-        '--output=jsonpath={.status.conditions[*].message} {.status.containerStatuses[*].state.*.message}',
+        ...['get', 'pods', selectorOf(context, worker)],
+        '--output=jsonpath={.items[*].status.conditions[*].message} {.items[*].status.containerStatuses[*].state.*.message}',
       ),
       isOptional: true,
     },
-    { argv: kubectl(context, 'logs', '--tail=40', worker), isOptional: true },
+    { argv: kubectl(context, 'logs', '--tail=40', selectorOf(context, worker)), isOptional: true },
     {
-      argv: kubectl(context, 'delete', 'pod,secret', worker, '--ignore-not-found', '--wait=false'),
+      argv: kubectl(context, 'delete', 'pod,secret', selectorOf(context, worker), '--wait=false'),
     },
   ],
 };
@@ -258,7 +265,10 @@ export function checkDefinition(definition: ProviderDefinition): void {
     );
   }
   if (provider === 'kubernetes' && image === undefined)
-    reject('the kubernetes provider needs an image', 'pass --image with an image that has Muster');
+    reject(
+      'the kubernetes provider needs an image',
+      'build one with `docker build -f deploy/Dockerfile -t REGISTRY/muster .`, push it, and add --image REGISTRY/muster',
+    );
   if (provider !== 'kubernetes' && (image ?? podSpec) !== undefined)
     reject('--image and --pod-spec apply only to the kubernetes provider', 'omit these flags');
   const field = ['containers', 'volumes', 'restartPolicy'].find((name) => name in (podSpec ?? {}));

@@ -86,3 +86,25 @@ test('a Slurm allocation is read from the variables of the job', () => {
   assert.deepEqual(slurmAllocation(env, 40_000), allocation);
   assert.equal(slurmAllocation({ SLURM_MEM_PER_NODE: '0' }, 0).memoryBytes, Infinity);
 });
+
+test('a worker that ignores its idle timeout or its wall time is stopped', () => {
+  const offer = { max: 1, idle_timeout_ms: 60_000, join_timeout_ms: 1000, wall_time_ms: 600_000 };
+  const facts = { id: 'a', ageMs: 0, hasHadTask: true, isListed: true };
+  const stops = (joinedForMs: number, idleForMs: number) =>
+    scale({
+      ...{ offer, state: 'active', failures: 0, sinceFailureMs: 0, wanted: 0 },
+      workers: [{ ...facts, state: 'running', node: 'connected', joinedForMs, idleForMs }],
+    }).stop.length;
+  assert.deepEqual(
+    [stops(700_000, 170_000), stops(720_000, 0), stops(180_000, 180_000)],
+    [0, 1, 1],
+  );
+});
+
+test('a task that requests more disk space than the pool declares starts no worker', () => {
+  const demand = demandOf({ command: ['true'], resources: { disk_bytes: 2 ** 40 } });
+  const wanted = (offer: typeof testOffer) =>
+    workersWanted([{ shape: shapeOf('p', offer, false), room: 1 }], [{ demand, count: 1 }]);
+  assert.deepEqual(wanted(testOffer), [0]);
+  assert.deepEqual(wanted({ ...testOffer, disk_bytes: 2 ** 40 }), [1]);
+});

@@ -67,6 +67,9 @@ export interface WorkerFacts {
   readonly id: string;
   readonly state: WorkerState;
   readonly ageMs: number;
+  /** The time since the worker joined, and since it last had a task. Default: 0. */
+  readonly joinedForMs?: number;
+  readonly idleForMs?: number;
   /** The state of the worker's node. `none` means that it has not joined. */
   readonly node: 'none' | 'connected' | 'disconnected' | 'removed';
   readonly hasHadTask: boolean;
@@ -75,7 +78,8 @@ export interface WorkerFacts {
 }
 
 export interface PoolFacts {
-  readonly offer: Pick<PoolOffer, 'max' | 'idle_timeout_ms' | 'join_timeout_ms'>;
+  readonly offer: Pick<PoolOffer, 'max' | 'idle_timeout_ms' | 'join_timeout_ms'> &
+    Partial<Pick<PoolOffer, 'wall_time_ms'>>;
   readonly state: 'active' | 'paused' | 'removing';
   /** Consecutive failed workers. */
   readonly failures: number;
@@ -127,8 +131,15 @@ function reasonToStop(
   if (node === 'removed' || (node === 'disconnected' && isListed === false)) {
     return worker.hasHadTask || wanted === 0 ? null : 'the worker ran none of the waiting tasks';
   }
-  // A worker that has joined ends itself when it is idle.
-  if (node !== 'none') return undefined;
+  if (node !== 'none') {
+    // A worker that has joined ends itself, unless it is faulty or hostile.
+    const { joinedForMs = 0, idleForMs = 0 } = worker;
+    const overdueMs = Math.max(
+      idleForMs - offer.idle_timeout_ms,
+      joinedForMs - (offer.wall_time_ms ?? Number.POSITIVE_INFINITY),
+    );
+    return overdueMs >= poolLimits.workerOverdueMsMax ? null : undefined;
+  }
   if (isListed === false) return 'the worker ended before it joined';
   if (ageMs >= offer.join_timeout_ms)
     return `the worker did not join within ${formatDuration(offer.join_timeout_ms)}`;

@@ -2,6 +2,7 @@
 
 import { networkFeatures } from '../../drivers/network/model/network-mode.ts';
 import { ociFeatures } from '../../drivers/oci/model/oci-features.ts';
+import { taskLimits } from '../../tasks/limits.ts';
 import { type Candidate, noResources } from '../../tasks/model/placement/candidate.ts';
 import { features } from '../../tasks/model/placement/demand.ts';
 import { NodeGpus } from '../../tasks/model/placement/node-gpus.ts';
@@ -36,7 +37,8 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
     capacity: { milliCpus: offer.cpus * 1000, memoryBytes: offer.memory_bytes },
     reserved: noResources,
     memoryFreeBytes: Number.POSITIVE_INFINITY,
-    diskFreeBytes: Number.POSITIVE_INFINITY,
+    // Only declared space counts, because a worker that cannot run its task is a failure.
+    diskFreeBytes: Math.max(taskLimits.diskFreeBytesMin, offer.disk_bytes ?? 0),
     gpus,
     platform: 'linux',
     os: 'linux',

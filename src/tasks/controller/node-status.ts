@@ -23,6 +23,7 @@ export function nodeStatus(
     draining: record.draining,
     lending: live?.lending ?? null,
     isUntrusted: record.isUntrusted ?? false,
+    isEphemeral: record.isEphemeral === true,
     isOutbound: record.outbound !== undefined,
     roles: effectiveRoles(record),
     address,

@@ -20,6 +20,7 @@ export function testNode(name: string, usage: number): NodeView {
     transfer_bytes_per_second: null,
     trusted: true,
     outbound_only: false,
+    ephemeral: false,
     version: null,
     platform: null,
     os: null,

@@ -36,7 +36,7 @@ const stateField = {
 function stateText(node: NodeView): string {
   const notes = [
     !node.trusted && 'untrusted',
-    node.outbound_only && 'outbound-only',
+    node.ephemeral ? 'ephemeral' : node.outbound_only && 'outbound-only',
     node.draining && 'draining',
     isNotLending(node) && 'not lending',
   ];
@@ -84,6 +84,7 @@ const nodeFields: Fields<NodeView> = {
   cause: { title: 'reason' },
   draining: { as: yesNo },
   trusted: { as: yesNo },
+  ephemeral: { as: yesNo },
   outbound_only: { title: 'outbound-only', as: yesNo },
   lending: [
     {

@@ -350,6 +350,7 @@ export function nodeView(node: NodeStatus): NodeView {
     cause: node.cause,
     draining: node.draining,
     trusted: !node.isUntrusted,
+    ephemeral: node.isEphemeral === true,
     outbound_only: node.isOutbound,
     lending: node.lending && lendingView(node.lending),
     roles: node.roles,

@@ -124,6 +124,7 @@ const unknown: DeviceView = {
   draining: false,
   trusted: true,
   outbound_only: false,
+  ephemeral: false,
   lending: null,
   roles: [],
   address: null,

@@ -78,6 +78,7 @@ interface AlertsDeps {
   backup(): ReadingInputs['backup'];
   controllers(): ReadingInputs['controllers'];
   volumeBackups?(): NonNullable<ReadingInputs['volumeBackups']>;
+  pools?(): NonNullable<ReadingInputs['pools']>;
   /** Called when alerts fire or resolve. */
   publishEvents(events: readonly ClusterEvent[]): void;
   /** The console's origin, for links in notifications. */
@@ -287,6 +288,7 @@ export class Alerts {
         certificates: this.#deps.certificates(),
         backup: this.#deps.backup(),
         volumeBackups: this.#deps.volumeBackups?.() ?? [],
+        pools: this.#deps.pools?.() ?? [],
         failures: this.#failures.count(moment.nowMs),
         copy: copy && {
           at: copy.at,

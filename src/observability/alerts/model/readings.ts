@@ -51,6 +51,7 @@ export interface ReadingInputs {
     readonly state: string;
     readonly summary: string;
   }[];
+  readonly pools?: readonly { readonly name: string; readonly hasFailed: boolean }[];
   /** The description of each node's last result that was outvoted recently, by node id. */
   readonly wrongResults?: ReadonlyMap<string, string>;
   /** Whether the controller has just started, so that nodes may still be reconnecting. */
@@ -83,6 +84,7 @@ export function readingsOf(
         text: summary,
       };
     }),
+    ...(inputs.pools ?? []).map(poolReading),
     ...inputs.services.map((service) => serviceReading(service, inputs.isStarting)),
     ...inputs.certificates.map(certificateReading),
   ];
@@ -151,6 +153,19 @@ function gpuReadings({ id, name, state }: NodeStatus, gpu: Gpu): readonly Readin
       text: printable(gpuState === 'ok' ? `${label} works` : `${label} ${problem}${detail}`),
     },
   ];
+}
+
+function poolReading({ name, hasFailed }: NonNullable<ReadingInputs['pools']>[number]): Reading {
+  return {
+    rule: 'pool_paused',
+    subject: name,
+    node: null,
+    nodeId: null,
+    value: Number(hasFailed),
+    text: hasFailed
+      ? `the pool ${name} is paused after repeated failures; see: muster pools show ${name}`
+      : `the pool ${name} is no longer paused by failures`,
+  };
 }
 
 function serviceReading({ name, ready, replicas }: ServiceCount, isStarting: boolean): Reading {

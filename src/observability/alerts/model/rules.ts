@@ -19,6 +19,7 @@ export const alertRuleNames = [
   'failover_at_risk',
   'volume_backup',
   'wrong_result',
+  'pool_paused',
 ] as const;
 export type AlertRuleName = (typeof alertRuleNames)[number];
 
@@ -188,6 +189,15 @@ export const alertRules: Readonly<Record<AlertRuleName, AlertRuleDefinition>> = 
   },
   wrong_result: {
     about: 'other nodes outvoted the result of a node within the last day',
+    unit: null,
+    threshold: 0,
+    thresholdMax: 0,
+    margin: 0,
+    holdMs: 0,
+    recoveryMs: 0,
+  },
+  pool_paused: {
+    about: 'a pool is paused because its workers failed repeatedly',
     unit: null,
     threshold: 0,
     thresholdMax: 0,

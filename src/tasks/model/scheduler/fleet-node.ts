@@ -46,6 +46,7 @@ export interface NodeStatus {
   readonly isUntrusted: boolean;
   /** Whether the node accepts no connections from other machines. */
   readonly isOutbound: boolean;
+  readonly isEphemeral?: boolean;
   /**
    * What the node's owner currently lends to the cluster, or null if the node has not reported
    * that.
