@@ -172,12 +172,12 @@ describe('guides for other systems', () => {
   });
 
   test('actionlint accepts the GitHub workflow', { skip: lacks('actionlint') }, () => {
-    execFileSync(join(tools, 'actionlint'), [join(docs, 'examples/ci/github-actions.yml')]);
+    execFileSync(join(tools, 'actionlint'), [join(docs, '../examples/ci/github-actions.yml')]);
   });
 
   test('the CI examples return the exit code and the report, with a scoped key', async () => {
     const example = async (name: string) =>
-      parse(await readFile(join(docs, 'examples/ci', name), 'utf8'));
+      parse(await readFile(join(docs, '../examples/ci', name), 'utf8'));
     const steps: { run?: string }[] = (await example('github-actions.yml')).jobs.test.steps;
     const github = steps.flatMap(({ run }) => run ?? []);
     const gitlab = (await example('gitlab-ci.yml'))['cluster-tests'].script;

@@ -23,6 +23,7 @@ const entries = new Set([
   'console',
   'deploy',
   'docs',
+  'examples',
   'knip.json',
   'muster',
   'package-lock.json',

@@ -49,7 +49,7 @@ class Cluster extends TestCluster {
 }
 
 const example = (name: string) =>
-  readFileSync(new URL(`../../../docs/examples/policies/${name}.toml`, import.meta.url), 'utf8');
+  readFileSync(new URL(`../../../examples/policies/${name}.toml`, import.meta.url), 'utf8');
 
 test('the dispatcher never assigns a task that violates an admit rule, however it was created', () => {
   const cluster = new Cluster({ a: {} }, rule('admit', 'task.cpus <= 1'));
