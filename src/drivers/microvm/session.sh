@@ -58,7 +58,8 @@ while :; do
   started)
     [ "$mode" = check ] || [ "$has_input" ] && continue
     has_input=1
-    cat "typed-$slot" - <&6 >"terminal-$slot.in" &
+# The static BusyBox's cat uses sendfile, which locks the FIFO while it waits for input, and so blocks QEMU.
+    { cat "typed-$slot" && exec dd bs=4096 2>/dev/null; } <&6 >"terminal-$slot.in" &
     relays="$relays $!"
     ;;
   [0-9] | [0-9][0-9] | [0-9][0-9][0-9]) break ;;
