@@ -16,6 +16,7 @@ import { executableFileName, type Platform, platforms } from '../../src/lib/exec
 import { version } from '../../src/lib/version.ts';
 import { systemPath } from '../setup/system-packages.js';
 import { until } from '../support/until.ts';
+import { addProcessPrng, copyForWine } from './support/wine.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const directory = await mkdtemp(join(tmpdir(), 'muster-release-test-'));
@@ -105,16 +106,16 @@ test('the linux-x64 executable runs a task', slow, async () => {
 });
 
 test('the Windows executable runs under Wine', slow, async () => {
-  const output = await shell(`${unpack('windows-x64')}
-    export WINEPREFIX="$PWD/wine" WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml=;winedbg.exe=d'
+  const wine = (command: string) =>
+    shell(`export WINEPREFIX="$PWD/wine" WINEDEBUG=-all WINEDLLOVERRIDES='mscoree,mshtml=;winedbg.exe=d'
     trap 'wineserver -k || true; wineserver -w' EXIT
-    wine winecfg -v win10 >setup.out 2>&1
-    # Wine 8 lacks ProcessPrng, so forward it to the older function.
-    library="$WINEPREFIX/drive_c/windows/system32/bcryptprimitives.dll"
-    echo 'LIBRARY bcryptprimitives.dll EXPORTS ProcessPrng = advapi32.SystemFunction036' >prng.def
-    [ -e "$library" ] || ld -m i386pep --shared -e 0 -o "$library" prng.def
-    wine muster-windows-x64.exe --version >wine.out 2>&1 <LICENSE || cat wine.out >&2
+    wine ${command} >wine.out 2>&1 <LICENSE || cat wine.out >&2
     cat wine.out`);
+  await shell(unpack('windows-x64'));
+  await wine('winecfg -v win10');
+  await addProcessPrng(join(directory, 'wine'));
+  await copyForWine(join(directory, 'muster-windows-x64.exe'), join(directory, 'muster.exe'));
+  const output = await wine('muster.exe --version');
   assert.ok(output.includes(version), output);
 });
 
@@ -175,6 +176,11 @@ test('the wheel installs with its dependencies and can be imported', slow, async
   const program = 'import cloudpickle, ether, muster; print(muster.__file__)';
   const output = await inContainer(`PYTHONPATH=/test/python python3 -c '${program}'`);
   assert.equal(output, '/test/python/muster/__init__.py\n');
+});
+
+test('the packaged Helm chart has the version of the release', async () => {
+  const chart = await shell(`helm show chart "$RELEASE/muster-${version}.tgz"`);
+  assert.ok(chart.includes(`\nappVersion: ${version}\n`), chart);
 });
 
 test('the SBOM lists the runtime and the bundled libraries', async () => {

@@ -1,19 +1,18 @@
 /** Runs muster.exe under Wine, as a remote client and as a worker of a Linux controller. */
 import assert from 'node:assert/strict';
-import { execFile, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
 import { mkdir, mkdtemp, open, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { tmpdir, userInfo } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { promisify } from 'node:util';
 import { type MusterHome, startMuster } from '../browser/muster-home.ts';
 import { pidsWith, uniqueSeconds, untilNoneWith } from '../conformance/driver-world.ts';
 import { condaPrefix } from '../setup/system-packages.js';
 import { until } from '../support/until.ts';
+import { addProcessPrng, copyForWine } from './support/wine.ts';
 
-const execute = promisify(execFile);
 const directory = await mkdtemp(join(tmpdir(), 'muster-wine-'));
 /** Outside this drive, /proc and /sys would resolve to the directories of the host. */
 const drive = join(directory, 'wine', 'drive_c');
@@ -82,15 +81,7 @@ before(async () => {
   await run('wine', ['winecfg', '-v', 'win10']);
   await run('wineserver', ['-p']);
   await mkdir(join(project, 'src'), { recursive: true });
-  // Wine 8 lacks ProcessPrng, so forward it to the older function.
-  const definition = join(directory, 'prng.def');
-  await writeFile(
-    definition,
-    'LIBRARY bcryptprimitives.dll\nEXPORTS\nProcessPrng = advapi32.SystemFunction036\n',
-  );
-  const library = join(drive, 'windows', 'system32', 'bcryptprimitives.dll');
-  if (!existsSync(library))
-    await execute('ld', ['-m', 'i386pep', '--shared', '-e', '0', '-o', library, definition]);
+  await addProcessPrng(env.WINEPREFIX);
 });
 
 after(async () => {
@@ -123,11 +114,7 @@ test('the PowerShell line installs muster.exe only if the join code vouches for 
   const { text } = await paste(line);
   assert.ok(text.includes(`joining with ${code}`), text);
 
-  // Wine 8 lacks DiscardVirtualMemory. It is only a hint, so import a harmless function instead.
-  const program = await readFile(installed);
-  for (let at = 0; (at = program.indexOf('DiscardVirtualMemory\0', at)) >= 0; at += 20)
-    program.write('IsDebuggerPresent\0\0\0', at, 'latin1');
-  await writeFile(join(drive, 'muster.exe'), program);
+  await copyForWine(installed, join(drive, 'muster.exe'));
   await writeFile(installed, 'another version');
   assert.match((await paste(line)).text, /already exists/);
 });

@@ -1,5 +1,4 @@
 /** The artefacts of a release, and how each one is built from dist/ and the sources. */
-import { existsSync } from 'node:fs';
 import { copyFile, cp, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { executableFileName, type Platform, platforms } from '../../src/lib/executable.ts';
@@ -45,9 +44,10 @@ export const artefacts: Readonly<Record<string, Artefact>> = {
   },
   wheel: { build: buildWheel },
   sbom: { build: buildSbom },
-  ...(existsSync(chart) && {
-    chart: { build: ({ output }: Build) => run('helm', ['package', chart, '-d', output]) },
-  }),
+  chart: {
+    build: ({ output }) =>
+      run('helm', ['package', chart, '-d', output, '--version', version, '--app-version', version]),
+  },
 };
 
 async function buildArchives({ platforms: selected, output, scratch }: Build): Promise<void> {
