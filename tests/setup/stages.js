@@ -241,10 +241,21 @@ export const stages = [
   },
   {
     name: 'peers',
-    about: 'comparisons with other programs, and recipes for real applications',
+    about: 'comparisons with other programs, and tutorials for real applications',
     tests: ['tests/peers'],
     startsMuster: true,
-    wants: ['bubblewrap', 'docker-compose', 'jupyterlab', 'llama.cpp=*=cpu*', 'python3-venv', 'uv'],
+    wants: [
+      'bubblewrap',
+      'docker-compose',
+      'iproute2',
+      'jupyterlab',
+      'llama.cpp=*=cpu*',
+      'nftables',
+      'python3-venv',
+      'slirp4netns',
+      'util-linux',
+      'uv',
+    ],
   },
   {
     name: 'large-peers',
@@ -288,6 +299,8 @@ export const stages = [
       // For rust-tls.test.ts.
       'cargo',
       'librust-native-tls-dev',
+      // For tutorials.test.ts.
+      'restic',
       // For windows.test.ts.
       'binutils',
       'powershell',
