@@ -12,11 +12,11 @@ import { controllerAddressOf, saveControllerAddress } from '../cluster/identity/
 import { groupSocketOf } from '../drivers/unix-accounts.ts';
 import { relayProtocol } from '../gateway/model/relay.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
-import { addressText } from '../lib/ip-address.ts';
+import { addressText, splitHostPort } from '../lib/ip-address.ts';
 import { startInOrder } from '../lib/lifecycle.ts';
 import { readOrCreateSecret } from '../lib/system/private-files.ts';
 import { version } from '../lib/version.ts';
-import { textOf } from '../platform/config/model/config.ts';
+import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions } from '../platform/http/server.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
 import { WebSocketAcceptor } from '../platform/link/websocket-channel.ts';
@@ -185,7 +185,13 @@ export class RunningNode {
         // A link that needs another address or a proxy shows that the main address is unreachable.
         const via = link?.via && apiTarget?.();
         if (via) return [{ id: via.nodeId, https: addressText(via), proxy: via.proxy }];
-        return leader.leaderAddresses().map(({ node_id: id, https }) => ({ id, https }));
+        // Until its link is open, an outbound-only node does not know whether it needs its proxy.
+        const mayNeedProxy = !apiTarget?.() && outboundCauseOf(config, membership()) !== null;
+        return leader.leaderAddresses().map(({ node_id: id, https }) => {
+          const to = mayNeedProxy ? splitHostPort(https) : null;
+          const url = to && context.proxyUrlFor(to);
+          return url ? { id, https, proxy: { url, isPreferred: true } } : { id, https };
+        });
       },
       failover: { clock, isPossible: leader.hasSeveral, noLeader: leader.noLeader },
       otherProtocols: {

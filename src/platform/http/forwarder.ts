@@ -245,7 +245,8 @@ export class Forwarder {
       this.#agents.clear();
       this.#credentials = `${cert}${ca}`;
     }
-    const known = this.#agents.get(`${id} ${https}`);
+    const pool = `${id} ${https} ${proxy?.url}`;
+    const known = this.#agents.get(pool);
     if (known !== undefined) return known;
     const agent = createAgent(
       {
@@ -258,7 +259,7 @@ export class Forwarder {
       },
       proxy,
     );
-    this.#agents.set(`${id} ${https}`, agent);
+    this.#agents.set(pool, agent);
     return agent;
   }
 }

@@ -31,6 +31,7 @@ import {
 import { untilStdinComes } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
+import type { ForwardTarget } from './forwarder.ts';
 import type { ApiServer } from './server.ts';
 import { TestClient } from './testing/client.ts';
 
@@ -449,4 +450,26 @@ test('a pending forwarded request gets a retryable error when the node stops', a
   assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE'], answer.text);
   assert.match(answer.text, /this node is stopping/);
   await caller.close();
+});
+
+test('a node uses its proxy for a controller that it has tried to reach directly before', async (t) => {
+  let connections = 0;
+  const server = createTcpServer((socket) => {
+    connections += 1;
+    socket.destroy();
+  });
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+  let target: ForwardTarget = cluster.controller;
+  const node = await testForwardingServer(cluster, await cluster.join('office'), () => [target]);
+  const office = new TestClient(node.apiServer);
+  t.after(async () => {
+    await office.close();
+    await node.apiServer.stop();
+    server.close();
+  });
+  await office.call('GET', '/api/v1/status', { key });
+  target = { ...target, proxy: { url, isPreferred: true } };
+  await office.call('GET', '/api/v1/status', { key });
+  assert.equal(connections, 1);
 });
