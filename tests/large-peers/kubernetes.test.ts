@@ -134,6 +134,8 @@ test('the chart rejects incomplete and unknown values', async () => {
   await assert.rejects(template('controller.enabled=true'), /image is not set/);
   await assert.rejects(template('image=a'), /exactly one of/);
   await assert.rejects(template('image=a,controller.enabled=true,pool.maximum=1'), /maximum/);
+  for (const field of ['node.podSpec.securityContext', 'pool.podSpec.restartPolicy'])
+    await assert.rejects(template(`image=a,controller.enabled=true,${field}=x`), /cannot set/);
 });
 
 test('the chart joins a cluster, and its service account starts a worker that runs a task', async () => {

@@ -16,6 +16,19 @@
 {{- fail "the values under controller need controller.enabled=true" }}
 {{- end }}
 {{- end }}
+{{- range list "serviceAccountName" "enableServiceLinks" "shareProcessNamespace" "terminationGracePeriodSeconds" "securityContext" "containers" "volumes" }}
+{{- if hasKey $.Values.node.podSpec . }}
+{{- fail (printf "node.podSpec cannot set %s, because the chart sets it; remove that field" .) }}
+{{- end }}
+{{- end }}
+{{- range list "containers" "volumes" "restartPolicy" }}
+{{- if hasKey $.Values.pool.podSpec . }}
+{{- fail (printf "pool.podSpec cannot set %s, because the pool sets it; remove that field" .) }}
+{{- end }}
+{{- end }}
+{{- if has "--" .Values.pool.flags }}
+{{- fail "pool.flags cannot contain --, because the chart sets the arguments of kubectl; remove it" }}
+{{- end }}
 {{- if not (regexMatch "^[a-z]([a-z0-9-]{0,28}[a-z0-9])?$" .Release.Name) }}
 {{- fail "the release name is also the pool's name; use at most 30 lower-case letters, digits and dashes, starting with a letter" }}
 {{- end }}

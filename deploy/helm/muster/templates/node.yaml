@@ -12,11 +12,11 @@
 apiVersion: apps/v1
 kind: StatefulSet
 metadata:
-  name: {{ $name }}
+  name: {{ $name | quote }}
   labels: {{ include "muster.labels" . }}
 spec:
   replicas: 1
-  serviceName: {{ $name }}
+  serviceName: {{ $name | quote }}
   selector:
     matchLabels: {{ include "muster.labels" . }}
   template:
@@ -26,7 +26,7 @@ spec:
       {{- with .Values.node.podSpec }}
       {{- toYaml . | nindent 6 }}
       {{- end }}
-      serviceAccountName: {{ $name }}
+      serviceAccountName: {{ $name | quote }}
       # The variables of a Service named `muster` would be read as settings.
       enableServiceLinks: false
       # The pause container then reaps orphaned processes.

@@ -9,7 +9,7 @@ metadata:
 apiVersion: v1
 kind: ServiceAccount
 metadata:
-  name: {{ .Release.Name }}
+  name: {{ .Release.Name | quote }}
   labels: {{ include "muster.labels" . }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -35,5 +35,5 @@ metadata:
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: provider }
 subjects:
   - kind: ServiceAccount
-    name: {{ .Release.Name }}
+    name: {{ .Release.Name | quote }}
     namespace: {{ .Release.Namespace | quote }}
