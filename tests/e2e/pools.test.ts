@@ -103,6 +103,7 @@ test('a pool starts workers for waiting tasks, up to its maximum, and they end w
   await addLocalPool('local', '--max', '2', ...withMuster);
   assert.match(await muster('plan', ...onPool, '--', 'true'), /pool local can start a worker/);
   await assert.rejects(submit(...onPool, '--cpus', '2', '--', 'true'), /pool local: size/);
+  await assert.rejects(submit(...onPool, '--disk', '1g', '--', 'true'), /pool declares none/);
 
   const ids: string[] = [];
   for (let n = 0; n < 3; n++) ids.push(await submit(...onPool, '--', 'sleep', '600'));
@@ -136,7 +137,7 @@ test('repeated failures pause a pool, which shows the output without the join co
   const program = join(directory, 'broken');
   await writeFile(program, '#!/bin/sh\necho "no route for $MUSTER_JOIN"\n', { mode: 0o755 });
   await addLocalPool('bad', '--max', '5', '--untrusted', '--program', program);
-  await assert.rejects(submit('--on', 'pool=bad', '--', 'true'), /untrusted/);
+  await assert.rejects(submit('--on', 'pool=bad', '--', 'true'), /the pool is untrusted/);
   const id = await submit('--on', 'pool=bad', '--allow-untrusted', '--', 'true');
   await until('the pool is paused', async () => (await pool('bad')).state === 'paused');
   await empty('bad');
@@ -145,12 +146,39 @@ test('repeated failures pause a pool, which shows the output without the join co
     /before it joined.*no route for \[join code\]/s,
   );
   assert.match(await muster('why', id), /pool bad is paused after 3 failed workers/);
+  const isAlertIn = (state: string) => async () =>
+    new RegExp(`${state} +pool_paused .*the pool bad`).test(await muster('alerts', 'list'));
+  await until('the alert fires', isAlertIn('firing'));
 
   await addLocalPool('bad', '--max', '5', '--untrusted', ...withMuster);
   await muster('pools', 'resume', 'bad');
   await muster('tasks', 'wait', id);
+  await until('the alert is resolved', isAlertIn('resolved'));
   await muster('pools', 'remove', 'bad');
   assert.deepEqual(await nodeNames(), ['main']);
+});
+
+test('remove --force removes a pool whose provider cannot stop a worker', async () => {
+  const [program, list] = [join(directory, 'stuck'), join(directory, 'stuck.list')];
+  const script = `#!/bin/sh
+case $1 in
+  start) echo "$2" >>${list} ;;
+  list) cat ${list} 2>/dev/null || true ;;
+  stop) echo 'access denied'; exit 1 ;;
+esac
+`;
+  await writeFile(program, script, { mode: 0o755 });
+  const flags = ['--provider', 'command', '--max', '1', '--join-timeout', '1s'];
+  await muster('pools', 'add', 'stuck', ...flags, '--', program);
+  const id = await submit('--on', 'pool=stuck', '--', 'true');
+  await until('the failure is shown', async () =>
+    (await pool('stuck')).status.includes('cannot stop a worker: access denied'),
+  );
+  const { workers } = await json('pools', 'remove', 'stuck', '--force');
+  assert.equal(`${workers[0].id}\n`, await readFile(list, 'utf8'));
+  assert.deepEqual(await json('pools', 'list'), []);
+  assert.ok(!(await readdir(join(homeDirectory, 'run'))).includes('pool-stuck.json'));
+  await muster('tasks', 'cancel', id);
 });
 
 test('a pool borrows capacity from another cluster', async (t) => {
@@ -160,9 +188,7 @@ test('a pool borrows capacity from another cluster', async (t) => {
   t.after(() => lender.stop());
   const other = observe(lender);
   const { key } = await other.json('keys', 'create', '--name', 'borrower', '--role', 'submitter');
-  const path = join(lender.terminalCommand().directory, 'identity/membership.json');
-  await writeFile(join(directory, 'ca.pem'), JSON.parse(await readFile(path, 'utf8')).ca_pem);
-  const variables = `MUSTER_SERVER=${lender.origin}\nMUSTER_API_KEY=${key}\nMUSTER_CA_FILE=${directory}/ca.pem\n`;
+  const variables = `MUSTER_SERVER=${lender.origin}\nMUSTER_API_KEY=${key}\n`;
   await writeFile(join(directory, 'lab.env'), variables, { mode: 0o600 });
   await lender.muster('shares', 'create', join(directory, 'bin'));
   await muster(

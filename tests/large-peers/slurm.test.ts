@@ -1,7 +1,7 @@
 /** Runs a pool on a real Slurm cluster, as an unprivileged user. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
-import { mkdir, writeFile } from 'node:fs/promises';
+import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { hostname } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -83,7 +83,7 @@ test('workers run as Slurm jobs, and scancel costs their tasks no retry', async 
   );
   const node = await json('nodes', 'show', worker ?? '');
   assert.deepEqual([node.cpus, node.memory_bytes], [1, 700 * 2 ** 20]);
-  assert.doesNotMatch(await network.commandLines(), /muster1-/);
+  assert.doesNotMatch(await run('ps', '--user=nobody', '-o', 'args', '-ww'), /muster1-/);
   assert.doesNotMatch(await run('scontrol', 'show', 'jobs'), /muster1-/);
 
   const second = await submit(...onPool, '--', 'true');
@@ -100,4 +100,23 @@ test('workers run as Slurm jobs, and scancel costs their tasks no retry', async 
   await muster('pools', 'remove', 'hpc');
   assert.equal(await run('squeue', '--noheader'), '');
   assert.deepEqual(await nodeNames(), ['login']);
+  await muster('tasks', 'cancel', first);
+});
+
+test('the credentials from --env-from do not reach the jobs', async () => {
+  const file = join(directory, 'provider.env');
+  await writeFile(file, 'PROVIDER_TOKEN=hunter2\n');
+  const program = join(directory, 'worker.sh');
+  const script = `#!/bin/sh\nenv >${directory}/job.env\nexec ${directory}/bin/muster "$@"\n`;
+  await writeFile(program, script, { mode: 0o755 });
+  await muster(
+    ...['pools', 'add', 'hpc', '--provider', 'slurm', '--max', '1', '--memory', '700m'],
+    ...['--env-from', file, '--worker-env', 'SITE=north', '--program', program],
+    ...['--', '--partition', 'batch'],
+  );
+  await muster('tasks', 'wait', await submit(...onPool, '--', 'true'));
+  const variables = await readFile(join(directory, 'job.env'), 'utf8');
+  assert.match(variables, /^SITE=north$/m);
+  assert.doesNotMatch(variables, /hunter2/);
+  await muster('pools', 'remove', 'hpc');
 });

@@ -62,7 +62,7 @@ const poolView = viewOf<PoolView>('name', {
   gpus: {},
   trusted: { as: yesNo },
   status: { mayShrink: true },
-  disk_bytes: { title: 'disk', as: formatSize },
+  disk_bytes: { title: 'disk', value: ({ disk_bytes: bytes }) => bytes || null, as: formatSize },
   gpu_memory_bytes: { title: 'gpu memory', as: formatSize },
   architecture: {},
   tags: {},
@@ -112,11 +112,11 @@ async function definitionOf(
   if (provider === undefined || max === undefined) {
     throw invalid(
       'a pool needs --provider and --max',
-      'for a pool that is defined on another node, pass only --node NODE',
+      'see muster pools add --help; for a pool that is defined on another node, pass only --node NODE',
     );
   }
   if (memory < workerMemoryBytesMin)
-    throw invalid('--memory is too small for a worker', 'use at least 256m');
+    throw invalid(`--memory ${formatSize(memory)} is too small for a worker`, 'use at least 256m');
   if (tags.length > 16 || !tags.every((tag) => /^[A-Za-z0-9][\w.-]{0,63}$/.test(tag)))
     throw invalid('--tag is not valid', 'use at most 16 tags of letters, digits, dots and dashes');
   const isSlurm = provider === 'slurm';
@@ -236,6 +236,8 @@ export async function removePool(
     if (isDefinedHere && (code === 'NOT_FOUND' || code === 'PERMISSION_DENIED')) return null;
     throw error;
   });
+  if (!force && pool !== null && pool.workers.length > 0)
+    await cli.note(`stopping the workers; muster pools show ${id} reports the progress`);
   const deadline = performance.now() + removeTimeoutMs;
   const isRemoving = async () =>
     pool !== null && (await cli.request('GET /pools')).some(({ name }) => name === id);

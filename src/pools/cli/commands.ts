@@ -29,10 +29,13 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--untrusted', 'run only tasks that allow untrusted nodes')
     .number('--cpus <n>', 'CPUs of a worker (default: 1)', { min: 1, max: 4096 })
     .size('--memory <size>', 'memory of a worker (default: 2g per CPU)')
-    .size('--disk <size>', 'free disk space of a worker, for tasks that request some')
+    .size('--disk <size>', 'free disk space of a worker, for tasks with --disk')
     .number('--gpus <n>', 'GPUs of a worker (default: 0)', { min: 0, max: 64 })
     .size('--gpu-memory <size>', 'memory of each GPU, for tasks that request a part of one')
-    .choice('--arch <name>', 'CPU architecture of a worker (default: as here)', ['x64', 'arm64'])
+    .choice('--arch <name>', 'CPU architecture of a worker (default: that of this machine)', [
+      'x64',
+      'arm64',
+    ])
     .repeated('--tag <tag>', 'tag of the workers')
     .duration('--wall-time <duration>', 'lifetime of a worker (default: 1h on Slurm, else none)', {
       minMs: wallTimeMsMin,
@@ -54,14 +57,14 @@ export function define(program: MusterCommand, run: Run): void {
     )
     .option(
       '--program <path>',
-      'Muster on the workers (default: this program on Slurm, else muster)',
+      'path of Muster on the workers (default: this executable on Slurm, else muster)',
     )
     .repeated('--env-from <file>', 'file of NAME=VALUE lines for the provider, such as credentials')
     .repeated(
       '--worker-env <name=value>',
       'environment variable for the workers, such as a setting',
     )
-    .option('--image <image>', 'for kubernetes: an image that contains Muster')
+    .option('--image <image>', 'required for kubernetes: an image that contains Muster')
     .option('--pod-spec <file>', 'for kubernetes: JSON with further fields of the pod’s spec')
     .option('--node <node>', 'add the pool that the owner of this other node has defined there')
     .action(run(async () => (await actions()).addPool));
@@ -79,7 +82,7 @@ export function define(program: MusterCommand, run: Run): void {
   ]).remoteAction(run(async () => (await actions()).pausePool));
 
   leaf(pools, 'resume <name>', 'resume a paused pool', [
-    ['muster pools resume hpc', 'also after repeated failures'],
+    ['muster pools resume hpc', 'also resumes a pool that failures have paused'],
   ]).remoteAction(run(async () => (await actions()).resumePool));
 
   leaf(pools, 'remove <name>', 'stop the workers of a pool, and remove it', [

@@ -30,7 +30,10 @@ export function poolOperations(
     const { name, state, offer, failures, lastFailure: failure } = pool;
     const seesOutput = hasRole(principal?.role ?? null, 'operator');
     const status = `the pool ${pools.obstacleOf(pool) ?? 'starts workers when tasks are waiting'}`;
-    const problem = seesOutput ? pools.problemOf(name) : null;
+    const stopProblem = pools.stopProblemOf(name);
+    const stopText =
+      stopProblem === null ? null : `the provider cannot stop a worker: ${stopProblem}`;
+    const problem = seesOutput ? (stopText ?? pools.problemOf(name)) : null;
     return {
       name,
       state,

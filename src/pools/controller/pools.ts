@@ -72,6 +72,8 @@ interface Loop {
   readonly absentSinceMs: Map<string, number>;
   /** The error of the last step, or null. */
   problem: string | null;
+  /** The output of the last `stop` if it failed. It outlasts `problem`, because `stop` is repeated slowly. */
+  stopProblem: string | null;
 }
 
 export class Pools implements ElasticCapacity {
@@ -170,7 +172,10 @@ export class Pools implements ElasticCapacity {
       if (pool.state === 'removing') return [];
       const blocker = blockerOn(shapeOfPool(pool), demand);
       if (blocker !== undefined) return `pool ${pool.name} starts no worker for it (${blocker})`;
-      const starting = this.workersOf(pool.name).filter(({ state }) => state === 'starting').length;
+      const starting = this.workersOf(pool.name).filter(
+        ({ id, state }) =>
+          state !== 'stopping' && this.#nodes.get(id)?.live?.hasRegistered !== true,
+      ).length;
       const status =
         starting > 0
           ? `is starting ${starting === 1 ? 'a worker' : `${starting} workers`}`
@@ -196,6 +201,11 @@ export class Pools implements ElasticCapacity {
   /** The error of the last provider call that concerned no single worker, or null. */
   problemOf(name: string): string | null {
     return this.#loops.get(name)?.problem ?? null;
+  }
+
+  /** The provider's output if its last attempt to stop a worker failed, or null. */
+  stopProblemOf(name: string): string | null {
+    return this.#loops.get(name)?.stopProblem ?? null;
   }
 
   /** Calls a provider and waits for its result. Rejects if the result is unknown. */
@@ -239,6 +249,7 @@ export class Pools implements ElasticCapacity {
       stoppedAtMs: new Map(),
       absentSinceMs: new Map(),
       problem: null,
+      stopProblem: null,
     };
     this.#loops.set(name, loop);
     return loop;
@@ -476,7 +487,8 @@ export class Pools implements ElasticCapacity {
     if (wasGone) await this.#expel(worker);
     loop.stoppedAtMs.set(id, clock.now());
     const { state, output } = await this.call(pool, { operation: 'stop', worker: id });
-    if (state === 'failed' && !wasGone) throw new ProviderError(output);
+    loop.stopProblem = state === 'failed' && !wasGone ? output : null;
+    if (loop.stopProblem !== null) throw new ProviderError(output);
     const steps = wasGone ? [this.#workers.delete(id)] : [];
     const current = this.get(pool.name);
     if (current?.lastFailure?.worker === id && current.lastFailure.output === '') {
@@ -512,9 +524,5 @@ function shapeOfPool({ name, offer, isUntrusted }: PoolRecord): Candidate {
 
 function blockerOn(node: Candidate, demand: Demand): string | undefined {
   const [verdict] = explain([node], demand).nodes;
-  const blocker = verdict && blockerOf(verdict);
-  // The rule's own text suggests `muster nodes trust`, which does not apply to a pool.
-  if (blocker?.rule === 'trust' && demand.trustNeed === 'default')
-    return 'the pool is untrusted, and the task lacks --allow-untrusted';
-  return blocker?.detail;
+  return verdict && blockerOf(verdict)?.detail;
 }

@@ -9,6 +9,8 @@ export interface ProviderCommand {
   readonly stdin?: string;
   /** A failure of the command does not fail the operation, and its error output is discarded. */
   readonly isOptional?: boolean;
+  /** The output is discarded unless the command fails. */
+  readonly isQuiet?: boolean;
 }
 
 export interface ProviderContext extends ProviderDefinition {
@@ -193,6 +195,12 @@ function forTasks({ muster }: ProviderContext, name: string, filter: string, sub
   return ['sh', '-c', script, name, ...muster];
 }
 
+/**
+ * A lender without cgroups limits memory with RLIMIT_DATA, which counts the 1 GiB that Bun reserves for
+ * compiled code. Below 3 GiB that reservation fails, and Bun then has no FFI.
+ */
+const smallJitEnvironment = { BUN_JSC_jitMemoryReservationSize: String(64 << 20) };
+
 const muster: Provider = {
   start(context, worker, joinCode) {
     const { offer, args } = context;
@@ -207,8 +215,12 @@ const muster: Provider = {
       ...['--grace=30s', `--secret=${secret}=WORKER_SCRIPT`, ...args],
       ...['--', 'sh', '-c', 'eval "$WORKER_SCRIPT"'],
     ];
-    const stdin = workerScript(context, joinCode);
-    return [{ argv: [...context.muster, 'secrets', 'create', secret], stdin }, { argv }];
+    const variables = { ...smallJitEnvironment, ...context.worker_env };
+    const stdin = workerScript({ ...context, worker_env: variables }, joinCode);
+    return [
+      { argv: [...context.muster, 'secrets', 'create', secret], stdin, isQuiet: true },
+      { argv },
+    ];
   },
   list: (context) => ({
     argv: [...context.muster, 'tasks', 'list', `--state=${unfinished}`, '--format=tsv'],
@@ -223,6 +235,7 @@ const muster: Provider = {
       {
         argv: [...context.muster, 'secrets', 'remove', '--quiet', secretName(worker)],
         isOptional: true,
+        isQuiet: true,
       },
     ];
   },
@@ -258,13 +271,13 @@ export function checkDefinition(definition: ProviderDefinition): void {
   }
   if (provider === 'command' && args.length === 0)
     reject('the command provider needs a program', 'name it after --, as in: -- ./provider.sh');
-  if (provider === 'muster' && env['MUSTER_SERVER'] === undefined) {
+  if (provider === 'muster' && !(env['MUSTER_SERVER'] && env['MUSTER_API_KEY'])) {
     reject(
-      'the muster provider needs the address of the other cluster',
-      'pass --env-from FILE, with MUSTER_SERVER, MUSTER_API_KEY and MUSTER_CA_FILE in that file',
+      'the muster provider needs the address of the other cluster, and an API key for it',
+      'pass --env-from FILE, with MUSTER_SERVER and MUSTER_API_KEY in that file',
     );
   }
-  if (provider === 'kubernetes' && image === undefined)
+  if (provider === 'kubernetes' && !image)
     reject(
       'the kubernetes provider needs an image',
       'build one with `docker build -f deploy/Dockerfile -t REGISTRY/muster .`, push it, and add --image REGISTRY/muster',
@@ -273,6 +286,12 @@ export function checkDefinition(definition: ProviderDefinition): void {
     reject('--image and --pod-spec apply only to the kubernetes provider', 'omit these flags');
   const field = ['containers', 'volumes', 'restartPolicy'].find((name) => name in (podSpec ?? {}));
   if (field !== undefined) reject(`--pod-spec cannot set ${field}`, 'remove that field');
+  if (definition.program[0] === '')
+    reject('--program is empty', 'pass the path of Muster on the workers, or omit the flag');
+  if (offer.gpus === 0 && offer.gpu_memory_bytes !== null)
+    reject('--gpu-memory needs --gpus', 'add the number of GPUs of a worker, as in: --gpus 1');
+  if ('MUSTER_JOIN' in definition.worker_env)
+    reject('--worker-env cannot set MUSTER_JOIN', 'omit it; each worker gets its own join code');
   const variable = Object.keys(definition.worker_env).find((it) => !/^[A-Za-z_]\w*$/.test(it));
   if (variable !== undefined)
     reject(`--worker-env: invalid name ${variable}`, 'use letters, digits and underscores');

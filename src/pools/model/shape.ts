@@ -31,6 +31,7 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
     isUntrusted,
     isOutbound: true,
     isEphemeral: true,
+    isPool: true,
     // The second margin is for the time that a worker takes to start.
     ...(wallTimeMs !== null && { remainingMs: wallTimeMs - 2 * wallTimeMarginMs(wallTimeMs) }),
     closedReason: null,

@@ -47,6 +47,7 @@ export function providersModule(
       const { failure, stdout, stderr } = await adapters.providers.run(context, command, signal);
       if (failure !== null && !command.isOptional)
         throw new ProviderFailure(`${output}${stdout}${stderr}${command.argv[0]}: ${failure}`);
+      if (command.isQuiet) return { stdout, all: '' };
       return { stdout, all: failure === null ? stdout + stderr : stdout };
     };
     const list = async () => {

@@ -38,8 +38,6 @@ export async function privateNetwork(variables: (directory: string) => Record<st
         spawn('nsenter', [...enter, ...argv], { ...options, stdio: ['ignore', log, log] }),
       );
     },
-    /** Returns the command lines of all processes. */
-    commandLines: () => run('ps', '-e', '-o', 'args', '-ww'),
     /** Like `until`, but a failure includes the end of a server's log. */
     async ready(name: string, check: () => Promise<boolean>): Promise<void> {
       await until(`${name} is ready`, check).catch(async (cause: unknown) => {

@@ -27,6 +27,8 @@ export interface Candidate {
   readonly isOutbound?: boolean;
   /** Whether the node leaves the cluster when it stops. Default false. */
   readonly isEphemeral?: boolean;
+  /** Whether this is the declared shape of a pool's workers, and not a real node. Default false. */
+  readonly isPool?: boolean;
   /** The time for which an ephemeral worker can still run tasks. Default: no limit. */
   readonly remainingMs?: number;
   /**

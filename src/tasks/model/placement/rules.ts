@@ -48,6 +48,10 @@ export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =
 const firstMissingShare = ({ shares = {} }: Candidate, { mounts }: Demand) =>
   mounts.find((mount) => missingShare(shares, mount) !== undefined);
 
+/** A node's free disk space can grow, but that of a pool's future worker is fixed. */
+const exceedsPoolDisk = ({ isPool, diskFreeBytes }: Candidate, { diskBytes }: Demand) =>
+  isPool === true && diskBytes > diskFreeBytes;
+
 export const rules: readonly Rule[] = [
   {
     name: 'node',
@@ -64,9 +68,11 @@ export const rules: readonly Rule[] = [
     name: 'trust',
     isPermanent: true,
     passes: ({ isUntrusted }, { trustNeed }) => isUntrusted !== true || trustNeed === null,
-    describe: ({ isUntrusted }, { trustNeed }) => {
+    describe: ({ isUntrusted, isPool }, { trustNeed }) => {
       if (isUntrusted !== true) return 'the node is trusted';
       if (trustNeed === null) return 'the node is untrusted, and the task allows that';
+      if (trustNeed === 'default' && isPool)
+        return 'the pool is untrusted, and the task lacks --allow-untrusted';
       if (trustNeed === 'default')
         return 'the node is untrusted: use --allow-untrusted, or muster nodes trust';
       return `the node is untrusted, and work with ${trustNeed} runs only on trusted nodes`;
@@ -202,11 +208,23 @@ export const rules: readonly Rule[] = [
   {
     name: 'size',
     isPermanent: true,
-    passes: ({ capacity }, { resources }) =>
-      resources.milliCpus <= capacity.milliCpus && resources.memoryBytes <= capacity.memoryBytes,
-    describe: ({ capacity }, { resources }) =>
-      `needs ${cpus(resources.milliCpus)}, ${mebibytes(resources.memoryBytes)}; ` +
-      `the node lends ${cpus(capacity.milliCpus)}, ${mebibytes(capacity.memoryBytes)}`,
+    passes: (node, demand) =>
+      demand.resources.milliCpus <= node.capacity.milliCpus &&
+      demand.resources.memoryBytes <= node.capacity.memoryBytes &&
+      !exceedsPoolDisk(node, demand),
+    describe: (node, demand) => {
+      const { capacity, diskFreeBytes } = node;
+      const { resources, diskBytes } = demand;
+      if (exceedsPoolDisk(node, demand)) {
+        const declared =
+          diskFreeBytes > taskLimits.diskFreeBytesMin ? mebibytes(diskFreeBytes) : 'none';
+        return `needs ${mebibytes(diskBytes)} of disk, and the pool declares ${declared}: see --disk of muster pools add`;
+      }
+      return (
+        `needs ${cpus(resources.milliCpus)}, ${mebibytes(resources.memoryBytes)}; ` +
+        `the node lends ${cpus(capacity.milliCpus)}, ${mebibytes(capacity.memoryBytes)}`
+      );
+    },
   },
   {
     name: 'gpu-kind',
