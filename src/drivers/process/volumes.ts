@@ -402,6 +402,7 @@ async function assign(volume: Directory, name: string, uid: number): Promise<voi
 function inUse(name: string, users: ReadonlyMap<string, boolean> | undefined): MusterError {
   return new MusterError('UNAVAILABLE', `the volume ${name} is still in use on this node`, {
     details: `attempt ${users?.keys().next().value} is using the volume`,
+    suggestion: 'stop that task or service, wait until it has exited, and try again',
   });
 }
 

@@ -145,3 +145,23 @@ test('placeholder expansion is bounded, and large arrays do not block other requ
   const outputs = Array.from({ length: 11 }, (_, at) => `{}${at}`);
   assert.equal((await submit({ spec: { command: ['true'], outputs }, items })).status, 400);
 });
+
+test('a name refers to the caller’s own job array and to its elements', async () => {
+  const spec = { name: 'sweep', command: ['true'] };
+  const json = { spec, array: { first: 3, last: 3 } };
+  const { id }: GroupView = (await client.call('POST', '/api/v1/groups', { key, json })).json.data;
+  const readElement = () => client.call('GET', `/api/v1/tasks/${id}.3`, { key });
+  await until('the element has a task', async () => (await readElement()).status === 200);
+  const element: { id: string } = (await readElement()).json.data;
+  const idsFor = (caller: string) =>
+    Promise.all(
+      ['groups/sweep', 'tasks/sweep.3', 'tasks/sweep.4'].map(async (path) => {
+        const response = await client.call('GET', `/api/v1/${path}`, { key: caller });
+        return response.status === 200
+          ? (response.json.data as { id: string }).id
+          : response.status;
+      }),
+    );
+  assert.deepEqual(await idsFor(key), [id, element.id, 404]);
+  assert.deepEqual(await idsFor(await cluster.key('viewer')), [404, 404, 404]);
+});

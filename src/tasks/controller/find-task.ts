@@ -5,6 +5,7 @@ import { elementOf, isTaskId } from '../../lib/ids.ts';
 import { type AuthenticatedCaller, userOf } from '../../platform/http/api/caller.ts';
 import type { Store, TaskFilter } from '../../platform/store/ports.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
+import { newestNamed } from '../arrays/model/array.ts';
 import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
 import { activeStates, type TaskState } from '../model/states.ts';
@@ -23,8 +24,8 @@ interface FindTaskDeps {
 }
 
 /**
- * Resolves a task reference: a full id, a job array element (`g12.5`), `@last`, a name, a
- * schedule's last run (`s2`), or a unique id prefix. The trailing `…` of a truncated id is ignored.
+ * Resolves a task reference: a full id, a job array element (`g12.5` or `NAME.5`), `@last`, a name,
+ * a schedule's last run (`s2`), or a unique id prefix. The trailing `…` of a truncated id is ignored.
  *
  * A name resolves to the newest task that the operation applies to. The caller's tasks take
  * precedence, because other users can give their tasks any name.
@@ -51,7 +52,9 @@ export async function findTask(
   const searchesAllUsers =
     states === activeStates && hasRole(caller?.principal.role ?? null, 'operator');
   if (own && (text === last || preferred.includes(own.state) || !searchesAllUsers)) return own;
-  const run = own ? undefined : await lastRun(deps, id);
+  const run = own
+    ? undefined
+    : ((await lastRun(deps, id)) ?? (await namedElement(deps, text, caller)));
   if (run !== undefined) return run;
   if (!own && id.length >= idPrefixLengthMin && !isTaskId(id) && /^[0-9a-z]+$/.test(id)) {
     const [first, second] = await store.tasksByPrefix(id, 2);
@@ -76,6 +79,14 @@ async function element({ queue, store }: FindTaskDeps, text: string) {
   const [found] = await store.elements(ref.group, { by: 'index', after, limit: 1 });
   if (found?.group?.index !== ref.index) return undefined;
   return (await queue.task(found.id)) ?? found;
+}
+
+/** Resolves `NAME.INDEX`, where NAME is one of the caller's job arrays. */
+async function namedElement(deps: FindTaskDeps, text: string, caller?: AuthenticatedCaller) {
+  const [, name, index] = /^(.+)\.(\d+)$/.exec(text) ?? [];
+  if (name === undefined || caller === undefined) return undefined;
+  const group = newestNamed(deps.groups.all, name, caller.principal.actor);
+  return group && (await element(deps, `${group.id}.${index}`));
 }
 
 async function lastRun({ queue, schedules }: FindTaskDeps, id: string) {

@@ -4,6 +4,7 @@
  */
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { isGroupId } from '../../../lib/ids.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import { PortableNames } from '../../../lib/zip.ts';
@@ -33,6 +34,7 @@ import {
   type GroupRecord,
   indexOf,
   isEnding,
+  newestNamed,
   positionOfIndex,
 } from '../model/array.ts';
 import { indexesOf } from '../model/index-ranges.ts';
@@ -82,7 +84,10 @@ export class GroupOperations {
       return { items: items.map((group) => this.#view(group)), total };
     },
     show: ({ id }, { caller }) => {
-      const group = this.#find(id);
+      const named = isGroupId(id)
+        ? undefined
+        : newestNamed(this.#deps.groups.all, id, caller.principal.actor);
+      const group = named ?? this.#find(id);
       return { ...this.#view(group), is_owner: this.#deps.tasks.isOwner(caller, group) };
     },
     submit: async (submission, { caller, commit }) => {

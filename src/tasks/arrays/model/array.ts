@@ -70,6 +70,16 @@ export interface GroupProgress {
   readonly endedAt: number | null;
 }
 
+/** Returns the owner's newest job array with this name. Other users can give theirs any name. */
+export function newestNamed(
+  groups: readonly GroupRecord[],
+  name: string,
+  owner: string,
+): GroupRecord | undefined {
+  const named = groups.filter((group) => group.spec.name === name && group.owner === owner);
+  return named.toSorted((a, b) => a.createdAt - b.createdAt).at(-1);
+}
+
 export function newProgress(at: number): GroupProgress {
   const none = { next: 0, again: 0, done: 0, failed: 0, cancelled: 0, ended: 0, repeats: 0 };
   return { ...none, isOpen: false, blockedBecause: null, since: { at, ended: 0 }, endedAt: null };
