@@ -92,6 +92,8 @@ async function buildTestExecutable(runtime) {
   const options = { cwd: root, env: process.env, minutesMax: 5 };
   const platform = `${process.platform}-${process.arch}`;
   const consoleBuild = await run(runtime, [join('tools', 'console.ts')], options);
+  // tools/site/site.integration.test.ts reports a failure of this build.
+  await run(runtime, [join('tools', 'site.ts'), '--if-changed'], options);
   const executableBuild = await run(
     runtime,
     [join('src', 'main.ts'), '__program', platform, program],

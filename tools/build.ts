@@ -1,6 +1,7 @@
 /**
  * `npm run build`: writes dist/, which holds the executable for each platform with SHA256SUMS, the web
- * console, and the client and gossip libraries compiled for any JavaScript runtime, with their types.
+ * console, the documentation site, and the client and gossip libraries compiled for any JavaScript
+ * runtime, with their types.
  *
  *     npm run build                   # executables for all platforms
  *     npm run build -- linux-x64      # the executable for one platform
@@ -47,7 +48,7 @@ const output = join(root, 'dist');
 
 // Keep these until their replacements are complete. A node may be serving the console, and an
 // executable may be the only copy for its platform.
-const preserved = new Set(['console', 'SHA256SUMS', ...platforms.map(executableFileName)]);
+const preserved = new Set(['console', 'docs', 'SHA256SUMS', ...platforms.map(executableFileName)]);
 const stale = existsSync(output) ? readdirSync(output).filter((name) => !preserved.has(name)) : [];
 for (const name of stale) rmSync(join(output, name), { recursive: true, force: true });
 const compiler = join(root, 'node_modules', '.bin', 'tsc');
@@ -56,6 +57,8 @@ const { status } = spawnSync(compiler, ['-p', 'tsconfig.build.json'], options);
 if (status !== 0) process.exit(status ?? 1);
 
 await buildConsole(join(output, 'console'));
+const site = spawnSync(process.execPath, [join('tools', 'site.ts'), '--if-changed'], options);
+if (site.status !== 0) process.exit(site.status ?? 1);
 
 if (values.package !== true) {
   const selected = platforms.filter(

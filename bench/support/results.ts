@@ -11,7 +11,7 @@ export interface Figure {
 }
 
 /** The most recent run of one benchmark. */
-interface Run {
+export interface Run {
   /** YYYY-MM-DD. */
   readonly date: string;
   readonly cores: number;
@@ -40,7 +40,8 @@ export function saveResults(benchmark: string): void {
   writeFileSync(new URL('../RESULTS.md', import.meta.url), renderResults());
 }
 
-function readRuns(): Readonly<Record<string, Run>> {
+/** Returns the stored results by benchmark. */
+export function readRuns(): Readonly<Record<string, Run>> {
   // Written by `saveResults`.
   return JSON.parse(readFileSync(dataUrl, 'utf8')) as Record<string, Run>;
 }
@@ -64,11 +65,20 @@ ${rows.join('\n')}
 `;
 }
 
-function cellsOf({ name, value, unit, goal }: Figure): string {
-  const format = (number: number) =>
-    `${number.toLocaleString('en')}${/^[a-zA-Z]/.test(unit) ? ' ' : ''}${unit}`;
-  if (goal === undefined) return `${name} | – | ${format(value)}`;
-  const isMet = 'min' in goal ? value >= goal.min : value <= goal.max;
-  const target = 'min' in goal ? `≥ ${format(goal.min)}` : `≤ ${format(goal.max)}`;
-  return `${name} | ${target} | ${isMet ? format(value) : `**${format(value)}**`}`;
+function cellsOf(figure: Figure): string {
+  const value = formatValue(figure.value, figure.unit);
+  return `${figure.name} | ${formatGoal(figure)} | ${isMissed(figure) ? `**${value}**` : value}`;
+}
+
+export function formatValue(value: number, unit: Figure['unit']): string {
+  return `${value.toLocaleString('en')}${/^[a-zA-Z]/.test(unit) ? ' ' : ''}${unit}`;
+}
+
+export function formatGoal({ goal, unit }: Figure): string {
+  if (goal === undefined) return '–';
+  return 'min' in goal ? `≥ ${formatValue(goal.min, unit)}` : `≤ ${formatValue(goal.max, unit)}`;
+}
+
+export function isMissed({ value, goal }: Figure): boolean {
+  return goal !== undefined && ('min' in goal ? value < goal.min : value > goal.max);
 }

@@ -96,7 +96,7 @@ export class MusterClient {
   /**
    * Calls an API endpoint: `request('POST /nodes/:id/drain', { id: 'nas', enabled: true })`.
    *
-   * The endpoints and their inputs and outputs are described by the types and at `/docs` on every
+   * The endpoints and their inputs and outputs are described by the types and at `/docs/api/` on every
    * node. For a paginated list, this returns one page.
    */
   async request<R extends Route>(route: R, ...[input]: Arguments<R>): Promise<OutputOf<R>> {

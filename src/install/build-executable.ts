@@ -1,11 +1,12 @@
 /** Builds the standalone Muster executable for a platform with Bun's bundler. */
+import { existsSync } from 'node:fs';
 import { chmod, mkdir, mkdtemp, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
 import { executableSuffix, type Platform } from '../lib/executable.ts';
 import { isSingleExecutable, moduleAddress } from '../lib/subprocess.ts';
-import { builtConsoleDirectory } from '../web/console-files.ts';
+import { builtConsoleDirectory, builtSiteDirectory } from '../web/console-files.ts';
 import { type Environment, runtimeFor } from './runtimes.ts';
 import { markUnsigned } from './signed-file.ts';
 
@@ -25,9 +26,9 @@ const targets: Readonly<Record<Platform, string>> = {
 };
 
 /**
- * Builds the executable for a platform. It embeds the runtime, the program and the console, plus a
- * plain JavaScript copy of the program so that the executable can itself build for other platforms.
- * The build is reproducible, and the result is unsigned.
+ * Builds the executable for a platform. It embeds the runtime, the program, the console and the
+ * documentation site, plus a plain JavaScript copy of the program so that the executable can itself
+ * build for other platforms. The build is reproducible, and the result is unsigned.
  *
  * Call this only in a dedicated process. It changes the working directory, because the bundler's
  * chunk names depend on it.
@@ -46,14 +47,24 @@ export async function buildExecutable(
     if (isSingleExecutable(import.meta.url))
       await copyOut(join(import.meta.dirname, 'program'), program);
     else await bundle(program);
-    // Copy the console so that both embedded directories have the names that the code expects.
+    // Copy the console and the site so that the embedded directories have the names that the code expects.
     const console = join(directory, 'console');
     await copyOut(builtConsoleDirectory, console);
+    const site = join(directory, 'docs');
+    // In a clone, the site may not be built yet.
+    const hasSite = existsSync(join(builtSiteDirectory, 'fingerprint'));
+    if (hasSite) await copyOut(builtSiteDirectory, site);
     const output = join(directory, `muster${executableSuffix(platform)}`);
     // The executable reads this file to learn its own platform, for example to request an upgrade.
     const name = join(directory, 'platform');
     await writeFile(name, platform);
-    await compile(platform, program, [program, console, name], output, env);
+    await compile(
+      platform,
+      program,
+      [program, console, ...(hasSite ? [site] : []), name],
+      output,
+      env,
+    );
     // If the builder is itself a Muster executable, the output is based on that file and inherits
     // its signature trailer, so mark the output as unsigned.
     await markUnsigned(output);

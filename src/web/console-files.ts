@@ -1,23 +1,19 @@
 /** Reads the built web console from disk. */
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
-import { extname, join } from 'node:path';
+import { join } from 'node:path';
 import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../lib/ports/process.ts';
 import { isSingleExecutable } from '../lib/subprocess.ts';
+import { contentTypeOf, readSiteFile } from './site-files.ts';
 
 /** The build output: `dist/console` in a clone or package, or embedded in the single executable. */
 export const builtConsoleDirectory = isSingleExecutable(import.meta.url)
   ? join(import.meta.dirname, 'console')
   : join(import.meta.dirname, '..', '..', 'dist', 'console');
 
-const types: Readonly<Record<string, string>> = {
-  '.css': 'text/css; charset=utf-8',
-  '.html': 'text/html; charset=utf-8',
-  '.js': 'text/javascript; charset=utf-8',
-  '.png': 'image/png',
-  '.svg': 'image/svg+xml',
-  '.webmanifest': 'application/manifest+json',
-};
+/** The built documentation site, which is next to the console. */
+export const builtSiteDirectory = join(builtConsoleDirectory, '..', 'docs');
+
 const suffixes: Readonly<Record<ConsoleEncoding, string>> = {
   br: '.br',
   gzip: '.gz',
@@ -27,11 +23,11 @@ const suffixes: Readonly<Record<ConsoleEncoding, string>> = {
 /**
  * Serves a directory that `tools/console` built: `index.html`, and the assets in `console/`, whose
  * names contain a content hash. Files are not cached in memory, because requests are rare and the
- * kernel has a page cache.
+ * kernel has a page cache. The documentation site is read from the sibling directory `docs`.
  */
 export function consoleDirectory(directory: string = builtConsoleDirectory): ConsoleFiles {
   const fileAt = (path: string, etag: string): ConsoleFile => ({
-    type: types[extname(path)] ?? 'application/octet-stream',
+    type: contentTypeOf(path) ?? 'application/octet-stream',
     etag,
     read: (encoding) => readFile(`${path}${suffixes[encoding]}`),
   });
@@ -46,8 +42,9 @@ export function consoleDirectory(directory: string = builtConsoleDirectory): Con
     async asset(name) {
       // Open only names from the directory listing, which prevents path traversal.
       const names = await readdir(join(directory, 'console')).catch((): string[] => []);
-      if (!names.includes(name) || types[extname(name)] === undefined) return null;
+      if (!names.includes(name) || contentTypeOf(name) === undefined) return null;
       return fileAt(join(directory, 'console', name), `"${name}"`);
     },
+    site: (path) => readSiteFile(join(directory, '..', 'docs'), path),
   };
 }

@@ -220,6 +220,25 @@ test('rebuilds the console before starting a node if its sources changed, and to
   assert.match(stderr, /console build failed.*Run npm run build for details/);
 });
 
+test('starts one background build of the documentation site, and does not wait for it', async () => {
+  for (const name of ['bench/support', 'console', 'docs', 'tools/site', 'node_modules/vitepress'])
+    mkdirSync(join(clone, name), { recursive: true });
+  for (const name of ['bench/results.json', 'bench/support/results.ts', 'console/icon.svg'])
+    writeFileSync(join(clone, name), '');
+  writeFileSync(
+    join(clone, 'tools', 'site.ts'),
+    `import { existsSync, renameSync } from 'node:fs';
+    while (existsSync('docs') && !existsSync('resume')) await Bun.sleep(20);
+    renameSync('resume', 'built');`,
+  );
+  copyFileSync(join(clone, 'package-lock.json'), join(clone, 'node_modules', '.package-lock.json'));
+  assert.equal(muster(['status']).stderr, '');
+  assert.match(muster(['up']).stderr, /building the documentation site in the background/);
+  assert.equal(muster(['up']).stderr, '');
+  writeFileSync(join(clone, 'resume'), '');
+  await until(() => existsSync(join(clone, 'built')));
+});
+
 test("exits with the CLI's exit code or signal", () => {
   assert.equal(muster(['exit', '6']).status, 6);
   assert.equal(muster(['kill', 'SIGTERM']).signal, 'SIGTERM');

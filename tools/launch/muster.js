@@ -19,6 +19,8 @@ const isClone = existsSync(join(root, 'package-lock.json'));
 
 /** Commands that start a node, which serves the console. */
 const startsNode = ['up', 'join', 'lab', 'daemon'];
+/** `daemon` is omitted, because a build would count towards the limits of its systemd unit. */
+const buildsSite = ['up', 'join', 'lab'];
 
 try {
   if (isClone) {
@@ -27,6 +29,10 @@ try {
     if (startsNode.includes(process.argv[2] ?? '')) {
       const { ensureConsole } = await import('./console.js');
       ensureConsole(root);
+    }
+    if (buildsSite.includes(process.argv[2] ?? '')) {
+      const { startSiteBuild } = await import('./site.js');
+      startSiteBuild(root);
     }
   }
   if (process.versions['bun'] !== undefined) {

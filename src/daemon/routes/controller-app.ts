@@ -93,7 +93,7 @@ export function createControllerApp(deps: ControllerAppDeps): App {
   addArrayRoutes(context, modules.arrays);
   addNodeLogRoutes(context, modules.nodeLogs);
   addInventoryRoutes(context, modules.inventory);
-  addWebRoutes(context, modules.web, deps.console, apiDocument);
+  addWebRoutes(context, modules.web, deps.console);
   addAccountRoutes(context, modules.accounts);
   addGatewayRoutes(context, modules.gateway);
   addEnrolmentRoutes(

@@ -39,6 +39,7 @@ import { forwardedIdHeader } from '../../platform/http/request-ids.ts';
 import { requestAbortSignal, streamingRoutes } from '../../platform/http/streams.ts';
 import { isUpgrade, upgradeOf } from '../../platform/http/upgrade.ts';
 import { consoleRoutes } from '../../web/routes/console.ts';
+import { siteRoutes } from '../../web/routes/site.ts';
 
 interface ForwardingAppDeps extends AppDeps {
   readonly forwarder: Forwarder;
@@ -64,6 +65,7 @@ export function createForwardingApp(deps: ForwardingAppDeps): App {
   healthRoutes(app, () => ({ healthy: true, message: null }));
   caCertificateRoutes(app, deps.authorities);
   consoleRoutes(app, deps.console);
+  siteRoutes(app, deps.console);
   streamingRoutes(app, (scope) => forwardRest(scope, deps));
   return app;
 }

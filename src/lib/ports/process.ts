@@ -74,21 +74,29 @@ export interface CommandLine {
 export type ConsoleEncoding = 'br' | 'gzip' | 'identity';
 
 /** A file of the web console. */
-export interface ConsoleFile {
+export type ConsoleFile = StaticFile<ConsoleEncoding>;
+
+/** A file of the documentation site. */
+export type SiteFile = StaticFile<'br' | 'identity'>;
+
+/** A file that is served to browsers. */
+export interface StaticFile<Encoding> {
   /** For `content-type`. */
   readonly type: string;
   /** Quoted value for the `etag` header. Changes with the content. */
   readonly etag: string;
   /** Rejects if the console has been rebuilt since this file was looked up. */
-  read(encoding: ConsoleEncoding): Promise<Uint8Array>;
+  read(encoding: Encoding): Promise<Uint8Array>;
 }
 
-/** The built assets of the web console. */
+/** The built assets of the web console and the documentation site. */
 export interface ConsoleFiles {
   /** Returns the HTML page, or null if the console has not been built. */
   page(): Promise<ConsoleFile | null>;
   /** Returns an asset by name, or null if it does not exist. */
   asset(name: string): Promise<ConsoleFile | null>;
+  /** Returns a file of the documentation site by its path below `/docs/`, or null if it does not exist. */
+  site(path: string): Promise<SiteFile | null>;
 }
 
 /** A connection to a Muster subprocess that outlives the daemon. */

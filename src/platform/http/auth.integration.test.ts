@@ -229,7 +229,6 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/node/lending', 'local', { is_on: true }],
   ['POST', '/api/v1/nodes/none/lending', 'admin', { is_on: true }],
   ['GET', '/api/v1/openapi.json', 'viewer'],
-  ['GET', '/docs', 'viewer'],
   ['POST', '/api/v1/command', 'viewer', { argv: ['version'] }],
   ['GET', '/api/v1/attach?task=none', 'submitter'],
   ['GET', '/api/v1/attach?node=none', 'admin'],
@@ -395,7 +394,7 @@ test('a scoped key can use only the routes in its scopes, whatever its role', as
   assert.equal(await status('POST', '/api/v1/tasks', spec), 201);
   assert.equal(await status('GET', `/api/v1/blobs/${hash}`), 404);
   assert.equal(await status('GET', '/text/status'), 200);
-  for (const path of ['/api/v1/nodes', '/api/v1/status', '/metrics', '/api/v1/keys', '/docs']) {
+  for (const path of ['/api/v1/nodes', '/api/v1/status', '/metrics', '/api/v1/keys']) {
     assert.equal(await status('GET', path), 403, path);
   }
   assert.equal(await status('POST', '/api/v1/signin-links', {}), 403);

@@ -136,7 +136,7 @@ test('a browser can sign in on any node, and cross-origin requests are still rej
   const signin = await client.call('GET', `/signin?token=${secret}`);
   assert.equal(signin.status, 303);
   const cookie = String(signin.headers['set-cookie']).split(';')[0] ?? '';
-  assert.match((await client.call('GET', '/docs', { cookie })).text, /<title>Muster API/);
+  assert.equal((await client.call('GET', '/api/v1/openapi.json', { cookie })).status, 200);
   const post = (origin: string) =>
     client.call('POST', '/api/v1/signin-links', { cookie, json: {}, headers: { origin } });
   assert.equal((await post(`https://127.0.0.1:${apiServer.port}`)).status, 201);

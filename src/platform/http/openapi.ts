@@ -3,7 +3,6 @@ import type { FastifySchema } from 'fastify';
 import type { TSchema } from '../../lib/schema.ts';
 import { namedSchemas } from './api/endpoint.ts';
 import type { App } from './app-types.ts';
-import type { ApiDocument } from './model/api-document.ts';
 import { sessionCookieName } from './model/session-cookie.ts';
 
 interface RouteSchema extends FastifySchema {
@@ -56,17 +55,17 @@ const securitySchemes = {
 };
 
 /** Returns a function that builds the OpenAPI document on first use. Call this before adding routes. */
-export function describeApi(app: App, version: string): () => ApiDocument {
+export function describeApi(app: App, version: string): () => object {
   const routes: Route[] = [];
   app.addHook('onRoute', ({ method, url, schema = {} }) => {
     // Fastify types the schemas as unknown; all routes build them with lib/schema.ts.
     routes.push({ ...(schema as RouteSchema), methods: [method].flat(), url });
   });
-  let document: ApiDocument | undefined;
+  let document: object | undefined;
   return () => (document ??= documentOf(routes, version));
 }
 
-function documentOf(routes: readonly Route[], version: string): ApiDocument {
+function documentOf(routes: readonly Route[], version: string): object {
   const schemas = Object.fromEntries(namedSchemas.map((one) => [one.$id, toOpenApiSchema(one)]));
   const paths: Record<string, Record<string, object>> = {};
   for (const { methods, url, ...route } of routes) {
@@ -80,7 +79,7 @@ function documentOf(routes: readonly Route[], version: string): ApiDocument {
       paths[path] = { ...paths[path], [method.toLowerCase()]: operation };
     }
   }
-  const document = {
+  return {
     openapi: '3.1.0',
     info: { ...info, version },
     components: { securitySchemes, schemas },
@@ -88,8 +87,6 @@ function documentOf(routes: readonly Route[], version: string): ApiDocument {
     security: [{ key: [] }, { header: [] }, { session: [] }],
     tags,
   };
-  // The documentation page reads the schemas in their converted form.
-  return document as ApiDocument;
 }
 
 /** Derives an id from the method and path: `POST /api/v1/tasks/:id/cancel` is `postTasksByIdCancel`. */

@@ -58,7 +58,7 @@ export async function publicProgram(): Promise<readonly [string, ...string[]]> {
 
 /** Lists the files of a clone or an npm package. npm's hidden lock file stands for all dependencies. */
 function sourceFilesOf(root: string): readonly SourceFile[] {
-  const trees = ['src', 'dist/console'].flatMap((tree) =>
+  const trees = ['src', 'dist/console', 'dist/docs'].flatMap((tree) =>
     statSync(join(root, tree), { throwIfNoEntry: false })
       ? [
           tree,

@@ -1,4 +1,4 @@
-/** Tests of serving the console and the CA certificate, on controllers and on other nodes. */
+/** Tests of serving the console, the documentation site and the CA certificate on every kind of node. */
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { mkdir, rm, writeFile } from 'node:fs/promises';
@@ -27,6 +27,7 @@ before(async () => {
     console: {
       page: () => consoleDirectory(built).page(),
       asset: (name) => consoleDirectory(built).asset(name),
+      site: (path) => consoleDirectory(built).site(path),
     },
   });
   directory = join(cluster.home, 'console');
@@ -150,4 +151,40 @@ test('asset names cannot escape the console directory', async () => {
     }
   }
   await rm(join(cluster.home, 'secret.js'));
+});
+
+test('a node without a built documentation site explains how to build it', async () => {
+  for (const { name, client } of clients) {
+    const { status, text } = await client.call('GET', '/docs/');
+    assert.equal(status, 503, name);
+    assert.match(text, /npm run docs:build/);
+  }
+});
+
+test('every node serves the documentation site, and no file outside it', async () => {
+  const site = join(cluster.home, 'docs');
+  await mkdir(join(site, 'guides'), { recursive: true });
+  for (const path of ['index.html', 'guides/tasks.html', '404.html', '../outside.html'])
+    await writeFile(join(site, `${path}.br`), brotliCompressSync(path));
+  for (const { name, client } of clients) {
+    assert.equal((await client.call('GET', '/docs')).headers['location'], '/docs/');
+    for (const [path, ...expected] of [
+      ['', 200, 'index.html'],
+      ['guides/tasks.html', 200, 'guides/tasks.html'],
+      ['guides/tasks', 200, 'guides/tasks.html'],
+      ['missing.html', 404, '404.html'],
+      ['..%2foutside.html', 404, '404.html'],
+      ['index.html%00.html', 404, '404.html'],
+    ] as const) {
+      const { status, text, headers } = await client.call('GET', `/docs/${path}`);
+      assert.deepEqual([status, text], expected, `${name} ${path}`);
+      assert.match(String(headers['content-security-policy']), /script-src 'self';/);
+    }
+    const { headers } = await client.call('GET', '/docs/', {
+      headers: { 'accept-encoding': 'gzip, br' },
+    });
+    assert.equal(headers['content-encoding'], 'br');
+    const revalidation = { headers: { 'if-none-match': String(headers['etag']) } };
+    assert.equal((await client.call('GET', '/docs/', revalidation)).status, 304);
+  }
 });

@@ -1,11 +1,12 @@
 /** Serves the web console: its single page and its precompressed assets. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { MusterError } from '../../lib/errors.ts';
-import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../../lib/ports/process.ts';
+import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import { Type } from '../../lib/schema.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import { pageHeaders } from '../../platform/http/browser-security.ts';
 import { errorPage } from '../../platform/http/page.ts';
+import { cacheForever, sendFile } from './send-file.ts';
 
 /** The console's client-side routes. All of them return the same page. */
 const consolePaths = [
@@ -33,7 +34,7 @@ const consolePaths = [
   '/settings',
   '/trust',
 ] as const;
-const cacheForever = 'public, max-age=31536000, immutable';
+const encodings = ['br', 'gzip'] as const;
 
 /**
  * Registers the console routes. They are public, because the files contain no cluster data: the
@@ -45,7 +46,7 @@ export function consoleRoutes(app: App, files: ConsoleFiles): void {
     const file = await files.page();
     if (file === null) return sendNotBuilt(reply);
     reply.headers(pageHeaders).header('cache-control', 'no-cache');
-    return await sendFile(file, request, reply);
+    return await sendFile(file, encodings, request, reply);
   };
   for (const path of consolePaths) {
     app.get(path, options, page);
@@ -59,29 +60,8 @@ export function consoleRoutes(app: App, files: ConsoleFiles): void {
     const file = await files.asset(request.params.name);
     if (file === null) throw new MusterError('NOT_FOUND', 'console asset not found');
     reply.header('cache-control', cacheForever);
-    return await sendFile(file, request, reply);
+    return await sendFile(file, encodings, request, reply);
   });
-}
-
-async function sendFile(
-  file: ConsoleFile,
-  { headers }: FastifyRequest,
-  reply: FastifyReply,
-): Promise<FastifyReply> {
-  reply.headers({ etag: file.etag, vary: 'accept-encoding' });
-  if (headers['if-none-match'] === file.etag) return reply.code(304).send();
-  const encoding = encodingFor(headers['accept-encoding']);
-  if (encoding !== 'identity') reply.header('content-encoding', encoding);
-  return reply.type(file.type).send(await file.read(encoding));
-}
-
-/** Returns the best compression that the browser accepts. */
-function encodingFor(accepted: string | string[] | undefined): ConsoleEncoding {
-  const names = String(accepted ?? '')
-    .split(',')
-    .filter((part) => !/;\s*q=0(\.0*)?\s*$/.test(part))
-    .map((part) => part.split(';', 1)[0]?.trim());
-  return (['br', 'gzip'] as const).find((name) => names.includes(name)) ?? 'identity';
 }
 
 function sendNotBuilt(reply: FastifyReply): FastifyReply {

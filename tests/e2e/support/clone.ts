@@ -2,6 +2,7 @@
 import { existsSync } from 'node:fs';
 import { chmod, cp, mkdir, writeFile } from 'node:fs/promises';
 import { delimiter, join } from 'node:path';
+import { siteFingerprint } from '../../../tools/launch/site.js';
 import { type Ended, execute, userEnvironment } from './execute.ts';
 
 const root = join(import.meta.dirname, '..', '..', '..');
@@ -27,6 +28,9 @@ export async function cloneMuster(directory: string): Promise<Ended> {
   const consoleBuild = ['dist', 'console'] as const;
   const built = join(root, ...consoleBuild);
   if (existsSync(built)) await cp(built, join(directory, ...consoleBuild), { recursive: true });
+  // Mark the documentation site as built, so that the launcher starts no background build.
+  await mkdir(join(directory, 'dist', 'docs'), { recursive: true });
+  await writeFile(join(directory, 'dist', 'docs', 'fingerprint'), siteFingerprint(directory));
   const binDirectory = `${directory}-programs`;
   await mkdir(binDirectory);
   await writeFile(join(binDirectory, 'npm'), npm);

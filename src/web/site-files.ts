@@ -1,0 +1,42 @@
+/** Reads the built documentation site from disk. */
+import { createHash } from 'node:crypto';
+import { readFile } from 'node:fs/promises';
+import { extname, join } from 'node:path';
+import { promisify } from 'node:util';
+import { brotliDecompress } from 'node:zlib';
+import type { SiteFile } from '../lib/ports/process.ts';
+
+const types: Readonly<Record<string, string>> = {
+  '.css': 'text/css; charset=utf-8',
+  '.html': 'text/html; charset=utf-8',
+  '.js': 'text/javascript; charset=utf-8',
+  '.json': 'application/json',
+  '.png': 'image/png',
+  '.svg': 'image/svg+xml',
+  '.txt': 'text/plain; charset=utf-8',
+  '.webmanifest': 'application/manifest+json',
+};
+
+/** Returns the `content-type` for a file name, or undefined if such files are not served. */
+export function contentTypeOf(name: string): string | undefined {
+  return types[extname(name)];
+}
+
+/**
+ * Reads a file from a directory that `tools/site` built, which holds only a Brotli copy of each
+ * file. Returns null if there is no such file. Nothing is cached in memory.
+ */
+export async function readSiteFile(directory: string, path: string): Promise<SiteFile | null> {
+  const type = contentTypeOf(path);
+  // No segment may start with a dot, which prevents path traversal.
+  const isSafe = path.split('/').every((segment) => /^[\w@-][\w.@-]*$/.test(segment));
+  if (type === undefined || !isSafe) return null;
+  const bytes = await readFile(join(directory, `${path}.br`)).catch(() => null);
+  if (bytes === null) return null;
+  return {
+    type,
+    etag: `"${createHash('sha256').update(bytes).digest('base64url').slice(0, 16)}"`,
+    read: async (encoding) =>
+      encoding === 'br' ? bytes : await promisify(brotliDecompress)(bytes),
+  };
+}
