@@ -12,7 +12,7 @@ import { backups, recoveryKey } from './cluster/backups/api.ts';
 import { controllers, promotion } from './cluster/controllers/api.ts';
 import { network } from './cluster/discovery/api.ts';
 import { joining } from './cluster/enrolment/api.ts';
-import { members } from './cluster/gossip/api.ts';
+import { memberSearch, members } from './cluster/gossip/api.ts';
 import { nodes } from './cluster/nodes/api.ts';
 import { ca } from './cluster/pki/api.ts';
 import { host, state } from './daemon/api.ts';
@@ -59,6 +59,7 @@ export const apiResources = {
   keys,
   localReplicas,
   members,
+  memberSearch,
   memory,
   network,
   nodes,

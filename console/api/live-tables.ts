@@ -1,22 +1,23 @@
 /**
- * Live cluster data for the views. Nodes, GPUs and tasks are mirrored from server-sent event
- * streams (a snapshot followed by updates). The cluster status and the trends are polled.
+ * Live cluster data for the views. Pages of the node and task lists are mirrored from server-sent
+ * event streams (a snapshot followed by updates). The cluster status is polled.
  */
 import { type Signal, signal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type {
-  LiveGpuView,
+  ListedGpuView,
+  ListedNodeView,
   LiveListEvent,
   LiveTaskTotals,
   LiveTaskView,
-  NodeView,
+  NodeListTotals,
   PaginationView,
   StatusView,
   TableSnapshot,
   TableUpdate,
-  TrendView,
 } from '../../src/client/client.ts';
 import { TableMirror } from '../../src/client/table-mirror.ts';
+import type { NodeListQuery } from '../../src/cluster/inventory/model/node-list.ts';
 import { type ApiError, isSignedOut, lostSince, probeStreamError, request } from './api.ts';
 import { useLive } from './live.ts';
 
@@ -185,38 +186,56 @@ class LiveStream implements FollowedTables {
   }
 }
 
-/** The current state of every node and GPU in the cluster. */
-export interface LiveFleet {
-  readonly nodes: readonly NodeView[];
-  readonly gpus: readonly LiveGpuView[];
-  /**
-   * Null if the data comes from the controller. If the controller is unreachable, the name of the
-   * node that responded with its own view of the cluster.
-   */
+/** A GPU and its node. A node without GPUs has one row with a null `gpu`. */
+export interface FleetRow {
+  readonly node: ListedNodeView;
+  readonly gpu: ListedGpuView | null;
+}
+
+/** The current contents of one page of a node list. */
+export interface LiveNodePage {
+  readonly nodes: readonly ListedNodeView[];
+  /** The matching GPUs of `nodes`, in the same order. */
+  readonly rows: readonly FleetRow[];
+  readonly totals: NodeListTotals;
+  /** See `LiveTables`. */
   readonly knownBy: string | null;
 }
 
-/** Defaults for fields that an older controller omits during an upgrade. */
-const fieldDefaults = {
-  node: { os: null, disk_usage: null, temperature: null },
-  gpu: { used_by: [] },
-} as const;
-
-/** Subscribes to the fleet. `fleet` is null until the first snapshot arrives. */
-export function useFleet(): { readonly fleet: LiveFleet | null; readonly error: ApiError | null } {
-  const { tables, error } = useTables('/stream/nodes');
-  if (tables.value === null) return { fleet: null, error: error.value };
-  const { rows, knownBy } = tables.value;
+/** Subscribes to one page of a node list. `data` is null until the first snapshot arrives. */
+export function useNodePage(query: Partial<NodeListQuery>): {
+  readonly data: LiveNodePage | null;
+  readonly error: ApiError | null;
+} {
+  const entries = Object.entries(query).map(([name, value]) => [name, String(value)]);
+  const { tables, error } = useTables(`/stream/node-list?${new URLSearchParams(entries)}`);
   // The stream's schema defines the row type of each table.
-  const nodes = (rows['nodes'] ?? []) as readonly NodeView[];
-  // The API schema defines the rows of this table.
-  const gpus = (rows['gpus'] ?? []) as readonly LiveGpuView[];
-  const fleet = {
-    nodes: nodes.map((node) => ({ ...fieldDefaults.node, ...node })),
-    gpus: gpus.map((gpu) => ({ ...fieldDefaults.gpu, ...gpu })),
-    knownBy,
+  const {
+    nodes = [],
+    gpus = [],
+    totals: [totals] = [],
+  } = (tables.value?.rows ?? {}) as {
+    readonly nodes?: readonly ListedNodeView[];
+    readonly gpus?: readonly ListedGpuView[];
+    readonly totals?: readonly NodeListTotals[];
   };
-  return { fleet, error: error.value };
+  if (totals === undefined) return { data: null, error: error.value };
+  const sorted = nodes.toSorted(byPosition);
+  const gpusOf = Map.groupBy(gpus.toSorted(byPosition), (gpu) => gpu.node_id);
+  const rows = sorted.flatMap((node) =>
+    (gpusOf.get(node.id) ?? [null]).map((gpu) => ({ node, gpu })),
+  );
+  const knownBy = tables.value?.knownBy ?? null;
+  return { data: { nodes: sorted, rows, totals, knownBy }, error: error.value };
+}
+
+/** Subscribes to the totals of the whole fleet, which every page of a node list includes. */
+export function useFleetTotals(): Pick<LiveNodePage, 'totals' | 'knownBy'> | null {
+  return useNodePage({ page_size: 1 }).data;
+}
+
+function byPosition(left: { readonly position: number }, right: { readonly position: number }) {
+  return left.position - right.position;
 }
 
 /** The current contents of one page of the task list. */
@@ -246,7 +265,7 @@ export function useTaskPage(
   const pages = Math.ceil(total / pageSize);
   return {
     data: {
-      items: tasks.toSorted((left, right) => left.position - right.position),
+      items: tasks.toSorted(byPosition),
       pagination: {
         page,
         page_size: pageSize,
@@ -271,25 +290,4 @@ export function useStatus(): void {
   useLive('status', async (abort) => {
     status.value = await request('GET /status', {}, { signal: abort });
   });
-}
-
-/** Poll interval for trends, which have one point per 30 seconds. */
-const trendsPollMs = 15_000;
-/** Poll interval while there are no trends yet, such as just after the controller starts. */
-const initialTrendsPollMs = 3000;
-
-/** The latest 15-minute usage trend of each node, by node ID. */
-export const trends = signal<ReadonlyMap<string, TrendView>>(new Map());
-
-/** Polls `trends` while the component is mounted. */
-export function useTrends(): void {
-  const hasData = [...trends.value.values()].some(({ cpu_usage: cpu }) => cpu.length > 0);
-  useLive(
-    'trends',
-    async (abort) => {
-      const views = await request('GET /trends', {}, { signal: abort });
-      trends.value = new Map(views.map((view) => [view.node_id, view]));
-    },
-    hasData ? trendsPollMs : initialTrendsPollMs,
-  );
 }

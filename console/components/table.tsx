@@ -332,3 +332,6 @@ export interface Column<Row> {
   share?(row: Row): number | null;
   level?(row: Row): Level | undefined;
 }
+
+/** A column of a list that the server filters and sorts. The server's model defines its value. */
+export type ServerColumn<Row, Values> = Omit<Column<Row>, 'value'> & { readonly key: keyof Values };

@@ -1,8 +1,9 @@
 /** The filter, sort order and visible columns of a table. */
+import { useRef } from 'preact/hooks';
 import { type Fields, parseFilter } from '../../src/lib/filter.ts';
+import { parseListFilter, sortRows } from '../../src/lib/list-query.ts';
 import { query, setQuery } from '../api/location.ts';
 import { readPreference, savePreference } from '../api/preferences.ts';
-import { sortRows } from '../model/rows.ts';
 
 /**
  * A table's view settings. They are stored in the URL; sort order and columns are also saved in
@@ -58,7 +59,10 @@ export function viewState<Row>(name: string, all: readonly ViewColumn<Row>[]): V
     columns,
     // Changing the filter returns to the first page.
     setFilter: (text) => setQuery({ q: text, page: null }),
-    sortBy: (key) => setSetting('sort', sort === key ? `-${key}` : key),
+    sortBy: (key) => {
+      setSetting('sort', sort === key ? `-${key}` : key);
+      setQuery({ page: null });
+    },
     toggleColumn: (key) => {
       const next = columns.includes(key)
         ? columns.filter((other) => other !== key)
@@ -76,21 +80,43 @@ export function shownRows<Row>(
   columns: readonly Pick<ViewColumn<Row>, 'key' | 'value'>[],
   view: ViewState,
   options: {
-    /** Extends the filterable fields, which by default are the columns. */
-    readonly fieldsWith?: (columns: Fields<Row>, filter: string) => Fields<Row>;
-    readonly groupOf?: (row: Row) => string;
     /** Key of the default sort column. */
     readonly defaultSort: string;
   },
 ): { readonly rows: readonly Row[]; readonly problem: string | null } {
   const fields = Object.fromEntries(columns.map((column) => [column.key, column.value]));
-  const filter = parseFilter(view.filter, options.fieldsWith?.(fields, view.filter) ?? fields);
+  const filter = parseFilter(view.filter, fields);
   const matching = filter.ok ? rows.filter(filter.matches) : rows;
   const sort = view.sort ?? options.defaultSort;
   const column = columns.find(({ key }) => key === sort);
   const sorted =
     column === undefined
       ? matching
-      : sortRows(matching, (row) => column.value(row), view.isDescending, options.groupOf);
+      : sortRows(matching, (row) => column.value(row), view.isDescending);
   return { rows: sorted, problem: filter.ok ? null : filter.problem };
+}
+
+/**
+ * Returns the view's filter and sort order as parameters for the server. While the filter has a
+ * syntax error, the last valid filter is used, so that the list stays while the user is typing.
+ */
+export function useListQuery<Row>(view: ViewState, fields: Fields<Row>) {
+  const parsed = parseListFilter(view.filter, fields);
+  const filter = useRef('');
+  if (parsed.ok) filter.current = view.filter;
+  const sort = view.sort === null ? {} : { sort: `${view.isDescending ? '-' : ''}${view.sort}` };
+  return {
+    query: { ...(filter.current !== '' && { filter: filter.current }), ...sort },
+    problem: parsed.ok ? null : parsed.problem,
+  };
+}
+
+/**
+ * Returns the latest value that was not null. A list uses it to keep its rows, and the focus in its
+ * filter box, while the result of a new query loads.
+ */
+export function useLatest<Value>(value: Value | null): Value | null {
+  const latest = useRef(value);
+  latest.current = value ?? latest.current;
+  return latest.current;
 }

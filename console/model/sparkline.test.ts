@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
-import { meanOf, sparklinePath } from './sparkline.ts';
+import { sparklinePath } from './sparkline.ts';
 
 const box = { width: 20, height: 10, max: 100 };
 
@@ -20,9 +20,4 @@ test('all points stay inside the box', () => {
       }
     }),
   );
-});
-
-test('the mean ignores missing samples', () => {
-  assert.equal(meanOf([10, null, 20]), 15);
-  assert.equal(meanOf([null]), null);
 });

@@ -25,13 +25,6 @@ export function sparklinePath(
   return path;
 }
 
-/** Returns the mean of the non-null values, or null if there are none. */
-export function meanOf(values: readonly (number | null)[]): number | null {
-  const measured = values.filter((value) => value !== null);
-  if (measured.length === 0) return null;
-  return measured.reduce((sum, value) => sum + value, 0) / measured.length;
-}
-
 function round(value: number): number {
   return Math.round(value * 10) / 10;
 }

@@ -5,13 +5,13 @@ import { CircleCheck, TriangleAlert } from 'lucide-preact';
 import type { ControllerStateView, ControllersView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
-import { useFleet } from '../api/live-tables.ts';
 import { Confirm, ConfirmButton, DialogButton, RemoveButton } from '../components/dialog.tsx';
 import { LoadingOrError } from '../components/feedback.tsx';
-import { SelectField } from '../components/form.tsx';
+import { SelectField, TextField } from '../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
 import { count, sanitise } from '../model/format.ts';
+import { useNodesNamed } from './node-list.ts';
 
 function roleOf({ leader, voter }: ControllerStateView): string {
   if (leader) return 'leader';
@@ -130,9 +130,11 @@ function AddController({
   readonly view: ControllersView;
   readonly onClose: () => void;
 }) {
-  const { fleet } = useFleet();
+  const name = useSignal('');
+  const found = useNodesNamed(name.value, 'state=online');
+  const isPartial = found !== null && found.totals.nodes_online > found.nodes.length;
   const chosen = useSignal('');
-  const options = (fleet?.nodes ?? [])
+  const options = (found?.nodes ?? [])
     .filter(
       ({ id, state, trusted, outbound_only: isOutbound }) =>
         state === 'online' &&
@@ -147,9 +149,19 @@ function AddController({
       action="Add"
       onClose={onClose}
       onConfirm={() =>
-        request('POST /controllers', { nodes: chosen.value === '' ? [] : [chosen.value] })
+        request('POST /controllers', {
+          nodes: options.some(([id]) => id === chosen.value) ? [chosen.value] : [],
+        })
       }
     >
+      {isPartial || name.value !== '' ? (
+        <TextField
+          label="Search by name"
+          value={name}
+          required={false}
+          hint="The list shows only the first matches."
+        />
+      ) : null}
       <SelectField
         label="Node"
         value={chosen}

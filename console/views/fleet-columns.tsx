@@ -1,23 +1,23 @@
 /** The columns and cells of the Hardware table. */
 import { TriangleAlert } from 'lucide-preact';
-import { trends } from '../api/live-tables.ts';
+import {
+  gpuStatusOf,
+  nodeListColumns,
+  uptimeMsOf,
+  usersText,
+} from '../../src/cluster/inventory/model/node-columns.ts';
+import type { FleetRow } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';
 import { NodeState } from '../components/state.tsx';
-import type { Column } from '../components/table.tsx';
+import type { Column, ServerColumn } from '../components/table.tsx';
 import { ago, duration, gibibytes, kilobits, linkSpeed, sanitise } from '../model/format.ts';
-import { meanOf } from '../model/sparkline.ts';
 import {
   driftLevel,
-  type FleetRow,
-  freeCapacityOf,
   freeCapacityText,
-  gpuStatusOf,
   linkLevel,
   memoryShare,
   temperatureLevel,
-  uptimeMsOf,
-  usersText,
   userText,
   warningsOf,
 } from './fleet-row.ts';
@@ -25,13 +25,12 @@ import {
 /**
  * The columns of the Hardware table. Each row is a GPU, or a node without GPUs.
  */
-export const fleetColumns: readonly Column<FleetRow>[] = [
+const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardware>[] = [
   {
     key: 'pc',
     title: 'Node',
     tooltip: 'Node name.',
     isGroupLevel: true,
-    value: ({ node }) => node.name,
   },
   {
     key: 'state',
@@ -39,7 +38,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip:
       'Node state, with any clock or network warnings. A suspect node has a closed or silent control link and gets no new tasks.',
     isGroupLevel: true,
-    value: ({ node }) => node.state,
     cell: ({ node }) => <NodeStateWithWarnings node={node} />,
   },
   {
@@ -48,14 +46,12 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip:
       'CPUs, memory and GPUs that are free for new tasks. To filter by free CPUs, use room>4.',
     isGroupLevel: true,
-    value: ({ node }) => freeCapacityOf(node)?.cpus ?? null,
     cell: ({ node }) => freeCapacityText(node),
   },
   {
     key: 'model',
     title: 'GPU',
     tooltip: 'GPU model, as reported by the driver.',
-    value: ({ gpu }) => gpu?.model ?? null,
     cell: ({ gpu }) => modelOf(gpu),
     level: ({ gpu }) => (gpu === null || gpu.state === 'ok' ? undefined : 'danger'),
   },
@@ -64,7 +60,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'Used by',
     tooltip:
       'Tasks that use the GPU, with their owners, and processes that Muster did not start. For nodes without a GPU, the number of running tasks.',
-    value: usersText,
     cell: (row) => <GpuUsers {...row} />,
   },
   {
@@ -72,7 +67,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'VRAM GiB',
     tooltip: 'Used and total GPU memory. To filter, use vram>8g.',
     isNumber: true,
-    value: ({ gpu }) => gpu?.memory_total_bytes ?? null,
     cell: (row) => (row.gpu === null ? '–' : memoryText(row)),
     share: ({ gpu }) => memoryShare(gpu),
   },
@@ -81,7 +75,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'GPU %',
     tooltip: 'GPU utilisation.',
     isNumber: true,
-    value: ({ gpu }) => gpu?.utilization ?? null,
     cell: ({ gpu }) => integer(gpu?.utilization),
     share: ({ gpu }) => gpu?.utilization ?? null,
   },
@@ -90,7 +83,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'GPU °C',
     tooltip: 'GPU temperature. Yellow from 80 °C, red from 90 °C.',
     isNumber: true,
-    value: ({ gpu }) => gpu?.temperature ?? null,
     cell: ({ gpu }) => integer(gpu?.temperature),
     level: ({ gpu }) => temperatureLevel(gpu?.temperature),
   },
@@ -100,7 +92,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip: 'Used and total system memory. To filter, use memory>8g.',
     isNumber: true,
     isGroupLevel: true,
-    value: ({ node }) => node.memory_bytes,
     cell: ({ node }) => memoryText({ node, gpu: null }),
     share: ({ node }) => node.memory_usage,
   },
@@ -111,7 +102,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     isNumber: true,
     isGroupLevel: true,
     isHiddenByDefault: true,
-    value: ({ node }) => node.temperature,
     cell: ({ node }) => integer(node.temperature),
     level: ({ node }) => temperatureLevel(node.temperature),
   },
@@ -121,7 +111,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip: 'Usage of the disk that holds task data. Yellow from 90 %.',
     isNumber: true,
     isGroupLevel: true,
-    value: ({ node }) => node.disk_usage,
     cell: ({ node }) => integer(node.disk_usage),
     share: ({ node }) => node.disk_usage,
     level: ({ node }) => ((node.disk_usage ?? 0) < 90 ? undefined : 'warning'),
@@ -132,15 +121,13 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     isHiddenByDefault: true,
     tooltip: 'GPU utilisation over the last 15 minutes (0–100 %).',
     isGroupLevel: true,
-    value: ({ node }) => meanOf(trendOf(node.id)),
-    cell: ({ node }) => <Sparkline label="GPU" values={trendOf(node.id)} />,
+    cell: ({ node }) => <Sparkline label="GPU" values={node.trend} />,
   },
   {
     key: 'use',
     title: 'GPU status',
     tooltip: 'Free: available to tasks. Used: a task or another process is using it.',
     isHiddenByDefault: true,
-    value: gpuStatusOf,
   },
   {
     key: 'gpu',
@@ -148,7 +135,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip: 'Index of the GPU on its node.',
     isNumber: true,
     isHiddenByDefault: true,
-    value: ({ gpu }) => gpu?.id ?? null,
   },
   {
     key: 'cpu',
@@ -156,7 +142,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip: 'Usage across all CPUs of the node.',
     isNumber: true,
     isGroupLevel: true,
-    value: ({ node }) => node.cpu_usage,
     cell: ({ node }) => integer(node.cpu_usage),
     share: ({ node }) => node.cpu_usage,
   },
@@ -165,7 +150,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'PCIe bottleneck',
     tooltip: 'PCIe generation and lane count of the slowest link between the GPU and the CPU.',
     isHiddenByDefault: true,
-    value: ({ gpu }) => gpu?.bottleneck ?? null,
   },
   {
     key: 'nic',
@@ -175,7 +159,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     isNumber: true,
     isHiddenByDefault: true,
     isGroupLevel: true,
-    value: ({ node }) => node.nic_mbps,
     cell: ({ node }) => linkSpeed(node.nic_mbps),
     level: ({ node }) => linkLevel(node.nic_mbps, node.nic_max_mbps),
   },
@@ -186,7 +169,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     isNumber: true,
     isHiddenByDefault: true,
     isGroupLevel: true,
-    value: ({ node }) => node.clock_drift_s,
     cell: ({ node }) => drift(node.clock_drift_s),
     level: ({ node }) => driftLevel(node.clock_drift_s),
   },
@@ -197,7 +179,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     isNumber: true,
     isHiddenByDefault: true,
     isGroupLevel: true,
-    value: ({ node }) => node.muster_network_bytes_per_s,
     cell: ({ node }) => kilobits(node.muster_network_bytes_per_s),
   },
   {
@@ -207,7 +188,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip: 'Time since the machine booted.',
     isNumber: true,
     isGroupLevel: true,
-    value: ({ node }) => uptimeMsOf(node),
     cell: ({ node }) => duration(uptimeMsOf(node)),
   },
   {
@@ -216,7 +196,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip: 'When the node last reported.',
     isHiddenByDefault: true,
     isGroupLevel: true,
-    value: ({ node }) => node.last_seen_at,
     cell: ({ node }) => ago(node.last_seen_at, Date.now()),
   },
   {
@@ -225,7 +204,6 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     tooltip: 'GPU power draw.',
     isNumber: true,
     isHiddenByDefault: true,
-    value: ({ gpu }) => gpu?.power_watts ?? null,
     cell: ({ gpu }) => integer(gpu?.power_watts),
   },
   {
@@ -233,9 +211,21 @@ export const fleetColumns: readonly Column<FleetRow>[] = [
     title: 'UUID',
     tooltip: 'Unique ID of the GPU, stable across reboots.',
     isHiddenByDefault: true,
-    value: ({ gpu }) => gpu?.uuid ?? null,
+  },
+  {
+    key: 'problems',
+    title: 'Problems',
+    tooltip:
+      'Number of problems with the node’s connection, clock, network link, disk or this GPU.',
+    isNumber: true,
+    isHiddenByDefault: true,
   },
 ];
+
+export const fleetColumns: readonly Column<FleetRow>[] = definitions.map((column) => ({
+  ...column,
+  value: nodeListColumns.hardware[column.key],
+}));
 
 /** A node's state, followed by any warnings. */
 export function NodeStateWithWarnings({ node }: Pick<FleetRow, 'node'>) {
@@ -297,10 +287,6 @@ export function modelOf(gpu: FleetRow['gpu']): string {
   if (gpu === null) return '–';
   const problem = gpu.state === 'ok' ? '' : ` (${gpu.state})`;
   return sanitise(gpu.model.replace(/^NVIDIA /, '') + problem);
-}
-
-function trendOf(nodeId: string): readonly (number | null)[] {
-  return trends.value.get(nodeId)?.gpu_utilization ?? [];
 }
 
 function integer(value: number | null | undefined): string {

@@ -2,94 +2,93 @@
 
 import { CircleX } from 'lucide-preact';
 import type { MemberView, NetworkView, UnknownPeerView } from '../../src/client/client.ts';
+import { memberValues } from '../../src/cluster/gossip/model/member-columns.ts';
 import { countedNames } from '../../src/lib/counted-names.ts';
 import { useEndpoint } from '../api/live.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { ListBar } from '../components/list-bar.tsx';
+import { currentPage, Pages, pageSize } from '../components/pages.tsx';
 import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
-import { type Column, Table } from '../components/table.tsx';
-import { shownRows, viewState } from '../components/view-state.ts';
+import { type Column, type ServerColumn, Table } from '../components/table.tsx';
+import { useLatest, useListQuery, viewState } from '../components/view-state.ts';
 import { duration, plural, sanitise } from '../model/format.ts';
 import { NodeTabs } from './node-tabs.tsx';
 
 /** Lists gossip members as seen by the responding node, followed by discovered non-members. */
 export function Members() {
-  const { data, error } = useEndpoint('GET /members');
   const view = viewState('members', memberColumns);
-  if (data.value === null) return <LoadingOrError error={error.value} />;
-  const shown = shownRows(data.value, memberColumns, view, { defaultSort: 'name' });
+  const { query, problem } = useListQuery(view, memberValues);
+  const input = { ...query, page: currentPage(), page_size: pageSize };
+  const { data, error } = useEndpoint('GET /members/search', input);
+  const page = useLatest(data.value);
+  if (page === null) return <LoadingOrError error={error.value} />;
+  const { items: rows, total } = page;
   return (
     <main>
       <div class="title">
         <h1>Nodes</h1>
-        <span class="muted">{plural(shown.rows.length, 'gossip member')}</span>
+        <span class="muted">{plural(total, 'gossip member')}</span>
       </div>
       <NodeTabs />
       <ListBar
         name="members"
         columns={memberColumns}
         example="status:alive kind:agent rtt>5"
-        {...{ view, ...shown }}
+        {...{ view, rows, problem }}
       />
-      {shown.rows.length === 0 ? (
+      {rows.length === 0 ? (
         <Empty title="No members match the filter" />
       ) : (
         <Table
           label="Members"
           columns={memberColumns}
-          rows={shown.rows}
+          rows={rows}
           keyOf={({ name }) => name}
           hrefOf={({ node_id: id }) => (id === null ? '/members' : `/nodes/${id}`)}
           view={view}
         />
       )}
+      <Pages total={total} />
       <UnknownPeers />
     </main>
   );
 }
 
-const memberColumns: readonly Column<MemberView>[] = [
-  { key: 'name', title: 'Member', tooltip: 'Gossip member name.', value: ({ name }) => name },
+const definitions: readonly ServerColumn<MemberView, typeof memberValues>[] = [
+  { key: 'name', title: 'Member', tooltip: 'Gossip member name.' },
   {
     key: 'status',
     title: 'Status',
     tooltip: 'Failed: the member is unreachable. Left: the member left gracefully.',
-    value: ({ status }) => status,
     cell: ({ status }) => <State state={status} />,
   },
   {
     key: 'address',
     title: 'Address',
     tooltip: 'Gossip address (UDP and TCP).',
-    value: ({ address }) => address,
   },
   {
     key: 'rtt',
     title: 'RTT (ms)',
     tooltip: 'Estimated round-trip time from the node that served this list.',
     isNumber: true,
-    value: ({ rtt_ms: ms }) => ms,
     cell: ({ rtt_ms: ms }) => ms?.toFixed(1) ?? '–',
   },
   {
     key: 'kind',
     title: 'Kind',
     tooltip: 'A node of this cluster, or a Serf agent.',
-    value: ({ node_id: id }) => (id === null ? 'agent' : 'node'),
   },
   {
     key: 'version',
     title: 'Version',
     tooltip: 'Muster version on the node.',
-    value: ({ tags }) => tags['ver'] ?? null,
   },
   {
     key: 'tags',
     title: 'Tags',
     tooltip: 'Tags that the member advertises.',
-    value: tagsText,
-    cell: (member) => sanitise(tagsText(member)),
   },
   {
     key: 'protocol',
@@ -97,24 +96,19 @@ const memberColumns: readonly Column<MemberView>[] = [
     tooltip: 'Serf protocol version.',
     isNumber: true,
     isHiddenByDefault: true,
-    value: ({ protocol }) => protocol,
   },
   {
     key: 'node',
     title: 'Node ID',
     tooltip: 'Derived from the node’s key.',
     isHiddenByDefault: true,
-    value: ({ node_id: id }) => id,
   },
 ];
 
-/** Formats a member's tags, except those that have their own columns. */
-function tagsText({ tags }: MemberView): string {
-  return Object.entries(tags)
-    .filter(([name]) => name !== 'id' && name !== 'ver')
-    .map(([name, value]) => `${name}=${value}`)
-    .join(' ');
-}
+const memberColumns: readonly Column<MemberView>[] = definitions.map((column) => ({
+  ...column,
+  value: memberValues[column.key],
+}));
 
 const pollMs = 5000;
 const kindLabels: Readonly<Record<UnknownPeerView['kind'], string>> = {

@@ -1,18 +1,12 @@
 /** The phone layout of the Nodes page. */
 
-import { useSignal } from '@preact/signals';
 import { TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
-import { useEffect, useRef } from 'preact/hooks';
+import { isDiskFull } from '../../src/cluster/inventory/model/node-columns.ts';
+import type { FleetRow } from '../api/live-tables.ts';
 import { celsius, percent, sanitise } from '../model/format.ts';
 import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './fleet-columns.tsx';
-import { type FleetRow, freeCapacityText, memoryShare, temperatureLevel } from './fleet-row.ts';
-
-/**
- * Number of cards added each time the user scrolls to the end. Cards update every second, so
- * rendering all of them would be slow.
- */
-const step = 40;
+import { freeCapacityText, memoryShare, temperatureLevel } from './fleet-row.ts';
 
 /** One card per node, with a line for each GPU. */
 export function NodeCards({
@@ -24,10 +18,9 @@ export function NodeCards({
   readonly hrefOf: (row: FleetRow) => string;
 }) {
   const nodes = [...Map.groupBy(rows, ({ node }) => node.id).values()];
-  const shown = useSignal(step);
   return (
     <ul class="machines" aria-label="Nodes">
-      {nodes.slice(0, shown.value).map(([first, ...others]) => {
+      {nodes.map(([first, ...others]) => {
         if (first === undefined) return null;
         const { node } = first;
         return (
@@ -40,7 +33,7 @@ export function NodeCards({
             </h2>
             <p class="muted">
               Available: {freeCapacityText(node)}
-              {(node.disk_usage ?? 0) < 90 ? null : (
+              {!isDiskFull(node) ? null : (
                 <span class="warning">
                   {' '}
                   <TriangleAlert aria-hidden="true" /> disk {percent(node.disk_usage)} full
@@ -53,36 +46,7 @@ export function NodeCards({
           </li>
         );
       })}
-      {nodes.length <= shown.value ? null : (
-        <LoadMore
-          key={shown.value}
-          onVisible={() => {
-            shown.value += step;
-          }}
-        />
-      )}
     </ul>
-  );
-}
-
-/**
- * An element after the last card that calls `onVisible` when it scrolls into view. The parent
- * changes this element's `key` after adding cards, so that it calls `onVisible` again if it is
- * still visible.
- */
-function LoadMore({ onVisible }: { readonly onVisible: () => void }) {
-  const sentinel = useRef<HTMLLIElement>(null);
-  useEffect(() => {
-    const observer = new IntersectionObserver((entries) => {
-      if (entries.some(({ isIntersecting }) => isIntersecting)) onVisible();
-    });
-    if (sentinel.current !== null) observer.observe(sentinel.current);
-    return () => observer.disconnect();
-  }, []);
-  return (
-    <li ref={sentinel} class="muted">
-      Loading…
-    </li>
   );
 }
 

@@ -6,7 +6,7 @@ import { formatSize } from '../../src/lib/size.ts';
 import { request } from '../api/api.ts';
 import { closePanel } from '../api/keyboard.ts';
 import { useEndpoint, useLive } from '../api/live.ts';
-import { useFleet } from '../api/live-tables.ts';
+import { useNodePage } from '../api/live-tables.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../components/dialog.tsx';
 import { LoadingOrError } from '../components/feedback.tsx';
 import { TextField } from '../components/form.tsx';
@@ -47,7 +47,7 @@ export function NodePanel({ nodeId }: { readonly nodeId: string }) {
     <Panel title={sanitise(node.name)} subtitle={<State state={node.state} />}>
       {notes.length === 0 ? null : <p class="muted">{sanitise(notes.join(' · '))}</p>}
       <NodeActions node={node} onChanged={refresh} />
-      <NodeGpus gpus={node.gpus} />
+      {node.gpus.length === 0 ? null : <NodeGpus nodeId={node.id} gpus={node.gpus} />}
       <NodeTasks nodeId={node.id} loads={node.loads} />
       <NodeFailure nodeId={node.id} />
       <NodeCharts nodeId={nodeId} />
@@ -191,10 +191,15 @@ function jobArrayLine(task: TaskView, count: number) {
 }
 
 /** A node's GPUs, with their reservations and processes. */
-function NodeGpus({ gpus }: { readonly gpus: readonly GpuView[] }) {
-  const { fleet } = useFleet();
-  if (gpus.length === 0) return null;
-  const users = fleet?.gpus.flatMap(({ used_by: usedBy }) => usedBy) ?? [];
+function NodeGpus({
+  nodeId,
+  gpus,
+}: {
+  readonly nodeId: string;
+  readonly gpus: readonly GpuView[];
+}) {
+  const { data } = useNodePage({ filter: `id=${nodeId}` });
+  const users = data?.rows.flatMap(({ gpu }) => gpu?.used_by ?? []) ?? [];
   const names = new Map(users.map((user) => [user.task_id, userText(user)]));
   return (
     <>

@@ -1,23 +1,23 @@
 /** The Nodes page. */
 
 import { useSignal } from '@preact/signals';
-import type { JoinRequestView, NodeView } from '../../src/client/client.ts';
+import type { JoinRequestView, ListedNodeView } from '../../src/client/client.ts';
+import { nodeListColumns } from '../../src/cluster/inventory/model/node-columns.ts';
 import { request as apiRequest } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
-import { trends, useFleet, useTrends } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';
 import { Confirm, DialogButton } from '../components/dialog.tsx';
-import { Empty, LoadingOrError } from '../components/feedback.tsx';
+import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { ListBar } from '../components/list-bar.tsx';
+import { Pages } from '../components/pages.tsx';
 import { NodeState } from '../components/state.tsx';
-import { type Column, isNarrow, Table } from '../components/table.tsx';
-import { shownRows, viewState } from '../components/view-state.ts';
-import { ago, gibibytes, labelsText, plural, sanitise } from '../model/format.ts';
-import { meanOf } from '../model/sparkline.ts';
-import { type FleetRow, fleetFields, fleetRows } from './fleet-row.ts';
+import { type Column, isNarrow, type ServerColumn, Table } from '../components/table.tsx';
+import { viewState } from '../components/view-state.ts';
+import { ago, gibibytes, plural, sanitise } from '../model/format.ts';
 import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
+import { useNodeList } from './node-list.ts';
 import { NodePanel } from './node-panel.tsx';
 import { NodeTabs } from './node-tabs.tsx';
 import { AdmissionFields, trustedAdmission } from './node-trust.tsx';
@@ -25,54 +25,51 @@ import { UpgradeNodes } from './upgrade-nodes.tsx';
 
 /** The node list, pending join requests and the button that adds a node. */
 export function Nodes({ nodeId }: { readonly nodeId: string | undefined }) {
-  const { fleet, error } = useFleet();
-  useTrends();
   const view = viewState('nodes', nodeColumns);
-  if (fleet === null) return <LoadingOrError error={error} />;
-  const matching = shownRows(fleetRows(fleet.nodes, fleet.gpus), filterColumns, view, {
-    fieldsWith: fleetFields,
-    defaultSort: 'name',
-  });
-  // The filter matches one row per GPU, so remove duplicate nodes.
-  const shown = { ...matching, rows: [...new Set(matching.rows.map(({ node }) => node))] };
-  const selected = fleet.nodes.find(({ id, name }) => id === nodeId || name === nodeId)?.id;
+  const { data, error, problem } = useNodeList('allocation', view);
+  if (data === null) return <LoadingOrError error={error} />;
+  const { nodes, rows, totals } = data;
+  const selected = nodes.find(({ id, name }) => id === nodeId || name === nodeId)?.id;
   return (
     <>
       <main>
         <div class="title">
           <h1>Nodes</h1>
-          <span class="muted">{plural(shown.rows.length, 'node')}</span>
+          <span class="muted">{plural(totals.total_items, 'node')}</span>
         </div>
         <NodeTabs />
         <ListBar
           name="nodes"
           columns={nodeColumns}
           example="state:online vram>8g os:debian -rack:2"
-          {...{ view, ...shown }}
+          rows={nodes}
+          {...{ view, problem }}
         >
-          {fleet.nodes.length < 2 ? null : (
+          {totals.nodes < 2 ? null : (
             <DialogButton label="Upgrade…">
-              {(onClose) => <UpgradeNodes nodes={fleet.nodes} onClose={onClose} />}
+              {(onClose) => <UpgradeNodes onClose={onClose} />}
             </DialogButton>
           )}
           <AddNodeButton />
         </ListBar>
         <JoinRequests />
-        {shown.rows.length === 0 ? (
+        <ErrorMessage error={error} />
+        {nodes.length === 0 ? (
           <Empty title="No nodes match the filter" />
         ) : isNarrow.value ? (
-          <NodeCards rows={matching.rows} hrefOf={({ node }) => `/nodes/${node.id}${search()}`} />
+          <NodeCards rows={rows} hrefOf={({ node }) => `/nodes/${node.id}${search()}`} />
         ) : (
           <Table
             label="Nodes"
             columns={nodeColumns}
-            rows={shown.rows}
+            rows={nodes}
             keyOf={({ id }) => id}
             hrefOf={({ id }) => `/nodes/${id}${search()}`}
             classOf={({ state }) => `edge-${state}`}
             {...{ view, selected }}
           />
         )}
+        <Pages total={totals.total_items} />
       </main>
       {nodeId === undefined ? null : <NodePanel key={nodeId} nodeId={nodeId} />}
     </>
@@ -168,14 +165,13 @@ function DecisionDialog({
   );
 }
 
-const nodeColumns: readonly Column<NodeView>[] = [
-  { key: 'name', title: 'Node', tooltip: 'Node name.', value: ({ name }) => name },
+const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.allocation>[] = [
+  { key: 'name', title: 'Node', tooltip: 'Node name.' },
   {
     key: 'state',
     title: 'State',
     tooltip:
       'Suspect: the control link is closed or silent, so the node gets no new tasks. Offline: the node is considered lost until it reconnects.',
-    value: ({ state }) => state,
     cell: (node) => <NodeState node={node} />,
   },
   {
@@ -183,7 +179,6 @@ const nodeColumns: readonly Column<NodeView>[] = [
     title: 'Lending',
     tooltip: 'Whether the node’s lending rules currently allow tasks, and if not, why.',
     isHiddenByDefault: true,
-    value: ({ lending }) => (lending?.is_open === false ? 'no' : 'yes'),
     cell: ({ lending }) =>
       lending?.is_open === false ? sanitise(`no: ${lending.reasons.join('; ')}`) : 'yes',
   },
@@ -191,28 +186,24 @@ const nodeColumns: readonly Column<NodeView>[] = [
     key: 'roles',
     title: 'Roles',
     tooltip: 'Node roles: controller, worker, gateway or memory.',
-    value: ({ roles }) => roles.join(' '),
   },
   {
     key: 'labels',
     title: 'Labels',
     tooltip: 'User-defined labels, set with muster nodes label.',
     isHiddenByDefault: true,
-    value: ({ labels }) => labelsText(labels),
   },
   {
     key: 'address',
     title: 'Address',
     tooltip: 'Source address of the node’s control link.',
     isHiddenByDefault: true,
-    value: ({ address }) => address,
   },
   {
     key: 'cpus',
     title: 'CPUs reserved',
     tooltip: 'CPUs reserved by tasks, and total CPUs.',
     isNumber: true,
-    value: ({ cpus }) => cpus,
     cell: ({ cpus, cpus_reserved: reserved }) => `${reserved} / ${cpus}`,
     share: ({ cpus, cpus_reserved: reserved }) => (cpus === 0 ? null : (100 * reserved) / cpus),
   },
@@ -221,7 +212,6 @@ const nodeColumns: readonly Column<NodeView>[] = [
     title: 'RAM reserved GiB',
     tooltip: 'Memory reserved by tasks, and total memory.',
     isNumber: true,
-    value: (node) => node.memory_bytes,
     cell: (node) => `${gibibytes(node.memory_reserved_bytes)} / ${gibibytes(node.memory_bytes)}`,
     share: (node) =>
       node.memory_bytes === 0 ? null : (100 * node.memory_reserved_bytes) / node.memory_bytes,
@@ -231,7 +221,6 @@ const nodeColumns: readonly Column<NodeView>[] = [
     title: 'GPUs',
     tooltip: 'GPUs reserved by tasks, and total GPUs.',
     isNumber: true,
-    value: (node) => node.gpu_count,
     cell: (node) => (node.gpu_count === 0 ? '–' : `${node.gpus_reserved} / ${node.gpu_count}`),
   },
   {
@@ -239,7 +228,6 @@ const nodeColumns: readonly Column<NodeView>[] = [
     title: 'CPU %',
     tooltip: 'Latest usage across all CPUs.',
     isNumber: true,
-    value: (node) => node.cpu_usage,
     cell: (node) => node.cpu_usage?.toFixed(0) ?? '–',
     share: (node) => node.cpu_usage,
   },
@@ -247,15 +235,13 @@ const nodeColumns: readonly Column<NodeView>[] = [
     key: 'trend',
     title: 'CPU (15 min)',
     tooltip: 'CPU usage over the last 15 minutes (0–100 %). Sorts by the average.',
-    value: ({ id }) => meanOf(trends.value.get(id)?.cpu_usage ?? []),
-    cell: ({ id }) => <Sparkline label="CPU" values={trends.value.get(id)?.cpu_usage ?? []} />,
+    cell: ({ trend }) => <Sparkline label="CPU" values={trend} />,
   },
   {
     key: 'used',
     title: 'RAM %',
     tooltip: 'Latest memory usage.',
     isNumber: true,
-    value: (node) => node.memory_usage,
     cell: (node) => node.memory_usage?.toFixed(0) ?? '–',
     share: (node) => node.memory_usage,
   },
@@ -264,13 +250,11 @@ const nodeColumns: readonly Column<NodeView>[] = [
     title: 'Tasks',
     tooltip: 'Number of running tasks.',
     isNumber: true,
-    value: (node) => node.tasks_running,
   },
   {
     key: 'seen',
     title: 'Last seen',
     tooltip: 'When the node last reported.',
-    value: (node) => node.last_seen_at,
     cell: (node) => ago(node.last_seen_at, Date.now()),
   },
   {
@@ -278,15 +262,12 @@ const nodeColumns: readonly Column<NodeView>[] = [
     title: 'Platform',
     tooltip: 'Operating system and CPU architecture.',
     isHiddenByDefault: true,
-    value: (node) =>
-      node.platform === null ? null : `${node.platform} ${node.architecture ?? ''}`.trim(),
   },
   {
     key: 'tags',
     title: 'Tags',
     tooltip: 'Capabilities that tasks can require.',
     isHiddenByDefault: true,
-    value: ({ tags }) => tags.join(' '),
     cell: ({ tags }) => sanitise(tags.join(' ')),
   },
   {
@@ -294,22 +275,16 @@ const nodeColumns: readonly Column<NodeView>[] = [
     title: 'Version',
     tooltip: 'Muster version on the node.',
     isHiddenByDefault: true,
-    value: ({ version }) => version,
   },
   {
     key: 'id',
     title: 'ID',
     tooltip: 'Derived from the node’s key.',
     isHiddenByDefault: true,
-    value: ({ id }) => id,
   },
 ];
 
-/**
- * `nodeColumns` adapted to `FleetRow`, because the filter operates on rows that pair a node with a
- * GPU.
- */
-const filterColumns = nodeColumns.map(({ key, value }) => ({
-  key,
-  value: ({ node }: FleetRow) => value(node),
+const nodeColumns: readonly Column<ListedNodeView>[] = definitions.map((column) => ({
+  ...column,
+  value: (node) => nodeListColumns.allocation[column.key]({ node, gpu: null }),
 }));

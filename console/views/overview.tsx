@@ -2,15 +2,21 @@
 import { CircleCheck, TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import type { NodeView } from '../../src/client/client.ts';
-import { asleepCause } from '../../src/cluster/nodes/model/liveness.ts';
+import { gpuStatusOf, isDiskFull, isDown } from '../../src/cluster/inventory/model/node-columns.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
-import { status, useFleet, useTaskPage } from '../api/live-tables.ts';
+import {
+  type FleetRow,
+  type LiveNodePage,
+  status,
+  useNodePage,
+  useTaskPage,
+} from '../api/live-tables.ts';
 import { LoadingOrError } from '../components/feedback.tsx';
 import { NodeState, State } from '../components/state.tsx';
 import { count, duration, ownerName, percent, sanitise, size } from '../model/format.ts';
 import { GpuUsers, modelOf } from './fleet-columns.tsx';
-import { type FleetRow, fleetRows, freeCapacityOf, gpuStatusOf, warningsOf } from './fleet-row.ts';
+import { warningsOf } from './fleet-row.ts';
 import { GroupProgress, groupHref } from './groups.tsx';
 import { AddNodeButton } from './invite.tsx';
 import { runtimeMs, titleOf } from './task-columns.tsx';
@@ -21,15 +27,16 @@ const mapNodesMax = 24;
 const mapTasksMax = 100;
 const tasksPerNodeMax = 3;
 
+const problemFilter = 'problems>0';
+
 export function Overview() {
-  const { fleet, error } = useFleet();
-  if (fleet === null)
+  const { data, error } = useNodePage({ sort: '-tasks', page_size: mapNodesMax });
+  if (data === null)
     return (
       <main>
         <LoadingOrError error={error} />
       </main>
     );
-  const gpus = fleetRows(fleet.nodes, fleet.gpus).filter(({ gpu }) => gpu !== null);
   return (
     <main class="overview">
       <div class="title">
@@ -38,36 +45,26 @@ export function Overview() {
           Submit task
         </a>
       </div>
-      {fleet.nodes.length <= 1 ? <AddNodePrompt /> : null}
-      <Capacity nodes={fleet.nodes} gpus={gpus} />
+      {data.totals.nodes <= 1 ? <AddNodePrompt /> : null}
+      <Capacity totals={data.totals} />
       <div class="cards">
-        <Attention nodes={fleet.nodes} gpus={gpus} />
+        <Attention totals={data.totals} />
         <RunningNow rowsMax={listRowsMax} />
       </div>
-      {gpus.length === 0 ? null : <Gpus gpus={gpus} />}
-      <ClusterMap nodes={fleet.nodes} />
+      {data.totals.gpus === 0 ? null : <Gpus totals={data.totals} />}
+      <ClusterMap {...data} />
     </main>
   );
 }
 
-interface Inventory {
-  readonly nodes: readonly NodeView[];
-  readonly gpus: readonly FleetRow[];
-}
+type Totals = Pick<LiveNodePage, 'totals'>;
 
-function Capacity({ nodes, gpus }: Inventory) {
-  const sum = (amountOf: (node: NodeView) => number) =>
-    nodes.reduce((total, node) => total + amountOf(node), 0);
+function Capacity({ totals }: Totals) {
   const figures = [
-    ['Nodes online', sum(({ state }) => Number(state === 'online')), nodes.length, count],
-    ['Free CPUs', sum((node) => freeCapacityOf(node)?.cpus ?? 0), sum(({ cpus }) => cpus), count],
-    [
-      'Free RAM',
-      sum((node) => freeCapacityOf(node)?.bytes ?? 0),
-      sum((node) => node.memory_bytes),
-      size,
-    ],
-    ['Free GPUs', gpus.filter((row) => gpuStatusOf(row) === 'free').length, gpus.length, count],
+    ['Nodes online', totals.nodes_online, totals.nodes, count],
+    ['Free CPUs', totals.cpus_free, totals.cpus, count],
+    ['Free RAM', totals.memory_free_bytes, totals.memory_bytes, size],
+    ['Free GPUs', totals.gpus_free, totals.gpus, count],
   ] as const;
   return (
     <section class="figures" aria-label="Capacity">
@@ -87,14 +84,14 @@ function Capacity({ nodes, gpus }: Inventory) {
 type Problem = readonly [text: string, href: string];
 
 function problemsOf(node: NodeView): readonly Problem[] {
-  const isDown = ['offline', 'suspect'].includes(node.state) && node.cause !== asleepCause;
   return [
-    ...(isDown ? [node.state] : warningsOf(node)),
-    ...((node.disk_usage ?? 0) >= 90 ? [`disk ${percent(node.disk_usage)} full`] : []),
+    ...(isDown(node) ? [node.state] : warningsOf(node)),
+    ...(isDiskFull(node) ? [`disk ${percent(node.disk_usage)} full`] : []),
   ].map((text) => [`${node.name}: ${text}`, `/nodes/${node.id}`]);
 }
 
-function Attention({ nodes, gpus }: Inventory) {
+function Attention({ totals }: Totals) {
+  const { data } = useNodePage({ list: 'hardware', filter: problemFilter, page_size: listRowsMax });
   const services = useLive('failing services', async (abort) => {
     const { items } = await request('GET /services', {}, { signal: abort });
     return items.filter(({ state }) => state === 'failing');
@@ -106,14 +103,15 @@ function Attention({ nodes, gpus }: Inventory) {
   if (alerts > 0) problems.push([`Unacknowledged alerts: ${count(alerts)}`, '/alerts']);
   for (const { name } of services ?? [])
     problems.push([`Service ${name} is failing`, `/services/${name}`]);
-  for (const { node, gpu } of gpus) {
+  const total = problems.length + totals.problems;
+  for (const { node, gpu } of data?.rows ?? []) {
     if (gpu === null || gpu.state === 'ok') continue;
     problems.push([`${node.name}: GPU ${gpu.id} ${gpu.state}`, `/nodes/${node.id}`]);
   }
-  problems.push(...nodes.flatMap(problemsOf));
+  problems.push(...(data?.nodes ?? []).flatMap(problemsOf));
   return (
     <Card title="Needs attention">
-      {problems.length === 0 ? (
+      {total === 0 ? (
         <p class="ok">
           <CircleCheck aria-hidden="true" /> No problems detected.
         </p>
@@ -125,13 +123,19 @@ function Attention({ nodes, gpus }: Inventory) {
           </li>
         ))}
       </ul>
-      <More total={problems.length} shown={listRowsMax} href="/hardware" />
+      <More
+        total={total}
+        shown={listRowsMax}
+        href={`/hardware?q=${encodeURIComponent(problemFilter)}`}
+      />
     </Card>
   );
 }
 
 /** The GPUs with their users. GPUs that are in use come first. */
-function Gpus({ gpus }: Pick<Inventory, 'gpus'>) {
+function Gpus({ totals }: Totals) {
+  const query = { list: 'hardware', filter: 'gpu>=0', sort: '-use' } as const;
+  const gpus = useNodePage({ ...query, page_size: listRowsMax }).data?.rows ?? [];
   const isUsed = (row: FleetRow) => Number(gpuStatusOf(row) === 'used');
   const shown = gpus.toSorted((a, b) => isUsed(b) - isUsed(a)).slice(0, listRowsMax);
   return (
@@ -153,25 +157,22 @@ function Gpus({ gpus }: Pick<Inventory, 'gpus'>) {
           </li>
         ))}
       </ul>
-      <More total={gpus.length} shown={listRowsMax} href="/hardware" />
+      <More total={totals.gpus} shown={listRowsMax} href="/hardware" />
     </Card>
   );
 }
 
 /** One tile per node, with its reserved resources and its tasks. The busiest nodes come first. */
-function ClusterMap({ nodes }: Pick<Inventory, 'nodes'>) {
+function ClusterMap({ nodes, totals }: LiveNodePage) {
   const { data } = useTaskPage({ state: 'assigned,running' }, { page: 1, pageSize: mapTasksMax });
   const tasksByNode = Map.groupBy(data?.items ?? [], ({ node }) => node);
-  const shown = nodes
-    .toSorted((a, b) => b.tasks_running - a.tasks_running || a.name.localeCompare(b.name))
-    .slice(0, mapNodesMax);
   return (
     <section aria-label="Cluster map">
       <h2>
         Cluster map <small class="muted">Bars show reserved resources.</small>
       </h2>
       <ul class="plain tiles">
-        {shown.map((node) => {
+        {nodes.map((node) => {
           const tasks = (tasksByNode.get(node.name) ?? []).slice(0, tasksPerNodeMax);
           return (
             <li key={node.id} class="card">
@@ -199,7 +200,7 @@ function ClusterMap({ nodes }: Pick<Inventory, 'nodes'>) {
           );
         })}
       </ul>
-      <More total={nodes.length} shown={mapNodesMax} href="/nodes" />
+      <More total={totals.nodes} shown={mapNodesMax} href="/nodes" />
     </section>
   );
 }

@@ -8,6 +8,7 @@ import { useAction } from '../api/use-action.ts';
 import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { TextField } from '../components/form.tsx';
+import { currentPage, Pages, pageSize } from '../components/pages.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { count, escapeInvisible, ownerName, plural, sanitise } from '../model/format.ts';
 
@@ -19,9 +20,10 @@ admit = "task.gpus == 0 || task.timeout_ms > 0"
 `;
 
 export function Policies() {
-  const { data, error, refresh } = useLive('policies', async (signal) => ({
+  const page = currentPage();
+  const { data, error, refresh } = useLive(`policies ${page}`, async (signal) => ({
     policies: await request('GET /policies', {}, { signal }),
-    nodes: await request('GET /nodes', {}, { signal }),
+    nodes: await request('GET /nodes', { page, page_size: pageSize }, { signal }),
   }));
   return (
     <main class="policies">
@@ -44,6 +46,7 @@ export function Policies() {
             <Policy key={policy.name} policy={policy} refresh={refresh} />
           ))}
           <Prices nodes={data.value.nodes.items} refresh={refresh} />
+          <Pages total={data.value.nodes.total} />
         </>
       )}
     </main>

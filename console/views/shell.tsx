@@ -4,10 +4,10 @@ import { signal, useSignal } from '@preact/signals';
 import { Bell, BellRing, Moon, Sun, TriangleAlert } from 'lucide-preact';
 import type { ComponentType } from 'preact';
 import { useEffect } from 'preact/hooks';
-import type { LiveGpuView, StatusView } from '../../src/client/client.ts';
+import type { NodeListTotals, StatusView } from '../../src/client/client.ts';
 import { ApiError, call, isSignedOut, lostSince, request } from '../api/api.ts';
 import { isDrawerOpen, listenToKeys, shortcuts } from '../api/keyboard.ts';
-import { type LiveFleet, status as liveStatus, useFleet, useStatus } from '../api/live-tables.ts';
+import { status as liveStatus, useFleetTotals, useStatus } from '../api/live-tables.ts';
 import { segments } from '../api/location.ts';
 import {
   areNotificationsOn,
@@ -165,7 +165,7 @@ function Help({ onClose }: { readonly onClose: () => void }) {
 
 /** A banner that shows when the connection was lost and which data is stale. */
 function ConnectionBanner() {
-  const { fleet } = useFleet();
+  const fleet = useFleetTotals();
   if (lostSince.value === null) return null;
   const since = new Date(lostSince.value).toLocaleTimeString();
   const knownBy = fleet?.knownBy ?? null;
@@ -221,21 +221,22 @@ function SignedOut() {
 function ClusterSummary() {
   useStatus();
   const status = liveStatus.value;
-  const { fleet } = useFleet();
+  const fleet = useFleetTotals();
   if (fleet === null && status === null)
     return <div class="cluster-summary muted">Connecting…</div>;
   return (
     <div class="cluster-summary" role="group" aria-label="Cluster summary">
       {status === null ? null : <b class="cluster wide">{sanitise(status.cluster.name)}</b>}
-      {fleet === null ? null : <NodeSummary fleet={fleet} />}
+      {fleet === null ? null : <NodeSummary totals={fleet.totals} />}
       {status === null ? null : <TaskSummary status={status} />}
     </div>
   );
 }
 
-function NodeSummary({ fleet: { nodes, gpus } }: { readonly fleet: LiveFleet }) {
-  const online = nodes.filter(({ state }) => state === 'online').length;
-  const areAllOnline = online === nodes.length;
+function NodeSummary({ totals }: { readonly totals: NodeListTotals }) {
+  const { nodes, nodes_online: online, gpus, vram_bytes: vram } = totals;
+  const vramShare = vram === 0 ? null : (100 * totals.vram_used_bytes) / vram;
+  const areAllOnline = online === nodes;
   return (
     <>
       <a
@@ -244,13 +245,13 @@ function NodeSummary({ fleet: { nodes, gpus } }: { readonly fleet: LiveFleet }) 
       >
         {areAllOnline ? null : <TriangleAlert aria-hidden="true" />}{' '}
         <b>
-          {count(online)} of {count(nodes.length)}
+          {count(online)} of {count(nodes)}
         </b>{' '}
         nodes<span class="wide"> online</span>
       </a>
-      {gpus.length === 0 ? null : (
+      {gpus === 0 ? null : (
         <a href="/hardware" class="wide">
-          <b>{plural(gpus.length, 'GPU')}</b>, {percent(memoryShare(gpus))} VRAM
+          <b>{plural(gpus, 'GPU')}</b>, {percent(vramShare)} VRAM
         </a>
       )}
     </>
@@ -283,18 +284,6 @@ function TaskSummary({ status: { tasks, alerts, store } }: { readonly status: St
       )}
     </>
   );
-}
-
-/** Overall VRAM usage in percent, across the GPUs that report it. */
-function memoryShare(gpus: readonly LiveGpuView[]): number | null {
-  let used = 0;
-  let total = 0;
-  for (const gpu of gpus) {
-    if (gpu.memory_used_bytes === null || gpu.memory_total_bytes === null) continue;
-    used += gpu.memory_used_bytes;
-    total += gpu.memory_total_bytes;
-  }
-  return total === 0 ? null : (100 * used) / total;
 }
 
 /** The fields of `GET /session` that the top bar uses. */

@@ -6,7 +6,6 @@ import type { TaskSpec, TaskView } from '../../src/client/client.ts';
 import { call, request, unwrapForm } from '../api/api.ts';
 import { type InputFile, upload } from '../api/files.ts';
 import { closePanel } from '../api/keyboard.ts';
-import { useFleet } from '../api/live-tables.ts';
 import { navigate } from '../api/location.ts';
 import { areNotificationsOn, canNotify, toggleNotifications } from '../api/notifications.ts';
 import {
@@ -22,6 +21,7 @@ import { Panel } from '../components/panel.tsx';
 import { sanitise } from '../model/format.ts';
 import { emptyForm, formOf, specOf, type TaskForm, taskCountOf } from '../model/task-form.ts';
 import { groupHref } from './groups.tsx';
+import { useNodesNamed } from './node-list.ts';
 import { AllowUntrusted } from './node-trust.tsx';
 
 /** The main text fields: form key, API field name, label and placeholder. */
@@ -122,7 +122,7 @@ async function submit(): Promise<void> {
 /** The panel with the submission form. */
 export function SubmitPanel() {
   const { form, files } = draft.value;
-  const nodes = useFleet().fleet?.nodes ?? [];
+  const nodes = useNodesNamed(form.node)?.nodes ?? [];
   return (
     <Panel title="Submit task">
       <Form action="Submit" cancel="Close" onCancel={closePanel} onSubmit={submit}>

@@ -1,13 +1,14 @@
 /** The Tasks page. */
 import { type Signal, useSignal } from '@preact/signals';
-import { useEffect, useRef, useState } from 'preact/hooks';
+import { useRef, useState } from 'preact/hooks';
 import type { GroupView, LiveTaskView, PaginationView, TaskView } from '../../src/client/client.ts';
 import { type ApiError, call, request, toApiError } from '../api/api.ts';
 import { status, useTaskPage } from '../api/live-tables.ts';
-import { query, search, setQuery } from '../api/location.ts';
+import { search } from '../api/location.ts';
 import { Confirm } from '../components/dialog.tsx';
 import { Empty, LoadingOrError } from '../components/feedback.tsx';
 import { ListBar, QuickFilters } from '../components/list-bar.tsx';
+import { currentPage, Pages, pageSize } from '../components/pages.tsx';
 import { Table } from '../components/table.tsx';
 import { viewState } from '../components/view-state.ts';
 import { plural } from '../model/format.ts';
@@ -17,8 +18,6 @@ import { Orphans } from './orphans.tsx';
 import { SubmitPanel } from './submit-panel.tsx';
 import { taskColumns, titleOf } from './task-columns.tsx';
 import { TaskPanel } from './task-panel.tsx';
-
-const pageSize = 50;
 
 interface Tab {
   readonly label: string;
@@ -60,7 +59,7 @@ const tabs: readonly Tab[] = [
 export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   const view = viewState('tasks', taskColumns);
   const parsed = taskQuery(view.filter);
-  const page = Math.max(1, Math.trunc(Number(query.value.get('page'))) || 1);
+  const page = currentPage();
   // Keep the last valid query, so that the list stays while the user is still typing a term.
   const lastQuery = useRef<Readonly<Record<string, string>>>({});
   if (parsed.ok) lastQuery.current = parsed.query;
@@ -70,11 +69,6 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   const tab = tabs.find(({ filter }) => filter === view.filter);
   const { group: groupFilter = 'none' } = lastQuery.current;
   const group = groupFilter === 'none' ? undefined : groupFilter;
-  const pageMax = Math.max(1, data?.pagination.total_pages ?? page);
-  useEffect(() => {
-    // The page may no longer exist if tasks were deleted or the URL is an old bookmark.
-    if (page > pageMax) goToPage(pageMax);
-  }, [page, pageMax]);
   return (
     <>
       <main>
@@ -116,6 +110,9 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
           pagination={data?.pagination}
           {...{ error, view, taskId, checkedKeys }}
         />
+        {data === null ? null : (
+          <Pages total={data.pagination.total_items} labels={['Newer', 'Older']} />
+        )}
       </main>
       {taskId === 'new' ? <SubmitPanel /> : null}
       {taskId === undefined || taskId === 'new' ? null : <TaskPanel key={taskId} taskId={taskId} />}
@@ -156,18 +153,15 @@ function TaskList({
     );
   }
   return (
-    <>
-      <Table
-        label="Tasks"
-        columns={taskColumns}
-        keyOf={({ id }) => id}
-        hrefOf={({ id }) => `/tasks/${id}${search({ tab: null })}`}
-        selected={rows.find(({ id }) => taskId !== undefined && id.startsWith(taskId))?.id}
-        isOrdered
-        {...{ rows, view, checkedKeys }}
-      />
-      {pagination.total_pages <= 1 ? null : <Pagination pagination={pagination} />}
-    </>
+    <Table
+      label="Tasks"
+      columns={taskColumns}
+      keyOf={({ id }) => id}
+      hrefOf={({ id }) => `/tasks/${id}${search({ tab: null })}`}
+      selected={rows.find(({ id }) => taskId !== undefined && id.startsWith(taskId))?.id}
+      isOrdered
+      {...{ rows, view, checkedKeys }}
+    />
   );
 }
 
@@ -176,34 +170,6 @@ function countOf(states: readonly TaskView['state'][]): number | null {
   const counts = status.value?.tasks;
   if (counts === undefined) return null;
   return states.reduce((sum, state) => sum + counts[state], 0);
-}
-
-function goToPage(page: number): void {
-  setQuery({ page: page === 1 ? null : String(page) });
-}
-
-function Pagination({ pagination }: { readonly pagination: PaginationView }) {
-  return (
-    <nav class="pages" aria-label="Pages">
-      <button
-        type="button"
-        disabled={!pagination.has_previous}
-        onClick={() => goToPage(pagination.page - 1)}
-      >
-        Newer
-      </button>
-      <span>
-        Page {pagination.page} of {pagination.total_pages}
-      </span>
-      <button
-        type="button"
-        disabled={!pagination.has_next}
-        onClick={() => goToPage(pagination.page + 1)}
-      >
-        Older
-      </button>
-    </nav>
-  );
 }
 
 interface Action {

@@ -7,13 +7,17 @@ import { Confirm, Dialog } from '../components/dialog.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
 import { sanitise } from '../model/format.ts';
 
-export function UpgradeNodes({
-  nodes,
-  onClose,
-}: {
-  readonly nodes: readonly NodeView[];
-  readonly onClose: () => void;
-}) {
+/** Fetches every page of the node list. */
+async function allNodes(): Promise<readonly NodeView[]> {
+  const nodes = new Map<string, NodeView>();
+  for (let page = 1; ; page += 1) {
+    const { items, total } = await request('GET /nodes', { page });
+    for (const node of items) nodes.set(node.id, node);
+    if (items.length === 0 || nodes.size >= total) return [...nodes.values()];
+  }
+}
+
+export function UpgradeNodes({ onClose }: { readonly onClose: () => void }) {
   const current = useSignal<string | null>(null);
   const outcomes = useSignal<readonly UpgradeOutcome[] | null>(null);
   if (outcomes.value !== null) {
@@ -42,7 +46,7 @@ export function UpgradeNodes({
       onConfirm={async () => {
         outcomes.value = await upgradeNodes(
           { request: (route, ...[input]) => request(route, input) },
-          nodes,
+          await allNodes(),
           (name) => (current.value = name),
         );
       }}

@@ -27,7 +27,13 @@ export type {
   JoinRequestView,
 } from '../cluster/enrolment/api.ts';
 export type { MemberView } from '../cluster/gossip/api.ts';
-export type { DeviceGpuView, DeviceView, LiveGpuView } from '../cluster/inventory/api.ts';
+export type {
+  DeviceGpuView,
+  DeviceView,
+  ListedGpuView,
+  ListedNodeView,
+  NodeListTotals,
+} from '../cluster/inventory/api.ts';
 export type { LendingChange, LendingRules } from '../cluster/lending/model/rules.ts';
 export type {
   GpuView,
@@ -37,7 +43,6 @@ export type {
   NodeDetailView,
   NodeMetricsView,
   NodeView,
-  TrendView,
 } from '../cluster/nodes/api.ts';
 export type { CaView } from '../cluster/pki/api.ts';
 export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';

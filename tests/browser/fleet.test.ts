@@ -4,6 +4,7 @@ import { readFile } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
+import { spareNode } from '../../src/cluster/inventory/testing/spare-node.ts';
 import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
 import { TestWorker } from '../../src/daemon/testing/worker.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
@@ -135,31 +136,22 @@ test('on a phone, each node is a card with one line per GPU', async () => {
   assert.deepEqual(pageErrors, []);
 });
 
-test('on a phone, more node cards load as the user scrolls', async () => {
-  for (let index = 0; index < 200; index += 1) {
-    cluster.queue.memberChanged({
-      id: index.toString(16).padStart(32, '0'),
-      name: `spare-${index}`,
-      roles: ['worker'],
-      state: 'active',
-      identityPublicKey: '',
-      certificateSerial: '',
-      certificateNotAfter: Number.MAX_SAFE_INTEGER,
-      addresses: [],
-      joinedAt: 0,
-      removedAt: null,
-      draining: false,
-      localRole: 'submitter',
-    });
-  }
+test('a large fleet is paged, filtered and sorted across all pages', async () => {
+  for (let index = 0; index < 200; index += 1) cluster.queue.memberChanged(spareNode(index));
   await page.goto(`${origin()}/hardware`);
   const cards = page.getByRole('list', { name: 'Nodes' }).getByRole('listitem');
-  await cards.getByText('Loading…').waitFor();
-  assert.ok((await cards.count()) < 100);
-  const last = cards.filter({ hasText: 'spare-199' });
-  await page.mouse.move(200, 400);
-  while ((await last.count()) === 0) await page.mouse.wheel(0, 2000);
-  assert.equal(await cards.count(), 202);
+  await page.getByText('Page 1 of 5').waitFor();
+  assert.equal(await cards.count(), 50);
+  await page.getByRole('button', { name: 'Next' }).click();
+  await cards.filter({ hasText: 'spare-60' }).waitFor();
+  await page.setViewportSize({ width: 1440, height: 900 });
+  await page.getByLabel(/^Filter/).pressSequentially('spare-19');
+  await page.getByText('11 nodes').waitFor();
+  await page.getByRole('link', { name: 'spare-199' }).waitFor();
+  await page.goto(`${origin()}/nodes?q=spare&sort=-name&page=9`);
+  await page.getByText('Page 4 of 4').waitFor();
+  await page.locator('a[data-row]').first().getByText('spare-49').waitFor();
+  assert.deepEqual(pageErrors, []);
 });
 
 test('the Tasks page lists orphans, and an admin can stop them', async () => {

@@ -39,7 +39,7 @@ test('a new node appears without polling the node list', async () => {
   await second.started();
   await page.getByText('2 of 2').waitFor();
   await page.getByRole('table').getByText('online').nth(1).waitFor();
-  for (const path of ['/api/v1/nodes', '/api/v1/gpus'])
+  for (const path of ['/api/v1/nodes', '/api/v1/gpus', '/stream/nodes'])
     assert.ok(!requestedPaths.includes(path), path);
 });
 
@@ -78,7 +78,7 @@ test('a rejected stream shows the error and is retried until it succeeds', async
     details: null,
     suggestion: null,
   };
-  await page.route('**/stream/nodes*', (route) =>
+  await page.route('**/stream/node-list*', (route) =>
     route.fulfill({
       status: 429,
       contentType: 'application/json',
@@ -87,7 +87,7 @@ test('a rejected stream shows the error and is retried until it succeeds', async
   );
   await page.goto(`${controller.origin}/fleet`);
   await page.getByText('too many clients are streaming this list').waitFor();
-  await page.unroute('**/stream/nodes*');
+  await page.unroute('**/stream/node-list*');
   await page.getByText('2 of 2').waitFor();
 });
 

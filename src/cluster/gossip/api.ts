@@ -1,6 +1,13 @@
-/** API schema and endpoint for gossip membership. */
+/** API schema and endpoints for gossip membership. */
 import { nullable, Type, type Wire } from '../../lib/schema.ts';
-import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  listEndpoint,
+  listQueryFields,
+  namedObject,
+  refTo,
+} from '../../platform/http/api/endpoint.ts';
 
 /** A gossip member: a Muster node, or a Serf agent that has joined the cluster. */
 export const Member = namedObject('Member', {
@@ -23,5 +30,16 @@ export const members = defineEndpoints('nodes', {
       'Returns the view of the responding node. Serf agents are members without a node id.',
     role: 'viewer',
     output: Type.Array(refTo(Member)),
+  }),
+});
+
+/** Separate from `members`, which a node also serves while no controller is reachable. */
+export const memberSearch = defineEndpoints('nodes', {
+  search: listEndpoint({
+    route: 'GET /members/search',
+    summary: 'List one page of gossip members, filtered and sorted',
+    role: 'viewer',
+    input: listQueryFields,
+    output: refTo(Member),
   }),
 });

@@ -4,7 +4,10 @@
  */
 import { nullable, Type, type Wire } from '../../lib/schema.ts';
 import { named } from '../../platform/http/api/endpoint.ts';
-import { Node } from '../nodes/api.ts';
+import { LiveTable } from '../../platform/http/model/live-table.ts';
+import { Node, type NodeView, nodeColumns } from '../nodes/api.ts';
+import type { Trend } from './model/node-columns.ts';
+import { type FleetTotals, type NodePage, noTotals } from './model/node-list.ts';
 import { Gpu } from './model/schemas.ts';
 
 /** A task or process that uses a GPU. */
@@ -52,6 +55,50 @@ export const gpuColumns = [
   'node_id',
   ...Object.keys(DeviceGpu.properties),
 ] as (keyof LiveGpuView)[]; // The keys come from the schema.
+
+/** A row of the `nodes` table in `/stream/node-list`. */
+export interface ListedNodeView extends NodeView {
+  readonly position: number;
+  /** The last 15 minutes of CPU usage (`allocation`) or mean GPU utilisation (`hardware`). */
+  readonly trend: Trend;
+}
+
+/** A row of the `gpus` table in `/stream/node-list`. `position` orders the GPUs of one node. */
+export interface ListedGpuView extends LiveGpuView {
+  readonly position: number;
+}
+
+/** The only row of the `totals` table. Only `total_items` depends on the filter. */
+export interface NodeListTotals extends FleetTotals {
+  readonly total_items: number;
+}
+
+/** Creates the empty tables of `/stream/node-list`. */
+export function nodeListTables() {
+  // The keys come from an object of that type.
+  const totalNames = Object.keys(noTotals) as (keyof FleetTotals)[];
+  return {
+    nodes: new LiveTable<ListedNodeView>([...nodeColumns, 'position', 'trend'], ({ id }) => id),
+    gpus: new LiveTable<ListedGpuView>(
+      [...gpuColumns, 'position'],
+      (gpu) => `${gpu.node_id}/${gpu.id}`,
+    ),
+    totals: new LiveTable<NodeListTotals>([...totalNames, 'total_items'], () => ''),
+  };
+}
+
+/** Returns the rows of each table in `nodeListTables`. */
+export function nodeListRows(
+  { devices, total }: NodePage<DeviceView>,
+  totals: FleetTotals,
+  trendOf: (nodeId: string) => Trend,
+) {
+  return {
+    nodes: devices.map((node, position) => ({ ...node, position, trend: trendOf(node.id) })),
+    gpus: devices.flatMap((node) => liveGpus(node).map((gpu, position) => ({ ...gpu, position }))),
+    totals: [{ ...totals, total_items: total }],
+  };
+}
 
 /** GPU memory use is rounded to this step, so that smaller changes are not sent. */
 const memoryStepBytes = 16 << 20;

@@ -5,6 +5,7 @@ import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import { feedTable, type LiveCounts, LiveFeed } from '../../platform/http/controller/live-feed.ts';
+import { SharedFeeds } from '../../platform/http/controller/shared-feeds.ts';
 import { type FrameFollower, LiveTable } from '../../platform/http/model/live-table.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import { taskLimits } from '../../tasks/limits.ts';
@@ -20,8 +21,12 @@ import {
   gpuView,
   type LiveGpuView,
   liveGpus,
+  nodeListRows,
+  nodeListTables,
   roundToStep,
 } from './api.ts';
+import type { Trend } from './model/node-columns.ts';
+import { compileNodeList, fleetTotals, type NodeListQuery, noTotals } from './model/node-list.ts';
 
 export interface DeviceOperationsDeps {
   readonly queue: Queue;
@@ -42,6 +47,17 @@ interface CachedDevices {
 }
 const cacheTtlMs = 250;
 
+/**
+ * The node lists share one reading of the fleet for this long per node (3 s with 10,000 nodes), so
+ * that their share of the controller's CPU time does not grow with the fleet.
+ */
+const readingTtlMsPerNode = 0.3;
+/** A node list is not selected again for this multiple of the time that its last selection took. */
+const pauseFactor = 20;
+/** Number of points in a 15-minute trend, one per 30 seconds. */
+const trendPoints = 30;
+const trendTtlMs = 5000;
+
 /** Serves the nodes and their GPUs as a live feed. */
 export class DeviceOperations {
   readonly #deps: DeviceOperationsDeps;
@@ -51,6 +67,10 @@ export class DeviceOperations {
   #cache: CachedDevices = { devices: [], version: -1, untilMs: 0 };
   /** The device list that the live feed last read. */
   #live: readonly DeviceView[] = [];
+  #reading = { devices: this.#live, totals: fleetTotals([]), untilMs: 0 };
+  #trends = { byKey: new Map<string, Trend>(), untilMs: 0 };
+  /** Live pages of the node lists. */
+  readonly lists: SharedFeeds<NodeListQuery>;
 
   constructor(deps: DeviceOperationsDeps) {
     this.#deps = deps;
@@ -65,6 +85,13 @@ export class DeviceOperations {
         gpus: feedTable(gpus, () => this.#live.flatMap(liveGpus)),
       },
     });
+    this.lists = new SharedFeeds({
+      ...deps,
+      updateEvent: 'device_update',
+      noun: 'node',
+      counts: this.counts,
+      tablesFor: (query) => this.#listTables(query),
+    });
   }
 
   /**
@@ -78,6 +105,58 @@ export class DeviceOperations {
     signal: AbortSignal,
   ): Promise<void> {
     await this.#subscriberQuota.withSlot(caller, () => this.#feed.follow(lastId, follower, signal));
+  }
+
+  #listTables(query: NodeListQuery) {
+    const { clock } = this.#deps;
+    const metric = query.list === 'hardware' ? 'gpu_utilization' : 'cpu_usage';
+    const trendOf = (nodeId: string) => this.#trendOf(nodeId, metric);
+    const select = compileNodeList(query, trendOf);
+    let rows = nodeListRows({ devices: [], total: 0 }, noTotals, trendOf);
+    let selectedFrom: readonly DeviceView[] | undefined;
+    let pausedUntilMs = 0;
+    const refresh = () => {
+      if (clock.now() < pausedUntilMs) return rows;
+      const { devices, totals } = this.#sharedReading();
+      if (devices === selectedFrom) return rows;
+      const startMs = clock.now();
+      rows = nodeListRows(select(devices), totals, trendOf);
+      selectedFrom = devices;
+      pausedUntilMs = startMs + pauseFactor * (clock.now() - startMs);
+      return rows;
+    };
+    const tables = nodeListTables();
+    // A feed refreshes its tables in this order.
+    return {
+      nodes: feedTable(tables.nodes, () => refresh().nodes),
+      gpus: feedTable(tables.gpus, () => rows.gpus),
+      totals: feedTable(tables.totals, () => rows.totals),
+    };
+  }
+
+  #sharedReading() {
+    const nowMs = this.#deps.clock.now();
+    if (nowMs >= this.#reading.untilMs) {
+      const devices = this.#watchAll();
+      const untilMs = nowMs + readingTtlMsPerNode * devices.length;
+      this.#reading = { devices, totals: fleetTotals(devices), untilMs };
+    }
+    return this.#reading;
+  }
+
+  /** Returns an empty trend if the node has no samples of the metric. */
+  #trendOf(nodeId: string, metric: 'cpu_usage' | 'gpu_utilization'): Trend {
+    const { clock, metrics } = this.#deps;
+    if (clock.now() >= this.#trends.untilMs)
+      this.#trends = { byKey: new Map(), untilMs: clock.now() + trendTtlMs };
+    const key = `${nodeId} ${metric}`;
+    let trend = this.#trends.byKey.get(key);
+    if (trend === undefined) {
+      const points = metrics.history(nodeId)?.trend(metric, clock.wallNow(), trendPoints) ?? [];
+      trend = points.every((point) => point === null) ? [] : points;
+      this.#trends.byKey.set(key, trend);
+    }
+    return trend;
   }
 
   /** Returns all devices. The same objects are returned while the cache is valid. */
@@ -103,9 +182,15 @@ export class DeviceOperations {
   };
 
   #read(): readonly DeviceView[] {
-    this.#live = this.#all();
-    this.#deps.metrics.watchAll(this.#live.map(({ id }) => id));
+    this.#live = this.#watchAll();
     return this.#live;
+  }
+
+  /** Returns all devices, and requests frequent metrics from them. */
+  #watchAll(): readonly DeviceView[] {
+    const devices = this.#all();
+    this.#deps.metrics.watchAll(devices.map(({ id }) => id));
+    return devices;
   }
 }
 

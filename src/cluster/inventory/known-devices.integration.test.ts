@@ -75,3 +75,19 @@ test('a local user always gets the local view', async () => {
   assert.match((await local.call('GET', stream)).text, /"known_by":"self"/);
   await local.close();
 });
+
+test('the local view is also filtered and paged', async () => {
+  isReachable = false;
+  const local = new TestClient(forwarding.socketPath);
+  const { text } = await local.call('GET', '/stream/node-list?filter=absent');
+  const { known_by: knownBy, tables }: LiveListEvent<TableSnapshot> = JSON.parse(
+    text.slice(text.indexOf('{')),
+  );
+  assert.deepEqual(
+    [knownBy, tables['nodes']?.rows, tables['totals']?.rows.length],
+    ['self', [], 1],
+  );
+  assert.equal((await local.call('GET', '/stream/node-list?sort=absent')).status, 400);
+  assert.equal((await client.call('GET', '/stream/node-list')).status, 503);
+  await local.close();
+});

@@ -192,18 +192,6 @@ export const NodeMetrics = namedObject('NodeMetrics', {
 });
 export type NodeMetricsView = Wire<typeof NodeMetrics>;
 
-const points = Type.Array(nullable(Type.Integer()), {
-  description: 'percent at 30-second intervals, oldest first; null marks a missing sample',
-});
-export const Trend = namedObject('Trend', {
-  node_id: Type.String(),
-  cpu_usage: points,
-  memory_usage: points,
-  /** Mean across the node's GPUs. Empty if no GPU reports utilisation. */
-  gpu_utilization: points,
-});
-export type TrendView = Wire<typeof Trend>;
-
 export const LocalRole = Type.Enum([...localRoles]);
 /** The cluster role of CLI users on a node. */
 export const LocalRoleOf = named(
@@ -278,12 +266,6 @@ export const nodes = defineEndpoints('nodes', {
       ),
     },
     output: refTo(NodeMetrics),
-  }),
-  trends: endpoint({
-    route: 'GET /trends',
-    summary: 'Show the utilisation of every node over the last 15 minutes',
-    role: 'viewer',
-    output: Type.Array(refTo(Trend)),
   }),
   gpus: listEndpoint({
     route: 'GET /gpus',

@@ -8,11 +8,13 @@ import {
   promotion,
 } from '../../cluster/controllers/api.ts';
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
-import { type MemberView, members } from '../../cluster/gossip/api.ts';
+import { type MemberView, memberSearch, members } from '../../cluster/gossip/api.ts';
+import { memberValues } from '../../cluster/gossip/model/member-columns.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
 import { lendingView } from '../../cluster/nodes/api.ts';
 import { compareNames } from '../../lib/compare-names.ts';
-import type { Operations } from '../../platform/http/api/endpoint.ts';
+import { compileListQuery } from '../../lib/list-query.ts';
+import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { EndpointHandlers } from '../../platform/http/api/handlers.ts';
 import { localReplicas } from '../../tasks/api/local-replicas.ts';
 import { type LocalWork, localReplicaOperations } from '../../tasks/node/local-replicas.ts';
@@ -88,6 +90,12 @@ export function addNodeEndpoints<Call>(
     .add(promotion, promotionOperations(host))
     .add(state, stateOperations(host))
     .add(members, memberOperations(peers))
+    .add(memberSearch, {
+      search: (query) => {
+        const select = compileListQuery<MemberView>({ sort: 'name', ...query }, memberValues);
+        return pageOf(select(peers.members()), query);
+      },
+    })
     .add(network, networkOperations(peers));
 }
 

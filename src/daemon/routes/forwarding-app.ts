@@ -8,6 +8,7 @@ import type { IncomingHttpHeaders } from 'node:http';
 import { pipeline } from 'node:stream/promises';
 import { TLSSocket } from 'node:tls';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { NodeListParameters, nodeListPath } from '../../cluster/inventory/routes.ts';
 import type { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -29,6 +30,7 @@ import {
   relayResponse,
 } from '../../platform/http/forwarder.ts';
 import { deviceStreamPath } from '../../platform/http/live-stream.ts';
+import type { LiveListEvent } from '../../platform/http/model/live-table.ts';
 import { rateLimitedHeader } from '../../platform/http/model/rate-limit.ts';
 import {
   type ClusterAuthorities,
@@ -91,7 +93,14 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
   });
   app.get(deviceStreamPath, options, async (request, reply) => {
     const forwardRequest = () => forward(deps, request, reply);
-    return await sendDevices({ fleet: deps.fleet, callers, forwardRequest }, request, reply);
+    const snapshot = () => deps.fleet.snapshot();
+    return await sendDevices({ snapshot, callers, forwardRequest }, request, reply);
+  });
+  const schema = { querystring: NodeListParameters };
+  app.get(nodeListPath, { ...options, schema }, async (request, reply) => {
+    const forwardRequest = () => forward(deps, request, reply);
+    const snapshot = () => deps.fleet.listSnapshot(request.query);
+    return await sendDevices({ snapshot, callers, forwardRequest }, request, reply);
   });
   for (const { route: at } of deps.localFallback.endpoints()) {
     const [, path = ''] = at.split(' ');
@@ -180,7 +189,8 @@ async function forwardUpgrade(
 const retryMs = 3000;
 
 interface KnownDevicesDeps {
-  readonly fleet: KnownFleet;
+  /** Returns this node's own view of the requested list. */
+  snapshot(): LiveListEvent;
   readonly callers: KnownCallers;
   /**
    * Forwards the request to a controller. Resolves with the HTTP status when the response ends, and
@@ -194,7 +204,7 @@ interface KnownDevicesDeps {
  * of the devices that this node knows instead.
  */
 async function sendDevices(
-  { fleet, callers, forwardRequest }: KnownDevicesDeps,
+  { snapshot, callers, forwardRequest }: KnownDevicesDeps,
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> {
@@ -209,14 +219,14 @@ async function sendDevices(
     const isUnreachable = error instanceof MusterError && error.code === 'UNAVAILABLE';
     const mayRead = request.caller.source === 'local' || callers.isKnown(headers);
     if (!isUnreachable || !mayRead) throw error;
-    sendKnown(fleet, reply);
+    sendKnown(snapshot(), reply);
   }
   return reply;
 }
 
-function sendKnown(fleet: KnownFleet, reply: FastifyReply): void {
+function sendKnown(snapshot: LiveListEvent, reply: FastifyReply): void {
   // The empty id resets the client's position in the controller's stream.
-  const data = JSON.stringify(fleet.snapshot());
+  const data = JSON.stringify(snapshot);
   const text = `retry: ${retryMs}\nevent: snapshot\nid\ndata: ${data}\n\n`;
   reply.type('text/event-stream; charset=utf-8').send(text);
 }

@@ -16,6 +16,7 @@ const paths = [
   '/api/v1/devices',
   '/api/v1/tasks/none/logs',
   '/stream/nodes',
+  '/stream/node-list',
   '/text/devices',
   '/metrics',
 ];

@@ -118,7 +118,7 @@ test('every schema is valid JSON Schema 2020-12, and responses match their schem
     ['/api/v1/nodes/{id}', '/api/v1/nodes/first'],
     ['/api/v1/nodes/{id}/metrics', '/api/v1/nodes/first/metrics'],
     ['/api/v1/gpus', '/api/v1/gpus'],
-    ['/api/v1/trends', '/api/v1/trends'],
+    ['/api/v1/members/search', '/api/v1/members/search'],
     ['/api/v1/keys', '/api/v1/keys'],
     ['/api/v1/audit', '/api/v1/audit'],
     ['/api/v1/alerts', '/api/v1/alerts'],

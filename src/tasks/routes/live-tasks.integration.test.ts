@@ -86,12 +86,10 @@ test('long commands are truncated', async () => {
 });
 
 test('at the limit, pages without followers are evicted, and followed pages are not', async () => {
-  for (let at = 0; at < taskLimits.liveTaskListsMax; at += 1) {
+  for (let at = 0; at < taskLimits.liveListsMax; at += 1) {
     await client.call('GET', `/stream/tasks?limit=1&name=other${at}`, { key });
   }
-  const opening = Array.from({ length: taskLimits.liveTaskListsMax }, (_, at) =>
-    open(`?name=f${at}`),
-  );
+  const opening = Array.from({ length: taskLimits.liveListsMax }, (_, at) => open(`?name=f${at}`));
   const followed = await Promise.all(opening);
   for (const { next } of followed) await next();
   const response = await client.call('GET', '/stream/tasks?name=more', { key });

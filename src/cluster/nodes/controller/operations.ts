@@ -24,7 +24,6 @@ import {
 } from '../../identity/model/trust.ts';
 import {
   type HistoryPart,
-  type MetricName,
   type NodeHistory,
   seriesOf,
 } from '../../inventory/model/node-history.ts';
@@ -37,14 +36,8 @@ import {
   type NodeMetricsView,
   type NodeTrustView,
   type NodeView,
-  type TrendView,
 } from '../api.ts';
 import type { NodeMetrics } from './metrics.ts';
-
-/** Number of points in a node's 15-minute trend graph, one per 30 seconds. */
-const trendPoints = 30;
-/** How long computed trends are cached. */
-const trendsCacheMs = 5000;
 
 /** Dependencies of `nodeOperations`. */
 export interface NodeOperationsDeps {
@@ -75,7 +68,6 @@ function selectorPredicate(queue: Queue, text: string | undefined): (node: NodeS
 export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endpoints, Call> {
   const { queue, clock, metrics, enrolment, links, identities } = deps;
   const find = (nameOrId: string) => findNode(queue, nameOrId);
-  const trends = new Trends(deps);
   return {
     /** Sorted by name. */
     list: ({ state, role, where, ...page }) =>
@@ -127,7 +119,6 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       const max = historyView(seriesOf(summaries, 'max'));
       return { ...view, downsampled: { step_ms: stepMs, mean, max } };
     },
-    trends: () => trends.now(),
     /** Sorted by node name, then by GPU index. */
     gpus({ node, ...page }) {
       const nodes = node === undefined ? queue.nodes() : [find(node)];
@@ -257,42 +248,6 @@ function withCredentialRevocation(
   commit: AuditedCommit,
 ): AuditedCommit {
   return commit.with(() => identities.revokeCreatedBy({ kind: 'node', id }));
-}
-
-/**
- * Computes the last 15 minutes of metrics for all nodes, as one response that is small enough to
- * poll.
- */
-class Trends {
-  readonly #deps: NodeOperationsDeps;
-  #trends: readonly TrendView[] = [];
-  #atMs = Number.NEGATIVE_INFINITY;
-
-  constructor(deps: NodeOperationsDeps) {
-    this.#deps = deps;
-  }
-
-  now(): readonly TrendView[] {
-    const { clock, queue } = this.#deps;
-    if (clock.now() - this.#atMs >= trendsCacheMs) {
-      const wallMs = clock.wallNow();
-      this.#trends = queue.nodes().map((node) => this.#trendOf(node.id, wallMs));
-      this.#atMs = clock.now();
-    }
-    return this.#trends;
-  }
-
-  #trendOf(nodeId: string, nowMs: number): TrendView {
-    const history = this.#deps.metrics.history(nodeId);
-    const trend = (name: MetricName) => history?.trend(name, nowMs, trendPoints) ?? [];
-    const gpus = trend('gpu_utilization');
-    return {
-      node_id: nodeId,
-      cpu_usage: trend('cpu_usage'),
-      memory_usage: trend('memory_usage'),
-      gpu_utilization: gpus.every((value) => value === null) ? [] : gpus,
-    };
-  }
 }
 
 function metricsView(

@@ -20,7 +20,14 @@ import {
   gpuView,
   type LiveGpuView,
   liveGpus,
+  nodeListRows,
+  nodeListTables,
 } from '../../inventory/api.ts';
+import {
+  compileNodeList,
+  fleetTotals,
+  type NodeListQuery,
+} from '../../inventory/model/node-list.ts';
 import { type NodeView, nodeColumns } from '../api.ts';
 import type { NodeState } from '../model/liveness.ts';
 
@@ -55,17 +62,34 @@ export class KnownFleet {
 
   /** Returns the snapshot for device stream subscribers while no controller is reachable. */
   snapshot(): LiveListEvent<TableSnapshot> {
-    const { clock, self } = this.#deps;
     const nodes = new LiveTable<NodeView>(nodeColumns, ({ id }) => id);
     const gpus = new LiveTable<LiveGpuView>(gpuColumns, (gpu) => `${gpu.node_id}/${gpu.id}`);
     const devices = this.devices();
     nodes.update(devices);
     gpus.update(devices.flatMap(liveGpus));
-    return {
-      at: isoTime(clock.wallNow()),
-      known_by: self().name,
-      tables: { nodes: nodes.snapshot(), gpus: gpus.snapshot() },
-    };
+    return this.#event({ nodes: nodes.snapshot(), gpus: gpus.snapshot() });
+  }
+
+  /** Returns the snapshot of one page of a node list. Throws INVALID_ARGUMENT. */
+  listSnapshot(query: NodeListQuery): LiveListEvent<TableSnapshot> {
+    const devices = this.devices();
+    const noTrend = () => [];
+    const page = compileNodeList(query, noTrend)(devices);
+    const rows = nodeListRows(page, fleetTotals(devices), noTrend);
+    const { nodes, gpus, totals } = nodeListTables();
+    nodes.update(rows.nodes);
+    gpus.update(rows.gpus);
+    totals.update(rows.totals);
+    return this.#event({
+      nodes: nodes.snapshot(),
+      gpus: gpus.snapshot(),
+      totals: totals.snapshot(),
+    });
+  }
+
+  #event(tables: Readonly<Record<string, TableSnapshot>>): LiveListEvent<TableSnapshot> {
+    const { clock, self } = this.#deps;
+    return { at: isoTime(clock.wallNow()), known_by: self().name, tables };
   }
 
   /** Lists the known devices, sorted by name. */

@@ -1,5 +1,6 @@
 /** Types and helpers for declaring REST endpoints and their named schemas. */
 
+import { filterLengthMax } from '../../../lib/list-query.ts';
 import { type Static, type TSchema, Type, target, type Wire } from '../../../lib/schema.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 
@@ -92,6 +93,16 @@ const pageFields = {
   page: Type.Optional(Type.Integer({ minimum: 1, maximum: 1_000_000, default: 1 })),
   page_size: Type.Optional(
     Type.Integer({ minimum: 1, maximum: taskLimits.pageSizeMax, default: taskLimits.pageSizeMax }),
+  ),
+};
+
+/** The parameters of a list that is filtered and sorted with `compileListQuery`. */
+export const listQueryFields = {
+  filter: Type.Optional(
+    Type.String({ maxLength: filterLengthMax, description: 'as in the filter box of the console' }),
+  ),
+  sort: Type.Optional(
+    Type.String({ maxLength: 32, description: 'a column key; prefix `-` for descending order' }),
   ),
 };
 
