@@ -205,6 +205,8 @@ test('downloads task files with special characters in their names', async () => 
   ).trim();
   await page.goto(`${muster.origin}/tasks/${id}`);
   await page.getByRole('link', { name: 'Files' }).click();
+  // While the task runs, the tab links to its working directory, which is deleted when it ends.
+  await page.getByText('from the last attempt').waitFor();
   const [download] = await Promise.all([
     page.waitForEvent('download'),
     page.getByRole('link', { name: `↓ ${name}` }).click(),
