@@ -210,15 +210,12 @@ export function useNodePage(query: Partial<NodeListQuery>): {
   const entries = Object.entries(query).map(([name, value]) => [name, String(value)]);
   const { tables, error } = useTables(`/stream/node-list?${new URLSearchParams(entries)}`);
   // The stream's schema defines the row type of each table.
-  const {
-    nodes = [],
-    gpus = [],
-    totals: [totals] = [],
-  } = (tables.value?.rows ?? {}) as {
+  const current = (tables.value?.rows ?? {}) as {
     readonly nodes?: readonly ListedNodeView[];
     readonly gpus?: readonly ListedGpuView[];
     readonly totals?: readonly NodeListTotals[];
   };
+  const { nodes = [], gpus = [], totals: [totals] = [] } = current;
   if (totals === undefined) return { data: null, error: error.value };
   const sorted = nodes.toSorted(byPosition);
   const gpusOf = Map.groupBy(gpus.toSorted(byPosition), (gpu) => gpu.node_id);

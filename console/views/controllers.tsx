@@ -130,8 +130,8 @@ function AddController({
   readonly view: ControllersView;
   readonly onClose: () => void;
 }) {
-  const name = useSignal('');
-  const found = useNodesNamed(name.value, 'state=online');
+  const search = useSignal('');
+  const found = useNodesNamed(search.value, 'state=online');
   const isPartial = found !== null && found.totals.nodes_online > found.nodes.length;
   const chosen = useSignal('');
   const options = (found?.nodes ?? [])
@@ -154,10 +154,10 @@ function AddController({
         })
       }
     >
-      {isPartial || name.value !== '' ? (
+      {isPartial || search.value !== '' ? (
         <TextField
           label="Search by name"
-          value={name}
+          value={search}
           required={false}
           hint="The list shows only the first matches."
         />

@@ -280,7 +280,7 @@ export const taskLimits = {
    * use half. Further requests are rejected with HTTP 429.
    */
   liveFollowersMax: 2000,
-  /** Live task lists, and live node lists, with distinct filters or pages. Further requests are rejected with HTTP 429. */
+  /** Distinct live task lists, and likewise node lists. Further requests are rejected with HTTP 429. */
   liveListsMax: 32,
   /**
    * Bytes read from the end of a task's progress file. This is also the longest possible progress
