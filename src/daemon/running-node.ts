@@ -9,6 +9,10 @@ import type { AgentRpcServer } from '../cluster/gossip/agent-rpc/server.ts';
 import type { AgentOperations } from '../cluster/gossip/node/agent.ts';
 import { forgetMembership } from '../cluster/identity/membership-file.ts';
 import { controllerAddressOf, saveControllerAddress } from '../cluster/identity/node/membership.ts';
+import {
+  MetricsArchive,
+  metricsRetentionModule,
+} from '../cluster/nodes/controller/metrics-archive.ts';
 import { groupSocketOf } from '../drivers/unix-accounts.ts';
 import { relayProtocol } from '../gateway/model/relay.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
@@ -70,6 +74,7 @@ export class RunningNode {
         this.#isRestarting = this.#stopping === null;
         void this.stop();
       }),
+      metricsRetention: metricsRetentionModule(context, new MetricsArchive(join(home, 'metrics'))),
       downloadExecutable: (nodeId, platform) => local.downloadExecutable(nodeId, platform),
       promote: (request) => local.promote(request),
       fetchProvedSet: async (claimant) =>
@@ -139,7 +144,8 @@ export class RunningNode {
     const steps = {
       hypercoreServer: () => this.#hypercoreServer?.stop(),
       ...Object.fromEntries(modules.map(([name, module]) => [name, () => module.stop?.()])),
-      // The last commits of an elected controller reach the other controllers through the API server.
+      // Stop an elected controller before the API server, which carries its last commits to the other
+      // controllers.
       electedController: () => (this.#local.isElected ? this.#local.stop() : undefined),
       apiServer: () => this.#api?.server.stop(),
       controller: () => this.#local.stop(),
@@ -182,7 +188,8 @@ export class RunningNode {
       measured: () => node.worker?.inventory.measured() ?? null,
       controllers() {
         const { link, apiTarget } = node.worker?.controlLink ?? {};
-        // A link that needs another address or a proxy shows that the main address is unreachable.
+        // If the control link uses another address or a proxy, the main address is unreachable, so use
+        // the same route.
         const via = link?.via && apiTarget?.();
         if (via) return [{ id: via.nodeId, https: addressText(via), proxy: via.proxy }];
         // Until its link is open, an outbound-only node does not know whether it needs its proxy.

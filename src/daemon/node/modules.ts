@@ -48,6 +48,8 @@ export interface NodeModulesDeps {
   /** Checks that this node can become a controller, and returns the addresses that it would use. */
   checkController(requirements: ControllerRequirements): Promise<ControllerAddress>;
   readonly upgrader: Upgrader;
+  /** Deletes the expired metrics history that this node stored while it was the leader. */
+  readonly metricsRetention: NodeModule;
   /** Streams the executable of another controller's version. Rejects unless this is a controller. */
   downloadExecutable(nodeId: string, platform: Platform): Promise<Readable>;
   /** Requests a node's controller set. Resolves with null unless the CA key has signed it. */
@@ -172,6 +174,7 @@ export function createNodeModules(
     // connect.
     agentRpc,
     pki,
+    metricsRetention: deps.metricsRetention,
   };
   const list: readonly NodeModule[] = Object.values(modules);
   return modules;

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { NodeMetrics } from './metrics.ts';
-import { MetricsArchive } from './metrics-archive.ts';
+import { MetricsArchive, metricsRetentionModule } from './metrics-archive.ts';
 
 const hourMs = 3_600_000;
 
@@ -27,18 +27,60 @@ async function setUp(t: TestContext) {
       await metrics.save();
     }
   }
-  return { directory, open, run };
+  /** Runs the retention module's first pass. Returns a function that advances the time and runs another. */
+  async function startRetention(path = directory) {
+    let timer = Promise.withResolvers<() => void>();
+    const after = (_delayMs: number, callback: () => void) => {
+      timer.resolve(callback);
+      return () => {};
+    };
+    const warnings: string[] = [];
+    const log = { warn: (text: string) => void warnings.push(text) };
+    await metricsRetentionModule(
+      { clock: { ...clock, after }, log },
+      new MetricsArchive(path),
+    ).start?.();
+    async function advanceHours(hours: number): Promise<void> {
+      nowMs += hours * hourMs;
+      const fire = await timer.promise;
+      timer = Promise.withResolvers();
+      fire();
+      // The module sets its next timer when the pass has ended.
+      await timer.promise;
+      assert.deepEqual(warnings, []);
+    }
+    await advanceHours(0);
+    return advanceHours;
+  }
+  return { directory, open, run, startRetention };
 }
 
 test('seven days of hourly summaries survive a restart, and older weeks are deleted', async (t) => {
-  const { directory, open, run } = await setUp(t);
+  const { directory, open, run, startRetention } = await setUp(t);
   await run(open(), 24 * 22);
+  await startRetention();
   const { stepMs, summaries } = await open().downsampled('n1', '7d');
   assert.deepEqual([stepMs, summaries.length], [hourMs, 7 * 24]);
   assert.ok(
     summaries.every(({ mean, max }) => mean['cpu_usage'] === 20 && max['cpu_usage'] === 30),
   );
   assert.equal((await readdir(directory)).length, 2);
+});
+
+test('a former leader deletes its expired history although it stores no new metrics', async (t) => {
+  const { directory, open, run, startRetention } = await setUp(t);
+  await run(open(), 1);
+  const advanceHours = await startRetention();
+  await advanceHours(7 * 24);
+  assert.equal((await readdir(directory)).length, 1);
+  await advanceHours(7 * 24);
+  assert.deepEqual(await readdir(directory), []);
+});
+
+test('retention creates no directory on a node that has never been the leader', async (t) => {
+  const { directory, startRetention } = await setUp(t);
+  await startRetention(join(directory, 'metrics'));
+  assert.deepEqual(await readdir(directory), []);
 });
 
 test('after a restart, hourly summaries precede the five-minute ones', async (t) => {

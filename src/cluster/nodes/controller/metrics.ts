@@ -1,6 +1,6 @@
 /**
  * Keeps the metrics history of all nodes. While a client is viewing a node's metrics, the
- * node is *watched*, and is asked to report more often.
+ * node is *watched*, and reports more often.
  */
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
