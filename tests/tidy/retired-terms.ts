@@ -26,7 +26,8 @@ const replacements: Readonly<Record<string, string>> = {
 const fixedNames = /\bnew Visitor\b|\bVisitor\b(?=.*'oxc-parser')|\bsecretsFolder\b/g;
 
 /** Files that must quote retired words. */
-const exemptFiles = /^(CHANGELOG\.md|package-lock\.json)$|retired-terms|\.txt$|\/fixtures\//;
+const exemptFiles =
+  /^(docs\/migrating\/pre-release\.md|package-lock\.json)$|retired-terms|\.txt$|\/fixtures\//;
 
 /** Finds retired words. A line that needs one, to read old data for example, says "legacy name". */
 export function retiredTerms(files: readonly SourceFile[]): readonly Finding[] {
