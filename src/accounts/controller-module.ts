@@ -78,7 +78,8 @@ export function accountsModule(
     provider && new OidcSignin({ provider, users, sessions, identities, audit, reservationOf });
 
   async function reservationOf(name: string): Promise<string | undefined> {
-    // A cluster user would shadow the host account, and so lock it out.
+    // Reserve the name of a host account, which could no longer sign in if a cluster user took its
+    // name.
     if (await hostSignins?.hasAccount(name)) return 'a system account with a role has this name';
     const service = serviceAdmitting(name);
     return service && `the service ${service} admits an earlier user of this name (--auth-user)`;

@@ -129,7 +129,8 @@ async function uploadOnce(
     onBytes(file.size_bytes);
     return false;
   }
-  // Repeat only the upload. A repeated `hasBlob` would use up each request that the limit allows.
+  // Retry only the upload. If `hasBlob` were retried too, it could use up every request that the rate
+  // limit allows.
   await client.withinRateLimit(
     repeatable((count) => putFile(client, source, file, count), onBytes),
   );

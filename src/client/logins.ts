@@ -99,7 +99,7 @@ export function saveControllers(
       clusters: { ...logins.clusters, [name]: { ...login, controllers } },
     });
   } catch {
-    // The file may be read-only, or the user may have signed out since.
+    // Ignore the failure: the file may be read-only, or the user may have signed out in the meantime.
   }
 }
 

@@ -110,7 +110,7 @@ async function attempt(
   const request = { id, ...(isBeforeLeader && { source: newest.id }) };
   const result = await upgradeNode(api, request, newest.version);
   if (controller && result.result === 'upgraded') {
-    // The version shows that the status is from after the restart.
+    // Require the new version, which proves that the controller reported this status after its restart.
     const hasReturned = ({ id: other, version, problem }: ControllerStateView) =>
       other === id && version === newest.version && problem === null;
     const problem = 'it did not rejoin the controllers; see: muster controllers list';
@@ -142,7 +142,8 @@ async function upgradeNode(
   const { id } = request;
   const endMs = performance.now() + upgradeMsMax;
   let status: UpgradeStatus;
-  // The node stays idle while the controller builds its executable.
+  // Repeat the request while the state is `idle`, which means that the controller is still building the
+  // executable.
   do status = await api.request('POST /nodes/:id/upgrade', request);
   while (status.state === 'idle' && performance.now() < endMs);
   const { boot } = status;

@@ -81,13 +81,15 @@ export async function sendStdin(
   let failure: MusterError | undefined;
   const onDisconnect = (error: MusterError) => {
     failure = error;
-    // A controller that has received a part of the stream does not accept it again. A new leader does.
+    // Resend only if nothing was consumed or the leader has changed. A controller rejects a second
+    // stream once it has received part of the first.
     hasFailedOver ||= error instanceof FailoverError;
     const isUnread = buffer.readBytes === 0 || error instanceof RateLimitError;
     if (!buffer.canReplay || !(isUnread || hasFailedOver)) throw error;
   };
   const sendIfComplete = () => {
-    // A read that was in progress at the failure may have exceeded the limit since.
+    // Check again, because a read that was in progress during the failure may since have overflowed the
+    // replay buffer.
     if (failure && !buffer.canReplay) throw failure;
     return send();
   };

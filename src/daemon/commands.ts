@@ -102,7 +102,7 @@ export async function discover(
   const { body } = await scanner.call('discover', { home, config });
   let found: DiscoveryView = { enabled: true, clusters: [], interfaces: [] };
   for await (const line of createInterface({ input: body })) {
-    // Like the beacons that it describes, this value is only displayed or used as an address to join.
+    // The value needs no validation, because it is only displayed or used as an address to join.
     found = JSON.parse(line) as DiscoveryView;
     onUpdate(found);
   }

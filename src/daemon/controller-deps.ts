@@ -177,7 +177,8 @@ async function openS3Blobs(
 ): Promise<S3Blobs | null> {
   if (config['files.s3'].text === null) return null;
   const options = bucketOptions(config, await host.readSecretSetting('files.s3_credentials_file'));
-  // Clusters that share a prefix must not delete each other's files.
+  // Append the cluster id, so that clusters with the same bucket prefix do not delete each other's
+  // files.
   const url = `${options.url.replace(/\/$/, '')}/${membership().cluster.id}`;
   const bucket = new Bucket({ ...options, url }, clock);
   return new S3Blobs({ ...deps, bucket, directory: join(home, 'blobs'), clock, log });

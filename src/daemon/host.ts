@@ -67,7 +67,8 @@ export interface Host {
  * in-process implementation. Rejects with INVALID_CONFIG, INVALID_ARGUMENT or UNAVAILABLE.
  */
 export async function openHost(home: string, args: DaemonArguments): Promise<Host> {
-  // A pool's provider can start an ephemeral worker as the daemon's user, in a directory of its own.
+  // The uid alone does not imply a privileged process. A pool's provider can start an ephemeral worker
+  // as the daemon's user, with a separate data directory.
   const hasRoot = process.getuid?.() === serviceUids.daemon && (await isDivided(home));
   return await (hasRoot ? remoteHost(home, args) : localHost(home, args));
 }
@@ -100,7 +101,7 @@ async function remoteHost(home: string, { flags }: DaemonArguments): Promise<Hos
     upgrades: {
       obstacle: () => connection.call('upgrade.obstacle', {}),
       install: async (body) => await (await connection.channel()).call('upgrade.install', { body }),
-      // The call fails when it succeeds, because it ends the privileged process that serves it.
+      // Ignore the error: a successful restart ends the privileged process before it can respond.
       prepareRestart: () => connection.callLast('upgrade.restart', {}).catch(() => {}),
     },
     async workloads(log) {

@@ -139,7 +139,7 @@ export class LocalController {
       if (protocol === linkProtocol) return listener.adopt(socket);
       return this.#controller.modules.gateway.relay.accept(socket);
     }
-    // Nodes dial every controller to find the leader, which must not count as a failed handshake.
+    // Nodes connect to every controller to find the leader, so do not count this as a failed handshake.
     socket.destroy();
     return socket.authorized;
   }
@@ -234,7 +234,7 @@ export class LocalController {
     const { context } = this.#deps;
     const own = { ...controllerAddressOf(context), name: context.membership().node.name };
     const set = promotedSet(this.#knownSet(), own, context.clock.wallNow());
-    // This one write is the promotion. Starting the role then discards the old journal.
+    // Saving the new controller set commits the promotion. `#takeUpRole` then discards the old journal.
     await this.#adoptSet(set);
     if (isNewer(set, this.#knownSet())) throw promotionNotSaved();
     context.log.warn('this node was promoted to be the only controller', plan);
@@ -299,7 +299,8 @@ export class LocalController {
     // Load the controller's code now, so that a failover does not wait for it.
     await importController();
     this.#store ??= await openStore();
-    // The set may have changed meanwhile. The check that this triggered then gives up the role.
+    // Stop if the controller set has changed in the meantime. The handler for that change gives up the
+    // role.
     if (!this.#noteServedSet()) return;
     const settings = Object.entries(config).filter(([key]) => leaderSettings.test(key));
     const blobs = new FileBlobs(join(home, 'blobs'), context.clock, limits.blobsKeepFreeBytes);
@@ -391,7 +392,8 @@ export class LocalController {
         prune: (name) => gossip.prune(name),
       },
     );
-    // A certificate renewal may be waiting for the previous leader, and would delay the opening.
+    // Close the control link. A certificate renewal may be waiting on it for the previous leader, which
+    // would delay the start of this controller.
     node.worker?.controlLink.link.disconnect();
     const controller = await openController(store, this.#controllerDeps.controllerDeps);
     this.#controller = controller;

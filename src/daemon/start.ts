@@ -101,7 +101,8 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
         clusterId: stored?.cluster.id,
         acceptsLoss: options.acceptsLoss,
       });
-    // One of several controllers opens its store later, and keeps working as a node if that fails.
+    // Open the store now only on a single controller. With several, it is opened later, and the node
+    // keeps working if that fails.
     const store = isController && (stored?.controllers.length ?? 1) === 1 ? await open() : null;
     const membership = stored ?? (await becomeMember(options, machine, identity, store));
     const context = await contextOf(options, machine, identity, membership);
@@ -163,7 +164,7 @@ async function becomeMember(
     );
     const { AuthorityStore } = await import('../cluster/pki/x509/authority-store.ts');
     const authorities = new AuthorityStore(home, machine.clock, machine.localAddresses.domain);
-    // A shared store accepts commits only from the holder of its lease.
+    // Acquire the leader lease first, because a PostgreSQL store accepts commits only from its holder.
     const lease = 'lease' in store ? store.lease : null;
     if ((await lease?.acquire(identity.nodeId, creationLeaseMs)) === null) throw databaseInUse();
     try {

@@ -32,7 +32,8 @@ export function createConsoleRedirect(deps: RedirectDeps): ConsoleRedirect {
     async open() {
       if (server !== null) return;
       server = createRedirectServer(deps).listen({ host: deps.host, port: httpsPort });
-      // Another program may use the port, and a node without root cannot.
+      // The redirect is optional. Listening fails if another program uses the port, or if the node
+      // lacks root privileges.
       await once(server, 'listening').catch(close);
     },
     close,

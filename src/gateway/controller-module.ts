@@ -164,7 +164,7 @@ export function gatewayModule(
       },
     },
     onRegister: secrets,
-    // The node may have become trusted.
+    // Resend the secrets when a member changes, because the node may have become trusted.
     onMemberChanged({ id, state }) {
       if (state === 'removed') relay.close(id);
       for (const message of secrets()) links.get(id)?.send(message);

@@ -23,7 +23,7 @@ export function gatewayFilesIn(directory: string, nodeId: string): GatewayStore 
         .catch(() => null);
       if (file === null || !matches(SavedFile, file) || file.node_id !== nodeId) return null;
       const { value } = file;
-      // Each schema describes the part of the same name.
+      // The cast is safe, because `schemas[part]` describes `GatewayConfig[Part]`.
       return matches(schemas[part], value) ? (file.value as GatewayConfig[Part]) : null;
     },
     async write(part, value) {

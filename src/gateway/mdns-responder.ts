@@ -166,7 +166,8 @@ export class MdnsResponder {
     for (const { name, type, isUnicast } of message.questions) {
       if (!this.#options.isPublished(labelOf(name)) || !this.#isFree(name)) continue;
       if (from.port !== mdns.port) {
-        // One packet with a forged source and many questions would otherwise be amplified.
+        // Rate-limit unicast responses, or one packet with a forged source and many questions would be
+        // amplified.
         if (!isWithinRate()) return;
         const response = mdnsResponse(
           name,

@@ -29,7 +29,8 @@ export function addGatewayRoutes(
       async ({ query: { host, state, next }, caller }, reply) => {
         const sessionId = sessionIdOf(caller) ?? '';
         const url = access.callbackUrl(sessionId, { host, state, next: localPath(next) });
-        // A page continues instead of a redirect, which the sign-in form's `form-action` policy would block.
+        // Continue from a page instead of an HTTP redirect, which the sign-in form's `form-action`
+        // policy would block.
         return reply.headers(pageHeaders).send(redirectPage(title, url));
       },
     ),

@@ -132,7 +132,8 @@ function lentBytes(
   key: 'memory.lend' | 'memory.lend_gpu',
   totalBytes: number,
 ): number {
-  // The setting `direct` takes effect in the membership only after the node has registered.
+  // Check the setting too, because the membership reflects `reach = "direct"` only after the node has
+  // registered.
   const isOutbound = config.reach.text !== 'direct' && outboundCauseOf(config, membership());
   if (!membership().node.roles.includes('memory') || isOutbound) return 0;
   const { text } = config[key];

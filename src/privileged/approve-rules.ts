@@ -36,7 +36,7 @@ export async function withApproval<Result>(
   if (process.getuid?.() !== 0 || !(await isDivided(home))) return await apply();
   await adoptRules(home, false);
   const file = approvedRulesFile(home);
-  // Setting a rule replaces an unreadable file.
+  // Treat an unreadable file as empty, so that setting a rule repairs it.
   const before = await file.read().catch(() => undefined);
   await file.write(await changed(home, before ?? {}, change));
   try {
@@ -53,7 +53,7 @@ export async function withApproval<Result>(
 function revocationsIn(change: OwnerChange): readonly OwnerChange[] {
   if (!('rules' in change)) return 'unshare' in change ? [change] : [];
   const { is_on: isOn, off_for_ms: offForMs, privileged } = change.rules;
-  // A pause is no revocation, because it could shorten an earlier one.
+  // A timed pause does not count as a revocation, because it could shorten an earlier pause.
   return [
     ...(isOn === false && offForMs === undefined ? [{ rules: { is_on: false } }] : []),
     ...(privileged === false ? [{ rules: { privileged } }] : []),

@@ -91,7 +91,8 @@ export function sleepModule(
     const needed = [
       ...new Set([
         ...[overdue, others].flatMap((nodes) => nodesToWake(nodes, waiting, clock.wallNow())),
-        // A node that sleeps through a rotation of the CA would have to join again.
+        // Also wake nodes during a CA rotation, because a node that misses one would have to join
+        // again.
         ...asleep.filter(({ id }) => !enrolment.usesCurrentCa(id)),
       ]),
     ];
@@ -126,7 +127,7 @@ export function sleepModule(
     linkHandlers: {
       async sleep_request({ interfaces }, nodeId) {
         const node = queue.dispatcher.node(nodeId);
-        // Unlike a refusal, an error makes the node register again.
+        // Throw instead of returning a refusal, because an error makes the node register again.
         if (node === undefined || node.isAsleep)
           throw new MusterError('CONFLICT', 'the node is recorded as asleep');
         const withoutSender = interfaces.filter(

@@ -33,7 +33,7 @@ export function sleepModule(
 
   async function check(): Promise<void> {
     const { sleep_after_ms: sleepAfterMs = null } = lending.state.rules;
-    // A short task can start and end between two checks.
+    // Compare `lastActivityAt` too, because a short task can start and end between two checks.
     if (sleepAfterMs === null || isInUse() || worker.lastActivityAt !== lastActivityAt)
       usedAtMs = clock.now();
     lastActivityAt = worker.lastActivityAt;
@@ -51,7 +51,8 @@ export function sleepModule(
       lastRefusal = response.refusal;
       return;
     }
-    // A registration on a newer link cancels the grant, so the controller would never wake the machine.
+    // Suspend only if the link is unchanged. A new registration cancels the permission to sleep, and
+    // the controller would then never wake the machine.
     await disconnect(response !== null && link.generation === generation);
   }
 
@@ -76,7 +77,7 @@ export function sleepModule(
     log.info('suspending the machine');
     const untilMs = clock.now() + suspendMsMin;
     await machine.suspend();
-    // Short timers, because a timer may not count the time asleep.
+    // Poll with short timers, because a timer may not advance while the machine is suspended.
     const isOver = () => isStopped || clock.now() >= untilMs;
     while (!isOver()) await new Promise<void>((resolve) => clock.after(500, resolve));
     log.info('the machine has resumed');

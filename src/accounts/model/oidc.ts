@@ -19,7 +19,8 @@ export function oidcRoleOf(
   { groupsClaim, members }: OidcRoles,
 ): ApiRole | undefined {
   const groups = [claims[groupsClaim]].flat().filter((group) => typeof group === 'string');
-  // Many providers let users enter any address, and choose their own user name.
+  // Match only groups and verified addresses, because many providers let users enter any address and
+  // choose their own user name.
   const { email, email_verified: isVerified } = claims;
   const address = isVerified === true && typeof email === 'string' ? email.toLowerCase() : null;
   const matches = (entry: string) =>

@@ -113,7 +113,7 @@ const isTime = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z$/;
 
 /** Formats a timestamp in local time: `2026-12-24 18:00:05`. */
 export function localTime(iso: string): string {
-  // The Swedish locale uses exactly this format.
+  // Use the Swedish locale, because its date format is `YYYY-MM-DD hh:mm:ss`.
   return new Date(iso).toLocaleString('sv');
 }
 

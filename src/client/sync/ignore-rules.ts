@@ -44,7 +44,8 @@ export class IgnoreRules {
       runGit(root, 'rev-parse', '--show-prefix', '--git-path', 'info/exclude')?.split('\n') ?? [];
     const alone = new IgnoreRules({ muster: [], git: [] }, new Set(), false);
     if (prefix === undefined || excludeFile === undefined) return alone;
-    // A directory that its repository ignores, as a home directory's often does, stands alone.
+    // Do not apply the rules of a repository that ignores this directory. A repository in a home
+    // directory often ignores all subdirectories.
     if (prefix !== '' && runGit(root, 'check-ignore', '--quiet', '.') !== undefined) return alone;
     const levels: Record<keyof Levels, Level[]> = { muster: [], git: [] };
     const names = prefix.split('/').slice(0, -1);
@@ -130,7 +131,8 @@ function readLevel(file: string | Buffer | undefined, relative: Level['relative'
 
 /** Returns Git's output, or undefined if the command fails or Git is not installed. */
 function runGit(cwd: string, ...args: readonly string[]): string | undefined {
-  // A repository's configuration could otherwise name a program to run.
+  // Disable `core.fsmonitor`, through which a repository's configuration could make Git run any
+  // program.
   const { status, stdout } = spawnSync('git', ['-c', 'core.fsmonitor=false', ...args], {
     cwd,
     encoding: 'utf8',

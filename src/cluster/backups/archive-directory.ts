@@ -121,7 +121,7 @@ export function sizeSetting(config: Config, key: 'backups.keep_max' | 'backups.f
 export async function assertFreeSpace(directory: string, bytes: number): Promise<void> {
   const { blocks, bavail, frsize } = await statfs(directory);
   const neededBytes = bytes + clusterLimits.backupFreeBytesMin;
-  // Some network file systems report no usage.
+  // Skip the check if the file system reports a size of 0, as some network file systems do.
   if (blocks === 0 || bavail * frsize >= neededBytes) return;
   throw new MusterError('STORAGE_FULL', 'the disk has no room for a backup', {
     details: `${directory} needs ${formatSize(neededBytes)} of free space`,

@@ -56,7 +56,7 @@ export async function writeArchive(job: ArchiveJob): Promise<WrittenArchive> {
 
   const encrypter = new Encrypter();
   encrypter.addRecipient(await identityToRecipient(job.recoveryKey));
-  // The fastest level already shrinks a store several times.
+  // Use the fastest level, which already compresses a store to a fraction of its size.
   const compressed = createGzip({ level: 1 });
   const encrypt = async () => {
     const encrypted = await encrypter.encrypt(webStreamOf(compressed));
@@ -161,7 +161,8 @@ export async function extractArchive(path: string, key: string, directory: strin
     throw extractionError(error);
   } finally {
     source.destroy();
-    // Otherwise a file could be created after the caller has deleted the directory.
+    // Wait for the extraction to stop, so that it creates no file after the caller has deleted the
+    // directory.
     await extraction?.catch(() => {});
   }
 }

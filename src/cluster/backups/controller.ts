@@ -299,7 +299,8 @@ export class Backups {
     if (record === null) return false;
     if (record.nodeId === null)
       return (await unlessAborted(backupSettings.directory?.has(record.archive), signal)) === true;
-    // The backup on an absent worker remains the best one, unless another worker can take a copy.
+    // If the worker with the backup is disconnected, a new backup is useful only if another worker can
+    // store it.
     if (!links.get(record.nodeId)) return this.#connectedWorkers().length === 0;
     return (await links.request(record.nodeId, 'backup_check', record.archive)).is_stored;
   }

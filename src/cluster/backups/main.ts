@@ -11,7 +11,8 @@ serveUnprivileged(
   dispatchTo(backupOperations, {
     createKey: () => generateX25519Identity(),
     write(job) {
-      // The lowest priority could starve the backup on a machine that is always busy.
+      // Lower the priority only slightly. At the lowest priority, the backup could starve on a busy
+      // machine.
       setPriority(Math.max(getPriority(), constants.priority.PRIORITY_BELOW_NORMAL));
       return writeArchive(job);
     },

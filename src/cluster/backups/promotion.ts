@@ -71,7 +71,8 @@ export async function chooseBackup(
     isCreated: false,
   });
   const names = isFile ? [basename(from)] : (await directory.list()).map(({ name }) => name);
-  // Names sort by time, but the controller's clock may have been wrong for an earlier backup.
+  // Prefer the backup that the controller announced last. Names sort by time, but the controller's
+  // clock may have been wrong for an earlier backup.
   const name = names.find((each) => each === announced?.name) ?? names[0];
   if (name === undefined) {
     throw new MusterError('NOT_FOUND', 'this node is not a controller, and has no backup of one', {
@@ -118,7 +119,7 @@ export async function installBackup(
     }
     await syncPath(home);
     await rm(`${storePath}-wal`, { force: true });
-    // The store may be configured to be on another file system.
+    // Fall back to a copy, because `rename` fails if the store is on another file system.
     if (!(await succeeds(rename(store, storePath)))) await cp(store, storePath);
     for (const synced of [storePath, dirname(storePath)]) await syncPath(synced);
     return nodeIds;
@@ -147,7 +148,8 @@ async function prepareStore(path: string, membership: JoinAnswer): Promise<reado
       throw unsuitable('this node has missed a CA rotation that the backup includes');
     if (cluster.caFingerprint !== fingerprint) throw predatesRotation();
     await store.commit([
-      // The other nodes use the gossip keys that this node has, which may be newer.
+      // Discard the backup's gossip keys. The cluster uses the keys that this node has, which may be
+      // newer.
       { kind: 'document.delete', collection: 'settings', id: 'gossip_keys' },
       { kind: 'document.delete', ...backupDocument },
     ]);

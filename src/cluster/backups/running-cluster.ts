@@ -60,7 +60,7 @@ async function findNodeWithLeader(
   controllers: readonly ControllerAddress[],
   caPem: string,
 ): Promise<string | undefined> {
-  // The store has no ports, so this finds only the nodes that use the same port as the controller.
+  // The store does not record the ports of nodes, so assume that they use the controller's port.
   const port = splitHostPort(controllers[0]?.https ?? '')?.port;
   if (port === undefined) return undefined;
   const candidates = readNodes(join(directory, storeFileName))

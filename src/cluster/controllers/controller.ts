@@ -77,7 +77,8 @@ export class Controllers {
     const stored = (await store.document(setDocument.collection, setDocument.id)) as
       | ControllerSet
       | undefined;
-    // A promotion changes only the membership. The store learns of it here.
+    // A promotion updates the controller set only in the membership file, so copy a newer set into the
+    // store.
     if (this.#stored.generation > (stored?.generation ?? 0))
       await this.#commit(this.set, commitWith());
     else if (stored) this.#stored = stored;

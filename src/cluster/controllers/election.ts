@@ -182,7 +182,8 @@ export class Election {
       term.validUntilMs = Math.max(term.validUntilMs, sentMs + leaseMs);
       return true;
     }
-    // A renewal that succeeds late proves that the lease never lapsed, so wait for one more lease.
+    // Keep trying for one more lease duration, because a late renewal that succeeds proves that the
+    // lease never expired.
     if (isHeld === null && clock.now() < term.validUntilMs + leaseMs) return false;
     if (term.ending === null) log.warn('this controller lost the leader lease', {});
     term.isLost = true;
@@ -198,7 +199,8 @@ export class Election {
       term.validUntilMs = 0;
       return lease.release().catch(() => {});
     };
-    // Releasing a lost lease fails the pending commits, which closing would otherwise wait for.
+    // Release a lost lease first. That fails the pending commits, so that `stepDown` does not wait for
+    // them.
     const released = isLost ? release() : undefined;
     term.ending ??= (async () => {
       await term.opening;

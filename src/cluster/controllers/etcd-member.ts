@@ -119,7 +119,8 @@ export class EtcdMember {
     const text = await readPrivateFile(join(this.directory, recordName));
     // Only `create` writes this file.
     this.#record = text === undefined ? null : (JSON.parse(text) as MemberRecord);
-    // The leader replaces a member without a record. With one, etcd would fail to start forever.
+    // If the data is missing, etcd can never start. Delete the record too, so that the leader replaces
+    // this member.
     if (this.#record && !existsSync(join(this.directory, dataName))) await this.destroy();
   }
 
@@ -295,7 +296,8 @@ function joinStreams(one: Duplex, other: Duplex): void {
   ] as const) {
     from.pipe(to);
     from.on('error', () => to.destroy());
-    // After a clean end, `pipe` has already ended the other stream, which flushes it first.
+    // Destroy the other stream only after an abnormal close. After a normal end, `pipe` has ended it,
+    // and it must still flush its data.
     from.once('close', () => to.writableEnded || to.destroy());
   }
 }

@@ -47,7 +47,8 @@ export function leaderModule(context: NodeContext, deps: LeaderDeps) {
     const claimants = newerLeaders(gossip.members(), knownSet());
     hasClaims = claimants.length > 0;
     if (!hasClaims) return idleMs;
-    // A random choice keeps a false claim from hiding a true one.
+    // Check a random claimant, so that a node with a false claim cannot keep the real leader from being
+    // checked.
     const address = gossip.findControllerAddress(
       claimants[random.uint32() % claimants.length] ?? '',
     );

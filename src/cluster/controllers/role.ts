@@ -175,7 +175,8 @@ export class ControllerRole implements Leadership {
     const election = this.#newElection();
     await this.onSetChanged();
     if (set.controllers.length === 1 && !this.#etcd) return await this.#leadAlone(election);
-    // This node may have been replaced while it was down, so first fetch the others' sets.
+    // Fetch the controller sets of the other controllers before the election, because this node may
+    // have been replaced while it was down.
     const contacted = [...this.#pollers.values()].map((poller) => poller.contacted);
     void Promise.all(contacted).then(() => this.#isStopped || election.start());
   }
@@ -188,7 +189,7 @@ export class ControllerRole implements Leadership {
     await this.#etcd?.member.stop();
     this.peers.close();
     await this.onSetChanged();
-    // An update that was in progress may have started a new member.
+    // Stop etcd again, because an update that was in progress may have started a new member.
     await this.#etcd?.member.stop();
   }
 
@@ -263,7 +264,7 @@ export class ControllerRole implements Leadership {
 
   async grow(commit: () => Promise<void>): Promise<void> {
     const isDone = await this.#leader?.exclusively(async () => {
-      // The journal may have ended while this waited.
+      // Check again, because the election and its journal may have ended during the wait for the lock.
       if (this.#election === null) return false;
       await commit();
       return true;
@@ -278,7 +279,8 @@ export class ControllerRole implements Leadership {
   }
 
   async shrink(nodeId: string, commit: () => Promise<void>): Promise<void> {
-    // The controller deletes its files when it is removed, and may hold the only copy of some.
+    // Fetch the controller's files first. It deletes them when it is removed, and may hold the only
+    // copy of some.
     if (this.#followers.isOnline(nodeId))
       await collectFiles({ ...this.#files, otherIds: () => [nodeId] });
     await this.#requireLeader().shrink(nodeId, commit);
@@ -321,7 +323,7 @@ export class ControllerRole implements Leadership {
     if (this.#etcd === null) throw promotionUnnecessary('any controller can lead with PostgreSQL');
     if (this.holdsLease) throw promotionUnnecessary('this node is the leader');
     if (!isForced) await this.#assertNoLeader();
-    // Without a majority, a restarted etcd member serves no reads.
+    // Ignore a failure, because a restarted etcd member serves no reads without a majority.
     await this.#etcd.replica.applyLocalEntries().catch(() => {});
     const hasCluster = (await store.document('settings', 'cluster')) !== undefined;
     if (!hasCluster || (await readKeys(home)).authorities.length === 0) throw noCopy();
@@ -420,9 +422,9 @@ export class ControllerRole implements Leadership {
   }
 
   async #lead(epoch: number): Promise<void> {
-    // Otherwise the previous leader's next response would count as its resignation.
+    // Forget the previous leader, or its next response would be taken as a resignation.
     this.#leaderContact = null;
-    // The secrets key would be generated if the controller opened without it.
+    // Do not lead before the keys have arrived, or the controller would generate a new secrets key.
     if ((await readKeys(this.#deps.home)).authorities.length === 0) throw noCopy();
     await this.#etcd?.loadMembers();
     const leader = this.#newLeader();

@@ -47,7 +47,8 @@ export function verifiedSet(membership: JoinAnswer, proved: unknown): Controller
 function newestCaKey(caPem: string, links: readonly string[]): KeyObject {
   let key = new X509Certificate(caPem).publicKey;
   for (const link of links.toReversed().map((pem) => new X509Certificate(pem))) {
-    // The CA also signs node certificates, which must not extend the chain.
+    // Accept only CA certificates, because the CA also signs node certificates, which must not extend
+    // the chain.
     if (link.ca && link.verify(key)) key = link.publicKey;
   }
   return key;

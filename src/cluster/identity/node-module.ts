@@ -48,8 +48,8 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     untrusted_nodes: untrusted,
     ...info
   }: DataOf<'cluster_info'>): Promise<void> {
-    // This comes before any wait, so that it cannot overwrite a later change of the lists. It is not
-    // awaited, because a later message without the lists would then overtake this one.
+    // Apply the lists before the first `await`, so that they cannot overwrite a later change. Do not
+    // await the result, or a later message without lists would overtake this one.
     if (removed) {
       const lists = { removed_nodes: removed, untrusted_nodes: untrusted ?? [] };
       applyRestrictedNodes(() => lists).catch(logError);

@@ -126,7 +126,8 @@ export class DeviceOperations {
       return rows;
     };
     const tables = nodeListTables();
-    // A feed refreshes its tables in this order.
+    // `nodes` must come first: a feed refreshes its tables in this order, and the others reuse its
+    // rows.
     return {
       nodes: feedTable(tables.nodes, () => refresh().nodes),
       gpus: feedTable(tables.gpus, () => rows.gpus),

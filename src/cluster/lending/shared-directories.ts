@@ -92,7 +92,8 @@ export class HostDirectories implements SharedDirectories {
     // A symlink in a shared directory must also point into a shared directory.
     assertShared(real);
     const share = writableShareOf(shares, real);
-    // The driver opens a path in a writable share without following links, and mounts that descriptor.
+    // On a node that runs as root, a path in a writable share needs no further checks. The driver opens
+    // it without following links, and mounts that descriptor.
     const isRoot = process.getuid?.() === 0;
     if (share !== undefined && isRoot && real !== share) return { path, share };
     if (isWhole && share === undefined && (await hasMountsBelow(real))) {
@@ -101,10 +102,12 @@ export class HostDirectories implements SharedDirectories {
         'a container could write to the file systems mounted below this directory',
       );
     }
-    // An engine opens the path as root, which would bypass the permissions of the directories above it.
+    // Check the parent directories, because a container engine opens the path as root and would bypass
+    // their permissions.
     const closed = isWhole && share === undefined && findPrivateDirectory(dirname(real));
     if (closed) throw notShared(requested, `${closed} is not accessible to other users`);
-    // A sandbox with its own uid gets only what any user could read. Without root, it has the daemon's uid.
+    // Skip this check for a sandbox with its own uid, which can read only what any user could read. On
+    // a node without root, a sandbox has the daemon's uid.
     if (isWhole || !isRoot) await assertNotReplaceable(real);
     return { path, ...(share !== undefined && { share }) };
   }

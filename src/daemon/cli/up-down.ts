@@ -103,7 +103,8 @@ export async function startNode(
       node,
       invite: options.welcome === true || created,
       isCreated: created,
-      // The output of a daemon in the foreground may be a log, such as that of a container.
+      // Output that is not a terminal is private only with --detach. In the foreground, it may be a
+      // log, such as that of a container.
       isPrivate: options.detach === true || cli.out.isTty,
       stop,
       warning,
@@ -200,7 +201,7 @@ export async function restart(
   });
   const deadline = performance.now() + (options.timeout ?? upTimeoutMs);
   const suggestion = `check the node's log, by default ${joinPath(cli.home, 'logs', 'muster.log')}`;
-  // The daemon keeps its pid, but writes the lock file again.
+  // The daemon keeps its pid across a restart, so detect the restart by the rewritten lock file.
   while ((await lockedAt()) === before || !(await succeeds(client.request('GET /node/ready')))) {
     if (daemon !== undefined && !(await isRunning(daemon)))
       throw new MusterError('UNAVAILABLE', 'the node stopped, and failed to start', { suggestion });

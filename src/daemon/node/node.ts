@@ -84,7 +84,8 @@ export class Node implements Host {
   }
 
   async shutdown({ killTasks }: { readonly killTasks: boolean }): Promise<ShutdownView> {
-    // Otherwise the remaining modules would start after the stop, and no task would be found.
+    // Wait for startup to finish. Otherwise, modules could start after the stop, and no tasks would be
+    // found.
     await this.started();
     if (killTasks) await this.modules.worker.endWorkloads?.();
     return this.#stopSoon(() => this.#deps.stopDaemon());

@@ -25,7 +25,7 @@ export async function startNetworkContainer(
 ): Promise<number> {
   if ((await engine.inspect('image', image)) === null)
     await engine.request(['import', '-', image], 0, Readable.from([Buffer.alloc(emptyTarBytes)]));
-  // A container of this name remains after a reboot.
+  // Remove any container of this name that is left from before a reboot.
   await engine.remove(name);
   const { network } = splitNetworkOptions(withResolver(launch.container ?? {}, address));
   const mounts = hostDirectories.filter((path) => Directory.exists(path));

@@ -22,7 +22,8 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
     launching.add(directory);
     try {
       const driver = driverForLevel(isolationLevel);
-      // The exec driver detects its own earlier launches.
+      // Look only for the files of the other driver if this is the exec driver, which detects its own
+      // earlier launches.
       const marks = driver === exec ? ['environment'] : ['container.json', runnerDirectory];
       if (marks.some((name) => hasFile(directory, name))) throw alreadyStarted(directory);
       await driver.launch(launch);

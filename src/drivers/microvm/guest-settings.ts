@@ -30,7 +30,7 @@ const kvmCpu = 'host,vmx=off,svm=off';
 const emulatedCpu = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand';
 const emulatedKernelOptions = [
   'tsc=reliable no_timer_check mitigations=off',
-  // With random addresses, QEMU would translate a program again each time that it starts.
+  // Disable address space randomisation, which would make QEMU translate a program again at each start.
   'norandmaps',
   // Tracing and other debugging interfaces account for a third of the kernel's boot time.
   'initcall_blacklist=init_kprobe_trace,tracer_init_tracefs,trace_eval_init,slab_sysfs_init',

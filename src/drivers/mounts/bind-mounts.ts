@@ -264,7 +264,8 @@ async function createSource(base: Directory, source: Source): Promise<void> {
     const found = base.stat(path);
     if (found && !found.isDirectory()) return;
     if (!found && isShareOnRootNode) {
-      // A file server may deny root the access that it grants the owner.
+      // Create the directory as the share's owner, because a file server may deny access to root (root
+      // squash).
       using directory = base.openDirectory(parent);
       const asOwner = ['setpriv', `--reuid=${uid}`, `--regid=${gid}`, '--clear-groups', '--'];
       const mkdir = ['mkdir', '-m', '755', `/proc/self/fd/3/${name}`];
@@ -302,7 +303,8 @@ async function stageSource(
   const staged = { fd, isReadOnly };
   if (kind === 'file') return undefined;
   if (kind === 'share' && options.share === undefined) {
-    // The users of a sandbox or of runc own no files. No task can change a path in a read-only share.
+    // Only a container engine needs the owners of a read-only share hidden, because the uids of a
+    // sandbox or of runc own no files. No task can change a path in such a share.
     if (mounter.kind !== 'engine') return undefined;
     return await hideOwners(stageOf, fd);
   }

@@ -48,8 +48,8 @@ export class MountStage {
     fs.chmodSync(stagesDirectory, 0o711);
     fs.symlinkSync(attemptDirectory, `${path}.attempt`);
     fs.mkdirSync(path, 0o700);
-    // A container engine in another mount namespace finds no entries, and fails instead of mounting
-    // empty directories.
+    // Keep the entries on a tmpfs. A container engine in another mount namespace then finds none, and
+    // fails instead of mounting empty directories.
     mountTmpfs(path, `mode=0710,gid=${gid},size=64k`);
     return new MountStage(path);
   }
@@ -112,8 +112,9 @@ export class MountStage {
     setMountAttributes(lower, { isReadOnly, followsNoLinks: true });
     const source = this.#attach(lower.fd);
     const target = this.#newEntry(true);
-    // A file server trusts the uid of the client process, and usually distrusts root.
-    // The capabilities let bindfs enter the stage, open /dev/fuse and mount. The server ignores them.
+    // Run bindfs as the owner, because a file server checks the client's uid and usually denies access
+    // to root. The capabilities apply only locally: they let bindfs enter the stage, open /dev/fuse and
+    // mount.
     const capabilities = '+sys_admin,+dac_override';
     const asOwner = [
       ...['setpriv', `--reuid=${onDisk.uid}`, `--regid=${onDisk.gid}`, '--clear-groups'],

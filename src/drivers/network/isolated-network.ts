@@ -69,7 +69,8 @@ export async function makeEmptyNetwork(
     try {
       return await startPlaceholder(programs, hasEgress);
     } catch (error) {
-      // bwrap fails if any mount of the machine disappears while it binds the root directory.
+      // Retry this error, which occurs if any host mount disappears while bwrap binds the root
+      // directory.
       const isRace =
         error instanceof MusterError && error.details?.includes('Unable to apply mount flags');
       if (!isRace || tries === placeholderTriesMax) throw error;

@@ -70,7 +70,7 @@ function carryOut(plan: MountPlan): void {
     userNamespace === undefined ? undefined : descriptor(fs.openSync(userNamespace, 'r'));
   const { MS_NOSUID, MS_NODEV, MS_NOEXEC, MS_RDONLY } = linux;
   const owner = `uid=${rootId},gid=${rootId}`;
-  // The container can write to some of the files, so the size is limited.
+  // Limit the size of the tmpfs, because the container can write to some of its files.
   mount('tmpfs', bundleDirectory, MS_NOSUID | MS_NODEV, `mode=700,size=64m,${owner}`);
   for (const bind of binds) attach(bind, namespace);
   const at = (name: string) => join(bundleDirectory, name);

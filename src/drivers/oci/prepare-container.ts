@@ -126,7 +126,8 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
       suggestion: 'specify a command: muster run --image IMAGE -- COMMAND',
     });
   }
-  // At startup, the runner kills every process that its uid can signal, including namespace holders.
+  // Wait for the runner first. At startup, it kills every process that its uid can signal, which would
+  // include the namespace holders.
   await runner.ready;
   const rootId = hasHostRoot ? 0 : rootIdOf(uid);
   await prepareDirectory(directory, rootId);
@@ -240,8 +241,8 @@ function runCommand(
     ...['--pid-file', join(bundleDirectory, 'attempt', 'pid'), containerName],
   ];
   if (!launch.container?.tty) return command;
-  // runc needs a terminal of its own to copy from the container's. script(1) provides one, and gets an
-  // input that never ends, because the end of the input would end a shell in the container.
+  // With a terminal, runc needs one of its own to copy the container's output to, so run it under
+  // script(1). Its input is a FIFO that never ends, because EOF would end a shell in the container.
   const input = join(bundleDirectory, 'input');
   const script = `${shellQuote(programs.mkfifo)} ${input} && SHELL=$0 exec "$@" <>${input}`;
   const inner = `exec ${command.map(shellQuote).join(' ')}`;
@@ -279,7 +280,8 @@ async function startLauncher(
 
 /** The runner's side of privileged-launcher.sh. */
 function proxyCommand({ visibleDirectory }: ContainerRequest, { sh }: OciPrograms): string[] {
-  // Only subshells redirect their streams, because the launcher opens those of this process.
+  // Redirect streams only in subshells, because the launcher opens the standard streams of this
+  // process.
   const script =
     'exec 5<"$1/reply" 4<>"$1/request"; (echo $$ >&4); status=$(head -n 1 <&5); exit "${status:-137}"';
   return [sh, '-c', script, 'sh', join(visibleDirectory, launcherDirectory)];

@@ -59,7 +59,8 @@ export async function firstProcess(
   const top = launcher?.pid ?? supervisorPid(attempt, host.bootId);
   using files = Directory.find(directory);
   const first = readProcessStat(Number((await files?.read(pidFile, 16))?.bytes ?? Number.NaN));
-  // The pid may have been reused, and an unprivileged runc wrote it.
+  // Accept the pid only if it descends from the attempt's process. It may have been reused, and the pid
+  // file is untrusted because an unprivileged runc wrote it.
   let ancestor = first;
   for (let depth = 0; ancestor && depth < ancestorsMax; depth++) {
     if (ancestor.parentPid === top) return first;
@@ -152,7 +153,8 @@ export async function enterContainer(
       ? []
       : [`ulimit -f ${Math.ceil(record.fileSizeBytes / 512)}`]),
     `echo ${attemptOomScore} >/proc/self/oom_score_adj`,
-    // A check that times out is killed with its process group, which runc could not pass on.
+    // Run a health check in a new session. A timeout kills the caller's process group, and runc cannot
+    // forward SIGKILL.
     hasTerminal ? 'exec "$@"' : `${shellQuote(programs.setsid)} "$@"; exit`,
   ].join('\n');
   return {

@@ -145,7 +145,8 @@ export class PortableDriver implements Driver {
       once(child.stdout, 'data').then(() => true),
       once(child, 'exit').then(() => false),
     ]);
-    // Any Windows user can create a pipe with this name first, and must not receive the task's secrets.
+    // Connect only after the supervisor reports that it is listening. On Windows, another user could
+    // create a pipe with this name first and receive the task's secrets.
     const connection = isListening ? await Connection.open(address) : null;
     child.stdout.destroy();
     child.unref();

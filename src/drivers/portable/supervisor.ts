@@ -219,7 +219,8 @@ class Supervisor {
       await pause(this.#clock, pollMs);
     }
     await Promise.race([Promise.all(copies), pause(this.#clock, cleanupMs)]);
-    // A command can exit by itself before the output that exceeds the limit has been read.
+    // Check `#ending` again, because the command can exit before the output that exceeds the limit has
+    // been read.
     return ending ?? (this.#ending?.interrupted === false ? this.#ending : own);
   }
 

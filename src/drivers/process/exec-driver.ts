@@ -441,7 +441,8 @@ export class ExecDriver implements Driver {
       try {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
-        // QEMU gives connections from loopback an address in the guest's network.
+        // A microVM does not count as an image here, because QEMU already gives loopback connections an
+        // address in the guest's network.
         const hasImage = launch.image !== undefined && launch.isolationLevel !== microvmLevel;
         for (const { host, container } of launch.ports ?? [])
           this.#options.networks?.mapPort(
@@ -505,7 +506,8 @@ export class ExecDriver implements Driver {
     let prepared: PreparedAttempt;
     try {
       using _ = await this.#volumes.lock(volumes);
-      // A container keeps the owners of its files, and images run as different users.
+      // Do not assign a container's volumes to the attempt's uid. Images run as different users, and
+      // their files keep their owners.
       const isContainer = isContainerImage(launch.image);
       await this.#volumes.open(
         volumes,

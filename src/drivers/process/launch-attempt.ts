@@ -91,7 +91,8 @@ export async function prepareAttempt(
     if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
     await openDirectory(directory, uid, outputs !== undefined);
     output = outputs?.open(directory, runner, uid);
-    // A container reads its secret files as any user, like a container of an engine.
+    // Write a container's secrets as for the `container` isolation level, because any user in the image
+    // may read them.
     if (launch.secrets && containerImage)
       secretsFolder = await writeSecrets({ ...launch, isolationLevel: 3 }, undefined);
     else if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
@@ -193,13 +194,15 @@ export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork 
   if (launch.joinedNetwork) return launch.joinedNetwork;
   if (launch.network === 'outbound') return 'online';
   if (!sandbox?.hasEmptyNetworks) {
-    // On a runner in the host network, bwrap creates an empty namespace for the attempt. runc does not.
+    // On a runner in the host network, bwrap creates an empty network namespace for the attempt. runc
+    // cannot, so reject a container.
     if (!isContainerImage(launch.image)) return 'host';
     throw new MusterError('UNSATISFIABLE', 'this node cannot give a container its own network', {
       details: 'it cannot create network namespaces; run muster doctor on the node',
     });
   }
-  // A network that the container can reconfigure must not be reused.
+  // A container that can reconfigure its network gets its own, so that no later attempt inherits the
+  // changes.
   if (launch.container?.sysctls || isPrivileged(launch)) return 'own';
   return launch.ports !== undefined || launch.links !== undefined ? 'own' : 'empty';
 }

@@ -65,7 +65,7 @@ export async function settleAttempt(
     attempt.killReason ??
     (isExceeded ? outputReason(record.outputBytes) : undefined) ??
     (hostOomKills === 0 ? guest?.failure : undefined);
-  // A guest's error never counts as a fault of the node.
+  // A start error that a guest reports is untrusted, so it never counts as a fault of the node.
   const startError = problem ?? guest?.startError;
   const interruptReason =
     attempt.interruptReason ??
@@ -84,7 +84,8 @@ export async function settleAttempt(
     usage: {
       ...finalUsage(attempt, group?.cpuMs ?? cpuMs ?? countedCpuMs(attempt, report), group),
       ...(oomKills === 0 ? {} : { oom_kills: oomKills }),
-      // QEMU reads the input whether or not the guest's command does.
+      // Omit the stdin usage of a microVM, because QEMU reads the input even if the guest's command
+      // does not.
       ...(record.isolationLevel !== microvmLevel && stdinUsage),
     },
   });

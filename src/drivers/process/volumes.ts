@@ -117,7 +117,7 @@ export class VolumeDirectories {
       using volume = Directory.find(join(this.path, name));
       if (volume && (hasFiles(volume) || isHalfReplaced(volume))) continue;
       const path = this.filesOf(name);
-      // The task's status shows the details but not a suggestion.
+      // Put the advice in `details`, because the task's status does not show a suggestion.
       throw new MusterError('NOT_FOUND', `the volume ${name} is missing on its node`, {
         details: `mount its disk or restore its files to ${path}; to start with an empty volume, create that directory`,
       });
@@ -174,11 +174,12 @@ export class VolumeDirectories {
     const staged = volume.stat(fillDirectory);
     const names = staged?.isDirectory() ? volume.listBytes(fillDirectory) : [];
     const isContainer = volume.stat(containerMark) !== undefined;
-    // An image's empty directory still determines the owner and mode of a container's volume.
+    // For a container, use the image's directory even if it is empty, because it sets the volume's
+    // owner and mode.
     if (staged?.isDirectory() && (names.length > 0 || isContainer)) {
       const users = this.#users.get(name) ?? new Map<string, boolean>();
       if (users.size <= 1) return await volume.rename(fillDirectory, filesDirectory);
-      // Other attempts have mounted the directory, so it cannot be replaced.
+      // Other attempts have mounted the directory, so move the entries into it instead of replacing it.
       const { uid = 0 } = volume.stat(filesDirectory) ?? {};
       if (!isContainer && uid !== staged.uid) await volume.chownTree(fillDirectory, uid);
       using from = volume.openDirectory(fillDirectory);
@@ -250,7 +251,8 @@ export class VolumeDirectories {
     using volumes = Directory.open(this.path);
     await volumes.changeTree(join(name, filesDirectory), (stats) => {
       const isExecutable = stats.isDirectory() || (stats.mode & 0o111) !== 0;
-      // Writable files must not be setuid or setgid.
+      // Set the whole mode, which also clears setuid and setgid bits. They would be unsafe on a
+      // world-writable file.
       return stats.isFile() || stats.isDirectory() ? { mode: isExecutable ? 0o777 : 0o666 } : {};
     });
   }
@@ -307,7 +309,7 @@ export class VolumeDirectories {
       await volumes.removeTreeSafely(isNew ? name : join(name, fillDirectory));
       throw error;
     }
-    // An archive can contain any owner and mode, as a container's files can.
+    // Restrict the volume to containers, because an archive can contain files with any owner and mode.
     if (process.getuid?.() === 0) await volume.writeFile(containerMark, '', 0o600);
     await volume.syncFileSystem();
     for (const old of [chownTempDirectory, filesDirectory].filter((it) => volume.stat(it)))

@@ -79,7 +79,8 @@ export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): 
   };
   streams.signal.addEventListener('abort', kill);
   const inputErrors: MusterError[] = [];
-  // The command must not take the end of an interrupted input for its real end, so stdin stays open.
+  // If the input fails, kill the command without closing its stdin. On EOF, it would treat the partial
+  // input as complete.
   const fed = feed(child.stdin, streams.input, closed).catch((error: unknown) => {
     inputErrors.push(toMusterError(error));
     kill();
@@ -145,7 +146,8 @@ function sandboxOf({ mounts, setsOwners, user, hasNetwork, env = {} }: Sandboxed
       '--unshare-uts',
       ...(hasNetwork ? [] : ['--unshare-net']),
     ],
-    // restic takes a lock for stale if its host name is the local one and its pid does not exist.
+    // Use a unique host name. restic considers a lock stale if it has the local host name and its pid
+    // does not exist, and each job has its own PID namespace.
     ...['--hostname', crypto.randomUUID(), '--die-with-parent'],
     ...['--perms', '755', '--dir', '/etc', ...shown.flatMap((it) => ['--ro-bind-try', it, it])],
     ...['--proc', '/proc', '--dev', '/dev', '--perms', '1777', '--tmpfs', '/tmp'],

@@ -217,7 +217,8 @@ export class SandboxedVolumeJobs implements VolumeJobs {
   ): Promise<Restic> {
     const { kind, location, password } = repository;
     const { access_key_id: id = '', secret_access_key: key = '', region = '' } = repository;
-    // The controller requires the operator role for S3.
+    // Check the owner's host network setting as for an operator, because the controller requires that
+    // role for S3.
     const details = kind === 's3' ? hostNetworkRefusal(this.#deps.hostNetwork, true) : null;
     if (details !== null)
       throw new MusterError('PERMISSION_DENIED', 'this node cannot use an S3 repository', {

@@ -146,7 +146,8 @@ export class ServiceAccess {
   #sessionCredential({ id, record }: ListedSession): readonly Credential[] {
     const role = this.#deps.identities.roleOf(record);
     if (role === undefined) return [];
-    // A sign-in link may have been passed on, so it does not stand for the user who created it.
+    // A session from a sign-in link does not get the name of the link's creator, who may have passed
+    // the link on.
     const name = record.name === record.user ? record.name : linkActor(record.name, role);
     const verifier = this.#deps.secretBox.deriveKey(`gateway-session/${id}`);
     const expiry = { expires_at: record.expiresAt };

@@ -113,7 +113,7 @@ export function tunnelRoutes(
     replicas.filter((replica) => replica.node_id === nodeId).map((replica) => ({ name, replica })),
   );
   const routes = [...Map.groupBy(local, ({ name }) => name)].flatMap(([name, entries]) =>
-    // One route for each port keeps every route within the limit on replicas.
+    // Create one route per port, so that no route exceeds the limit on replicas.
     [...Map.groupBy(entries, ({ replica }) => replica.port)].map(([port, same]) => ({
       name,
       port,
@@ -151,7 +151,8 @@ export function mergeRoutes(previous: ServiceRoutes | null, next: ServiceRoutes)
   const projects = keptOf(previous.projects);
   return {
     ...next,
-    // Only the new table decides which routes are public, and who is admitted.
+    // Keep only replicas from the previous table. Which routes are public, and their access rules, come
+    // from the new one.
     services: next.services.map((route) => ({
       ...route,
       replicas: (services.get(keyOf(route)) ?? route).replicas,

@@ -136,7 +136,8 @@ export class AccessControl {
       message: 'Signed in',
       location: localPath(query.get('next') ?? undefined),
       headers: {
-        // The name is that of the console's cookie, which every proxy in Muster withholds from programs.
+        // Reuse the name of the console's session cookie, because every proxy in Muster already removes
+        // that cookie from requests.
         'set-cookie': setCookie(sessionCookieName, serviceCookie(session, serviceId), lifetimeMs),
         'referrer-policy': 'no-referrer',
       },

@@ -356,7 +356,7 @@ export class Exchange implements StreamHandlers, Upstream {
       return void this.#retryWithTls(replica, true);
     if (mayNeedTls && read.status !== 400) this.#replicas.connections.confirmProtocol(replica);
     const rest = end.bodyStart;
-    // An empty line with a bare LF is the only irregularity that the parser does not see.
+    // Check whether the head ends with a bare LF. The parser detects every other irregularity itself.
     const isRegular = rest - end.textEnd === '\r\n\r\n'.length;
     const head = this.#edited(
       isRegular ? read : { ...read, isUnmodified: false, isRepaired: true },

@@ -137,7 +137,7 @@ export class ProjectProxy {
     this.#devices.set(project, fd);
     const chunks = Bun.file(fd).stream().getReader();
     const reading = (async () => {
-      // The runtime may join the packets of several reads.
+      // Split the stream into packets, because the runtime may combine several reads into one chunk.
       const reader = new FrameReader(ipFraming);
       for (let read = await chunks.read(); !read.done; read = await chunks.read()) {
         const { buffer, byteOffset, length } = read.value;

@@ -36,7 +36,7 @@ export async function startResolver(deps: ResolverDeps): Promise<Disposable> {
   server.listen({ fd: await networks.openProjectSocket('resolver-tcp', member.id) });
   opened.defer(() => server.close());
   await once(server, 'listening');
-  // The driver starts the attempt as soon as this socket exists, so it comes last.
+  // Open the UDP socket last, because the driver starts the attempt as soon as that socket exists.
   const udp = await udpSocketOf(await networks.openProjectSocket('resolver-udp', member.id));
   opened.defer(() => udp.close());
   udp.on('message', (message, client) => {

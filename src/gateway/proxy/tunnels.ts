@@ -122,7 +122,8 @@ export class Tunnels {
     const { removedNodes = [], untrustedNodes = [] } = this.#credentials;
     if (!peer.ok || removedNodes.includes(peer.value.nodeId)) return false;
     if (!this.#incoming.has(socket)) return true;
-    // The certificate covers a node that joined while this node was disconnected from the controller.
+    // Check the certificate as well as the list of untrusted nodes. The list lacks any node that joined
+    // while this node was disconnected from the controller.
     const certificate = socket.getPeerX509Certificate();
     return (
       certificate !== undefined &&

@@ -176,7 +176,7 @@ export class UdpProxy {
     return {
       send(bytes) {
         if (flow) return flow.send(bytes);
-        // An empty datagram takes memory too.
+        // Add a fixed overhead, so that empty datagrams also count towards the limit.
         waitingBytes += bytes.length + 64;
         if (waiting.length === 0 || waitingBytes <= waitingBytesMax) waiting.push(bytes);
       },

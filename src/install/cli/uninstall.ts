@@ -198,7 +198,8 @@ async function dataRemoval(cli: Cli): Promise<Removal> {
 /** Names the volumes and backup repositories in the data directory. Needs no running node. */
 async function storedVolumes(home: string): Promise<readonly string[]> {
   const directory = join(home, 'attempts', 'volumes');
-  // Deleting the data directory does not follow a link to another disk.
+  // List nothing if the directory is a symbolic link, because deleting the data directory leaves its
+  // target intact.
   if (!(await lstat(directory).catch(() => undefined))?.isDirectory()) return [];
   const volumes = (await readdir(directory)).filter((name) => /^[A-Za-z0-9]/.test(name));
   const repositories = await readdir(join(directory, '.backups')).catch(() => []);

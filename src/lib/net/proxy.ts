@@ -75,7 +75,7 @@ function parseProxyUrl(text: string): { readonly proxy: Address; readonly author
       authorisation: url.username && `Proxy-Authorization: Basic ${login.toString('base64')}\r\n`,
     };
   } catch {
-    // The cause would contain the URL with its password.
+    // Omit the original error, because it contains the URL with its password.
     throw new MusterError('UNAVAILABLE', 'the proxy in HTTPS_PROXY is not an http:// URL', {
       suggestion: 'use http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, percent-encoded',
     });

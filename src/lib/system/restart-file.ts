@@ -75,7 +75,7 @@ export class RestartFile<Saved> {
       await writeFile(`${this.#path}.new`, text, { mode: 0o600 });
       await rename(`${this.#path}.new`, this.#path);
     } catch {
-      // An outdated file could restore routes or credentials that have been withdrawn.
+      // Delete the old file, or a restart could restore routes or credentials that have been withdrawn.
       await rm(this.#path, { force: true }).catch(() => {});
     }
   }

@@ -144,7 +144,7 @@ export class Memory {
   }: DataOf<'memory_route_request'>) {
     const region = handle ?? (node === 0 ? null : digitsOf(node));
     const { node: found, host, access } = await this.find(region, size, null, '', { isGpu });
-    // The client would send its API key to this address.
+    // Never return the address of an untrusted node, because the client would send its API key there.
     if (found.isUntrusted) throw untrustedNode(found);
     return { address: `${host.includes(':') ? `[${host}]` : host}:${access.port}` };
   }

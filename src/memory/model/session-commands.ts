@@ -358,7 +358,7 @@ function authenticate(session: SessionState, head: Header): void {
     );
     return;
   }
-  // The relay's connections have the previous identity.
+  // Close the relay, because its connections are authenticated with the session's previous identity.
   relayed?.close();
   const key = decodeText(session.payload(head));
   session.waitFor<string | number>(
@@ -454,7 +454,8 @@ function framesOfBatch({ input, output }: SessionState, head: Header) {
   const frames = splitBatch(input.view, input.start, input.start + head.size);
   const isAllowed = ({ command, handle }: Header) => {
     if (head.handle.key === 0) return handlers[command]?.isUnbatchable !== true;
-    // Such a batch may be forwarded, so it must not reach beyond the region that its header names.
+    // A batch whose header names a region may be forwarded to that region's node, so it must access no
+    // other region.
     const isSameRegion = handle.node === head.handle.node && handle.key === head.handle.key;
     return isSameRegion && (command === commands.READ || isMutation(command));
   };

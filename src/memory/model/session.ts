@@ -177,7 +177,8 @@ export class MemorySession {
     let from = -1;
     while (state.isReady && this.#step()) {
       if (state.streamedWrite !== null && from < 0) {
-        // A streamed write has no response until its last chunk, which then waits for all of them.
+        // Skip the chunks of a streamed write. Only the last chunk has a response, and that response
+        // waits until all chunks are stored.
         ({ count } = changes);
         state.dependsOnUnstored = false;
         continue;

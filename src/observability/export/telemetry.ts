@@ -54,7 +54,7 @@ export async function openTelemetry(deps: TelemetryDeps): Promise<Telemetry> {
   const services =
     logsUrl === null || !forwardsServices ? null : queueOf('service_logs', await logSink(logsUrl));
 
-  // The setting has been validated.
+  // The cast is safe, because `log.level` was validated when the configuration was loaded.
   const stopFollowing = logs && forwardLog(log, textOf(config, 'log.level') as LogLevel, logs);
   const outputs = new Set<Readable>();
   return {

@@ -170,7 +170,7 @@ function isStillAuthorised(
     const { principal, isStillAuthorised: recheck } = authenticator.caller(raw);
     // An in-process request depends on the permissions of the request that started it.
     if (recheck?.() === false) return false;
-    // The node may no longer be mapped to the account that the request acts as.
+    // Check that the actor is unchanged, because the node may since have been mapped to another user.
     if (credential !== undefined && principal?.actor !== actor) return false;
     return principal !== null && (role === null || hasRole(principal.role, role));
   } catch {

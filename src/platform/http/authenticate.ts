@@ -193,14 +193,16 @@ function forwardedPrincipal(
     );
   }
   const isGroup = headers[forwardedForHeader] === 'group';
-  // The local users of all controllers are one owner, so that a change of leader changes no owners.
+  // The local users of all controllers share the actor `local`, so that they still own their work after
+  // the leader changes.
   const isController = !isGroup && forwarder.roles.includes('controller');
   const principal = {
     kind: 'forwarded',
     // Users of the node's group socket get a separate actor, so that they do not own the tasks that
     // root submitted on that node.
     actor: isController ? 'local' : `node:${forwarder.name}${isGroup ? '/group' : ''}`,
-    // The mapping does not limit the group, so a mapped node must not be able to claim more for it.
+    // Cap the group socket at `submitter`. A user mapping does not apply to that socket, so a mapped
+    // node could otherwise claim a higher role through it.
     role: lesserRole(isGroup ? lesserRole(role, 'submitter') : role, forwarder.localRole),
     nodeId: forwarder.id,
   } as const;

@@ -134,7 +134,7 @@ export class Forwarder {
     const headers = this.#headers(request, source, extra);
     return this.#forward({
       signal,
-      // A WebSocket has no effect that outlasts its connection.
+      // Opening a WebSocket is safe to repeat, because it has no effect that outlasts the connection.
       isRepeatable: () => true,
       send: (target, options) =>
         requestUpgrade(target, request.url ?? '/', headers, this.#deps.credentials(), options),
@@ -163,7 +163,8 @@ export class Forwarder {
       );
       if ('response' in result) return result.response;
       if (!result.isRepeatable) throw outcomeUnknown();
-      // The time that a long poll has spent on the former leader is not part of the hold.
+      // If the request had reached the former leader, as a long poll has, start the failover timeout
+      // only now.
       const wasConnected = result.failures.some((failure) => failure.wasConnected);
       endMs ??= (wasConnected ? clock.now() : startMs) + failoverMsMax;
       if (clock.now() > endMs) {

@@ -131,7 +131,7 @@ export class HttpsControllerFiles implements ControllerClient {
         body.destroy();
       }
     };
-    // The caller retries for as long as there is no leader.
+    // Do not wait for a failover here, because the caller retries for as long as there is no leader.
     await this.#acrossFailover(upload, 0);
     return sha256;
   }

@@ -193,7 +193,8 @@ export class LinkClient {
    * discovered.
    */
   retryNow(): void {
-    // All nodes discover a controller at about the same time.
+    // Keep the backoff if the controller has requested staggered reconnections, because all nodes
+    // discover it at about the same time.
     if (this.#isStopped || this.#connection || this.#isDialing || this.#spreadMs > 0) return;
     this.#failures = 0;
     void this.#dial();

@@ -173,7 +173,7 @@ export class PolicySet implements ClusterPolicy {
     const reads = (source: NodeFieldSource) => rules.some((rule) => rule.readsFrom(source));
     this.readsLoad = reads('scheduler');
     this.readsPings = reads('ping');
-    // The GPUs in a node's profile are also updated by its heartbeats.
+    // GPU fields count as measurements, because heartbeats update the GPUs in a node's profile.
     const readsGpus = rules.some(({ rule }) =>
       rule.reads.node.some((one) => one.startsWith('gpu')),
     );

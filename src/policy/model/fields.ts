@@ -74,7 +74,7 @@ export const taskFields: Readonly<Record<string, Field<TaskSpec>>> = {
     (spec) => {
       const image = imageOf(spec);
       if (image) return canonicalImageName(image);
-      // The name of a built image must not pass for that of a registry image.
+      // Report a built image as a local file, so that its name cannot match a rule for registry images.
       return spec.build === undefined || spec.image?.startsWith('./') ? (spec.image ?? '') : './';
     },
   ),

@@ -253,7 +253,8 @@ export class TypeChecker {
     const range = this.#visit(loop.iterRange);
     if (range.type !== 'list' && range.type !== 'map') throw mismatch(expr, 'a loop', [range]);
     const iterations = Math.max(1, range.entries);
-    // The entries share the characters of the range, so the average gives the total cost.
+    // Estimate each entry at the average length. Multiplied by the iterations, that gives the cost of
+    // the whole range.
     const average = { ...range, characters: range.characters / iterations };
     const initial = this.#visit(loop.accuInit);
     this.#locals.set(loop.iterVar, this.#elementOf(expr, average, range.key ?? range.element));

@@ -24,7 +24,8 @@ const defaults = {
   MUSTER_BACKUPS_KEEP_MAX: '0',
   MUSTER_NTP_SERVERS: '',
   MUSTER_UPGRADE_REMOTE: 'off',
-  // A container engine would run tasks outside the allocation.
+  // Do not use a container engine, which would run tasks outside the resources allocated to this
+  // worker.
   MUSTER_WORKER_ISOLATION_MAX: 'sandbox',
 };
 

@@ -128,7 +128,8 @@ function manifests(context: ProviderContext, worker: string, joinCode: string) {
   };
   const spec = {
     automountServiceAccountToken: false,
-    // The variables of a Service named `muster-…` would be read as settings.
+    // Kubernetes would inject `MUSTER_*` variables for a Service named `muster-…`, which the worker
+    // would read as settings.
     enableServiceLinks: false,
     securityContext: {
       runAsNonRoot: true,

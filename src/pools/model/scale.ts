@@ -132,7 +132,8 @@ function reasonToStop(
     return worker.hasHadTask || wanted === 0 ? null : 'the worker ran none of the waiting tasks';
   }
   if (node !== 'none') {
-    // A worker that has joined ends itself, unless it is faulty or hostile.
+    // A worker that has joined normally stops by itself. Stop it only if it is overdue, as a faulty or
+    // hostile one can be.
     const { joinedForMs = 0, idleForMs = 0 } = worker;
     const overdueMs = Math.max(
       idleForMs - offer.idle_timeout_ms,

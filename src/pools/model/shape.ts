@@ -32,13 +32,14 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
     isOutbound: true,
     isEphemeral: true,
     isPool: true,
-    // The second margin is for the time that a worker takes to start.
+    // Subtract the margin twice, to also allow for the time that a worker takes to start.
     ...(wallTimeMs !== null && { remainingMs: wallTimeMs - 2 * wallTimeMarginMs(wallTimeMs) }),
     closedReason: null,
     capacity: { milliCpus: offer.cpus * 1000, memoryBytes: offer.memory_bytes },
     reserved: noResources,
     memoryFreeBytes: Number.POSITIVE_INFINITY,
-    // Only declared space counts, because a worker that cannot run its task is a failure.
+    // Assume only the disk space that the pool declares, because a worker that cannot run its task
+    // counts as a failure.
     diskFreeBytes: Math.max(taskLimits.diskFreeBytesMin, offer.disk_bytes ?? 0),
     gpus,
     platform: 'linux',

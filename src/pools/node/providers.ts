@@ -87,7 +87,8 @@ export function providersModule(
       },
     );
     cancel();
-    // A provider that runs with `set -x`, or that quotes a rejected request, prints the join code.
+    // Redact the join code, which a provider prints if it runs with `set -x` or quotes a rejected
+    // request.
     const redacted = result.output.replaceAll(/muster1(-[a-z0-9]{1,8}){4,}/gi, '[join code]');
     return { ...result, output: redacted.trim().slice(-poolLimits.providerOutputLengthMax) };
   }
@@ -101,7 +102,7 @@ export function providersModule(
     const result = (lastCalls.get(pool) ?? Promise.resolve()).then(() => call(request));
     calls.set(id, result);
     lastCalls.set(pool, result);
-    // A controller that has failed never collects its result.
+    // Expire the result after a while, because a controller that has failed never collects it.
     void result.then(() => stopping.signal.aborted || expire(id));
   }
 

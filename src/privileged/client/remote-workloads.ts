@@ -26,7 +26,8 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     sharedDirectories: {
       shareable: (path, isWritable) => connection.call('shares.shareable', { path, isWritable }),
       async find(mount, shares, isWhole) {
-        // The daemon's rules can be stricter than root's, and only they have the names.
+        // Check the daemon's lending rules first. They can be stricter than root's, and only they
+        // contain the names of shares.
         const source = hostPathOf(shares, mount.source);
         if (source === undefined || missingShare(shares, mount) !== undefined)
           throw new MusterError('INVALID_ARGUMENT', `${mount.source} is no longer shared`);

@@ -42,7 +42,8 @@ export class Admission {
     if (cpusMax === null && bytesMax === null) return launch;
     // These are the smallest reservations that the scheduler makes for an attempt without limits.
     const { cpus = 0, memoryBytes = defaultMemoryBytes } = launch;
-    // A guest always has a size. With the cap as its size, its kernel and QEMU would exceed the cap.
+    // Give a microVM without a memory limit the default size. If it got the whole cap, QEMU and the
+    // guest kernel would exceed the cap.
     const isMicrovm = launch.isolationLevel === microvmLevel;
     const guestBytes = launch.memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
     const wanted = {
@@ -89,7 +90,7 @@ export class Admission {
       using active = Directory.open(this.#activeDirectory);
       await active.remove(`${nameOf(key)}/${fileName}`);
     } catch {
-      // The reservation is released again when the next daemon adopts the attempt.
+      // Ignore the failure. The next daemon releases the reservation again when it adopts the attempt.
     }
   }
 

@@ -34,8 +34,8 @@ export function upgradeHandlers(
       await runAlone(['install'], body);
       isInstalled = true;
     },
-    // `muster restart` needs no installed upgrade. A daemon gains nothing by it: the owner's
-    // configuration is read again, as after an exit under a service manager.
+    // Allow a restart without an installed upgrade, for `muster restart`. A compromised daemon gains no
+    // privileges from this, because the restart only reloads the owner's configuration.
     'upgrade.restart': () => runAlone(['restart', ...daemonArguments]),
   };
 }

@@ -23,7 +23,8 @@ export function withGatewaySettings(
 ): ServiceRecord {
   const current = gatewaySettingsOf(service);
   const rule = auth && { ...auth, ...(auth.users && { users: [...auth.users] }) };
-  // Without sign-in, anyone could use the model, and wake it, at the service's own URL.
+  // A service with models requires sign-in by default. Otherwise any client could use or wake the model
+  // at the service's own URL.
   const impliedRule = models?.length ? {} : null;
   const gateway = {
     sticky: sticky ?? current.sticky,

@@ -215,7 +215,8 @@ export class ServiceOperations {
     const image = batch?.isPlanOnly ? null : await this.#deps.imageByDigest(spec.image);
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
       const known = find();
-      // A secret can change owner during the registry request.
+      // Check the references again, because a secret may have changed owner during the registry
+      // request.
       this.#checkReferences(caller, spec, known, batch);
       if (!known) this.#deps.tasks.checkLinksToNewService(caller, name);
       const next = known
@@ -445,7 +446,8 @@ export class ServiceOperations {
       batch && stored ? [stored, ...others] : others,
       this.#deps.hosts.consoleHost,
     );
-    // Without this check, a restart could stop a replica whose replacement the policies then hold.
+    // Check the policies now. Otherwise a restart could stop a replica whose replacement they do not
+    // allow to start.
     if (startsReplicas(service, stored))
       this.#deps.queue.checkPolicies(replicaSpec(service), service.owner);
   }
@@ -479,7 +481,8 @@ export class ServiceOperations {
       const [problem = null] = publishedPortsOf(service.spec).flatMap(
         (port) => taken.get(portText(port)) ?? [],
       );
-      // A pending certificate must not hide the problem.
+      // For a running service, a port conflict takes precedence over other reasons, such as a pending
+      // certificate.
       const isFirst = problem !== null && view.state === 'running';
       return { ...view, reason: isFirst ? problem : (view.reason ?? problem) };
     });

@@ -29,7 +29,8 @@ export function projectRoutesOf(
     network ? [{ id, name, ...network }] : [],
   );
   const sharers = inProjects.filter(({ share }) => share !== undefined);
-  // One large service cannot displace the others.
+  // Give each service an equal share of the member limit, so that one large service cannot displace the
+  // others.
   const fairShare = Math.min(driverLimits.projectReplicasMax, membersMax / inProjects.length);
   return inProjects.flatMap(({ id, name, project, names, networks, share }) => {
     if (share !== undefined) return [];

@@ -264,7 +264,8 @@ export class Services implements Reconciler {
       if (next === undefined) continue;
       byId.set(next.id, next);
       result.steps.push(this.#services.put(next.name, next));
-      // Dependants see the stored record, so they proceed in the next iteration.
+      // Reconcile again, because dependent services see this exit only after the record has been
+      // stored.
       this.#again.set(next.id, 0);
     }
     for (const name of projects) this.#moveIfStranded(at, tasks, name, result);
@@ -308,7 +309,7 @@ export class Services implements Reconciler {
       );
       const others = evictableBy(replica, service.id, tasks, evictable);
       const victims = chooseEvictions(replica.demand, [...tasks.nodes()], others);
-      // Each waiting replica needs capacity of its own.
+      // Do not count the same victims for the next waiting replica, which needs capacity of its own.
       evictable = evictable.filter((one) => !victims.includes(one));
       for (const { serviceId, usedAtMs } of victims) {
         if (usedAtMs === -Infinity) continue;
@@ -439,7 +440,8 @@ export class Services implements Reconciler {
     const projectNode = this.#homeOf(service);
     const dataNode = projectNode === null ? dataNodeOf(service, placedOn ?? undefined) : undefined;
     const isNewlyProven = steps.isSettled && !isProven && shape.replicas > 0;
-    // The idle timer runs only for a proven service, and no request may ever trigger another pass.
+    // Reconcile again to start the idle timer, which runs only for a version that has become ready.
+    // Without requests, nothing else would trigger another pass.
     if (isNewlyProven && gatewaySettingsOf(service).idle_ms !== null) this.#again.set(id, 0);
     if (isNewlyProven || dataNode !== service.dataNode) {
       const { dataNode: _earlier, ...rest } = service;
@@ -581,7 +583,8 @@ export class Services implements Reconciler {
         });
       }
       for (const { name: portName, ...published } of publishedPortsOf(spec)) {
-        // An automatic rollback can restore a published port that would bypass the sign-in.
+        // Do not publish a port that would bypass the sign-in. An automatic rollback can restore such a
+        // port.
         if (auth && isRoutedPort(spec, portName)) continue;
         const replicas = replicasAt((it) =>
           isPrivatePort(it, portName) ||

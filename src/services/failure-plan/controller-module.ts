@@ -22,7 +22,8 @@ export function failurePlanModule({ queue, services, controllerStates }: Deps): 
 
   function workloadOf(node: Readonly<FleetNode>, task: Readonly<TaskRecord>): Workload {
     const service = services.all.find(({ id }) => id === task.group?.id);
-    // A service creates a new task for the replacement, without the pin that it has added to this one.
+    // Use the service's requirements. A replacement replica is a new task, which is not pinned to this
+    // replica's node.
     const spec = service
       ? { ...task.spec, requirements: service.spec.requirements ?? {} }
       : task.spec;

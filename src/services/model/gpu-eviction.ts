@@ -25,7 +25,8 @@ export function evictableBy(
   tasks: Pick<Dispatcher, 'isHeldByQuota'>,
   replicas: readonly Evictable[],
 ): readonly Evictable[] {
-  // Another account's replica frees no quota, so the waiting replica still could not start.
+  // If the waiting replica is held by its quota, evict only replicas of the same account, because
+  // others free no quota.
   const isAtQuota = tasks.isHeldByQuota(waiting);
   return replicas.filter(
     (one) => one.serviceId !== serviceId && (!isAtQuota || one.account === waiting.account),

@@ -146,7 +146,8 @@ export class Volumes {
   /** Records the volumes with which an attempt has started for the first time. */
   #firstUsesOf(tasks: readonly TaskRecord[]): readonly Step[] {
     return tasks.flatMap(({ spec, state, nodeId, outcome }) => {
-      // A short attempt can start and end between two commits. Only a driver reports an isolation level.
+      // A short attempt can start and end between two commits. An isolation level in its outcome proves
+      // that a driver started it.
       const hasStarted = state === 'running' || outcome?.isolation_level !== undefined;
       if (spec.volumes === undefined || !hasStarted) return [];
       return mountedVolumesOf(spec).flatMap((name) => {

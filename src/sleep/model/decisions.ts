@@ -26,7 +26,8 @@ export function sendersFor(
 ): readonly Node[] {
   const source = sourceOf(sleeper);
   const isBehindNat = source !== cidr.split('/')[0];
-  // Two sites often use the same private addresses, but their links come from different addresses.
+  // Compare the source addresses of the control links too, because two sites often use the same private
+  // subnet.
   const isAtSameSite = (node: Node) => {
     if (!node.isOutbound || !sleeper.isOutbound) return node.isOutbound === sleeper.isOutbound;
     const other = sourceOf(node);
@@ -61,7 +62,8 @@ export function sleepRefusal(
   if (cluster.isController) return 'the node is a controller';
   if (cluster.runsProvider) return 'the node runs the provider of a pool';
   if (cluster.isLastSender) return 'no other node could wake the sleeping nodes in its subnet';
-  // A sleeping node cannot report that its sensors allow lending again, so `mayLend` would stay false.
+  // Keep the node awake while a sensor rule interrupts lending. Asleep, it could not report that
+  // lending has resumed, and would never be woken.
   if (node.lending?.rules.is_on && !node.lending.is_open && node.lending.next_change_at === null)
     return 'a rule on user activity, power or temperature has interrupted lending';
   if (node.attemptCount > 0) return 'the node runs a task or a replica';

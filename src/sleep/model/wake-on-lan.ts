@@ -27,7 +27,8 @@ export function broadcastAddress(cidr: string): string | undefined {
 export function isNeighbour(cidr: string, address: string): boolean {
   const [own, bits] = cidr.split('/');
   const broadcast = broadcastAddress(cidr);
-  // Many machines have the same address on a bridge of their own, such as 172.17.0.1 for Docker.
+  // Exclude an identical address. Many machines have the same one on a local bridge, such as 172.17.0.1
+  // for Docker.
   return (
     address !== own &&
     broadcast !== undefined &&

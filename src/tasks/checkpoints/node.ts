@@ -200,9 +200,11 @@ export class CheckpointSaver {
       }
       if (snapshot.activity !== undefined) throw new BusyError(snapshot.activity);
       const found = this.#relative(snapshot);
-      // A program that deletes its checkpoint before it writes the next one must not lose both.
+      // Never save an empty directory. A program may delete its checkpoint before it writes the next
+      // one.
       if (isEmpty(found)) return true;
-      // Between two files of one checkpoint, no file is open.
+      // Postpone the save after a recent write. The program may be between two files of one checkpoint,
+      // with no file open.
       const isRecent = found.files.some(
         ({ modifiedAt }) => Math.abs(readAt - modifiedAt) < quietMs,
       );

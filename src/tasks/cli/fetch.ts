@@ -162,7 +162,8 @@ async function fetchSaved(
   const { fetchCheckpoint } = await import('../checkpoints/cli.ts');
   return await fetchCheckpoint(cli, client, id, { globs, directory }).catch(
     async (error: unknown) => {
-      // Viewers can still download the outputs.
+      // If the caller may not read the checkpoint, print a note and continue with the outputs, which
+      // any viewer may download.
       if (isOwn !== false || !(error instanceof MusterError) || error.code !== 'PERMISSION_DENIED')
         throw error;
       await cli.note('muster: only the task’s owner and operators can download its checkpoint');

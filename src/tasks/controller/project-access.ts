@@ -32,10 +32,12 @@ export function checkProjectAccess(
   const [first] = deps.services.all
     .filter((service) => service.project?.name === project)
     .toSorted((a, b) => a.createdAt - b.createdAt);
-  // An operator who changes a member for its owner gives that owner no new access.
+  // An operator may change work whose owner is already a member of the network, because that owner
+  // gains no new access.
   const isMember = holder && members.some(({ owner }) => owner === holder.owner);
   if (isMember && caller.isOperator) return;
-  // Any user can create a project that has the name of an existing network, but is not in it.
+  // Owning the project is not enough, because any user can create a project with the name of an
+  // existing network. The caller must also own a member.
   const ownsProject = first && caller.owns(first) && members.some((member) => caller.owns(member));
   if (ownsProject && (!holder || caller.trusts(holder))) return;
   const intruder = [...(first ? [first] : []), ...members].find((member) => {

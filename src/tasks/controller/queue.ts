@@ -293,7 +293,8 @@ export class Queue {
   ): TaskRecord {
     const createdAt = this.#clock.wallNow();
     const priority = priorityOf(of.spec);
-    // A span is exported when it ends, which may be months later for the replica of a service.
+    // Do not trace service replicas, because a span is exported only when it ends, which may be months
+    // later.
     const isTraced = this.#observer?.isTracing && of.spec.lifetime !== 'service';
     const origin = originOf(request, isTraced ? (count) => this.#random.bytes(count) : null);
     return newTask({
@@ -361,7 +362,8 @@ export class Queue {
   async attempts(task: TaskRecord): Promise<readonly AttemptRecord[]> {
     const stored = await this.#store.attempts(task.id);
     const last = completingAttempt(task);
-    // An attempt that was adopted again leaves the record of its loss in the store.
+    // Omit a stored record of the current attempt. It exists if the attempt was marked lost and later
+    // adopted again.
     const isPlaced = task.state === 'assigned' || task.state === 'running';
     const ended =
       last || isPlaced ? stored.filter(({ attempt }) => attempt < task.attempt) : stored;

@@ -247,7 +247,7 @@ export class StdinSpool {
       await this.#waitForReaders(spool);
     }
     if (spool.phase !== 'open') return;
-    // The task need not wait for the blob. It has the whole stream, whatever happens next.
+    // Mark the stream complete before storing the blob, so that the task does not wait for that write.
     spool.phase = 'complete';
     spool.changes.notify();
     await this.#storeBlob(spool, hash.digest('hex'));

@@ -446,7 +446,8 @@ export class TaskOperations {
    */
   restricted(caller: AuthenticatedCaller, spec: TaskSpec, holder?: Owned): TaskSpec {
     const roleMax = this.#roleBelowOwner(caller, spec, holder);
-    // A node fills an empty volume from the image even for a read-only mount.
+    // A read grant must not let the node write to the volume. The node would copy the image's files
+    // into an empty volume even for a read-only mount.
     const mustNotFill = ({ name, read_only: isReadOnly, no_copy: noCopy }: VolumeMount) =>
       isReadOnly &&
       !noCopy &&
@@ -666,7 +667,8 @@ export class TaskOperations {
     return referencesOf(spec).find(({ kind, name, access }) => {
       const resource = this.resourceOf(kind, name);
       if (resource === undefined || !grants.hasWithdrawn(resource, owner, access)) return false;
-      // A grantee that has the name of the resource's owner is a later account of that name.
+      // If the grantee has the same name as the resource's owner, it is a newer account that reuses the
+      // name, and not the owner.
       if (owner !== resource.owner && identities.isSamePerson(owner, resource.owner)) return false;
       return !hasRole(placementRole(spec, this.#roleOfOwner(owner) ?? 'submitter'), 'operator');
     });
@@ -703,7 +705,8 @@ export class TaskOperations {
       const target = this.#linkTarget(name);
       if (target === undefined || this.isOwner(caller, target)) continue;
       if (this.isGranted(caller, { kind: 'service', name, access: 'read' }, holder)) continue;
-      // A grantee who starts another account's service does not get the links that its owner may use.
+      // If the caller starts another account's service through a grant, check the link against the
+      // rights of that service's owner.
       if (holder && !this.isOwner(caller, holder)) {
         if (this.#deps.identities.isSamePerson(holder.owner, target.owner)) continue;
         if (hasRole(this.#roleOfOwner(holder.owner), 'operator')) continue;

@@ -464,7 +464,8 @@ export class FileAttemptDirectories implements AttemptDirectories {
     const assignment = await readAssignment(root, this.#nameOf(directory));
     const found = await this.#collect(directory, {
       globs: [isPattern ? path : exactPattern(path)],
-      // A download of unchanged synced files would overwrite the user's later edits.
+      // Skip synced files that the task did not change, because downloading them would overwrite the
+      // user's later edits.
       ...(isPattern && assignment?.spec.sync && { exceptModifiedAt: this.#syncTimeOf(directory) }),
     });
     const inputPaths = new Set(assignment?.spec.inputs?.map((input) => input.path));

@@ -116,7 +116,8 @@ export class FileBlobs implements LocalBlobs {
       return false;
     }
     this.#count(1, diskBytesOf(await stat(path)));
-    // The link has the other store's time of last use, which a sweep could consider too old.
+    // `stat` marks the file as used. The hard link has the other store's time of last use, which a
+    // sweep could consider too old.
     return (await this.stat(sha256)) !== undefined;
   }
 

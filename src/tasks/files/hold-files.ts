@@ -71,7 +71,8 @@ export function holdFiles(work: Directory, query: SnapshotQuery): HeldFiles {
   const hasWriter = prepareWriterTest();
   const written = files.find(({ fd }) => hasWriter(fd));
   if (written) return { files, links, activity: `${written.path} is open for writing` };
-  // The files belong together only if a second search finds exactly the same ones.
+  // Search again. The snapshot is consistent only if the second search finds exactly the same file
+  // versions.
   const again = findEntries(work, query).map(({ stats }) => versionOf(stats));
   if (again.join() === versions.join()) return { files, links };
   return { files, links, activity: 'the directory changed while it was being read' };

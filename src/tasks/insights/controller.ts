@@ -16,7 +16,7 @@ export async function connectedGraph(
   const edgesTo = Map.groupBy(edges, ({ id }) => id);
   const nodes = new Map([[start.id, start]]);
   const visited = new Set([start.id]);
-  // The iteration includes the entries that it adds.
+  // Breadth-first search: a Map iterator also visits the entries that the loop adds.
   for (const node of nodes.values()) {
     const dependents = edgesTo.get(node.id)?.map((edge) => edge.node.id) ?? [];
     for (const id of [...Object.keys(node.after), ...dependents]) {

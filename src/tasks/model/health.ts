@@ -77,7 +77,7 @@ export function healthSettings(
     ...image,
     ...health,
   };
-  // `start_ms` selects Muster's schedule, unless the spec itself selects Docker's.
+  // A spec with `start_ms` and without Docker's `start_period_ms` needs no start period.
   if (health.start_ms !== undefined && health.start_period_ms === undefined) return merged;
   // Unlike in Docker, a container gets no requests before its first check. An image that is checked every
   // few minutes therefore gets a start period, in which it is checked at the default interval.

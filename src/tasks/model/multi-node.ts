@@ -80,8 +80,9 @@ export function rankVariables(
     MASTER_ADDR: master,
     MASTER_PORT: String(port),
     NODE_RANK: String(rank),
-    // These let `init_process_group()` work without a launcher. With several processes on a node,
-    // Lightning would take them to mean that a launcher has already started all of them.
+    // These variables let `init_process_group()` work without a launcher. Omit them with several
+    // processes per node, because Lightning would assume that a launcher has already started those
+    // processes.
     ...(processes === 1 && { RANK: String(rank), WORLD_SIZE: size, LOCAL_RANK: '0' }),
     // torchrun reads the default of each flag from PET_ followed by the name of the flag.
     PET_NNODES: size,

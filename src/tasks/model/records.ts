@@ -132,7 +132,8 @@ export function completingAttempt(task: TaskRecord): AttemptRecord | null {
 /** Returns the spec as a node receives it: with all its variables, without start conditions or role. */
 export function assignedSpec({ spec, group }: Pick<TaskRecord, 'spec' | 'group'>): TaskSpec {
   const { env = {}, after: _after, start_at: _startAt, role_max: _roleMax, ...others } = spec;
-  // A reusable result must depend only on the spec.
+  // Omit the job array's variables with `reuse`, because a reusable result must depend only on the
+  // spec.
   if (group?.index === undefined || spec.reuse) return { ...others, env };
   return { ...others, env: { ...env, MUSTER_GROUP: group.id, MUSTER_INDEX: String(group.index) } };
 }

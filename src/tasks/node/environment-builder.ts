@@ -84,7 +84,7 @@ export class EnvironmentBuilder {
 }
 
 function nothingBuilt(): MusterError {
-  // The task's status shows the details but not a suggestion.
+  // Put the advice in `details`, because the task's status does not show a suggestion.
   return new MusterError('INVALID_ARGUMENT', 'the setup command created no files in /work', {
     details:
       'only new files in that directory are kept; install into a directory such as /work/.venv',

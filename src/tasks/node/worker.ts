@@ -489,7 +489,8 @@ export class Worker {
     try {
       await launch();
       const exit = await promise;
-      // A command that handles SIGTERM can exit with 0 although it has not finished.
+      // Do not rely on the exit code alone, because a command that handles SIGTERM can exit with 0
+      // before it has finished.
       const isComplete = !exit.interrupted && !activeAttempts.abort.signal.aborted;
       if (exit.exitCode !== 0 || exit.reason !== undefined || !isComplete)
         throw new SetupFailure(exit);
@@ -518,7 +519,8 @@ export class Worker {
 
   /** Rejects with UNAVAILABLE if the port is taken. The job then starts again with another port. */
   async #checkMasterPort(taskId: string, port: number): Promise<void> {
-    // Rank 0 of another job may not be listening yet.
+    // Also check the assignments, because rank 0 of another job may have this port but not be listening
+    // yet.
     const isPromised = [...this.#activeAttempts.values()].some(
       ({ assignment: { taskId: other, rendezvous } }) =>
         other !== taskId && rendezvous?.rank === 0 && rendezvous.port === port,
@@ -619,7 +621,8 @@ export class Worker {
     const { taskId, attempt } = key;
     const { spec } = activeAttempts.assignment;
     const isSetup = activeAttempts.onSetupExit !== null;
-    // An attempt that is reported as started gets requests or a terminal, which are not for its setup.
+    // Do not report a service or terminal as started during its setup command, or it would receive
+    // requests or input too early.
     const isConcealed = isSetup && (spec.terminal === true || spec.lifetime === 'service');
     // The attempt may have been paused between its setup command and its own command.
     const followsSetup = activeAttempts.hasStarted;

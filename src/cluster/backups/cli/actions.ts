@@ -79,7 +79,8 @@ export async function readRecoveryKey(
   file: string | undefined,
   command: string,
 ): Promise<string> {
-  // The error for a missing file would quote its name.
+  // Detect a key that was passed as the file name, because the "file not found" error would print the
+  // key.
   if (file !== undefined && findRecoveryKey(file) !== null) {
     throw new MusterError('INVALID_ARGUMENT', '--key-file takes a file, not the key itself', {
       suggestion: 'omit the flag, and enter the key at the prompt',

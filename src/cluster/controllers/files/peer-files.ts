@@ -102,7 +102,7 @@ export class PeerFiles {
     await Promise.allSettled(
       nodeIds.map(async (id) => {
         const { body } = await this.call(id, 'listFiles', {});
-        // Controllers trust each other's outputs.
+        // The listing comes from another controller, so it is trusted without validation.
         listings.set(id, (await json(body)) as readonly ListedFile[]);
       }),
     );

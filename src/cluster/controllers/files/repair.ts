@@ -178,7 +178,7 @@ export class Repair {
         await this.#copy(sha256, nodeId, copies);
       } catch (error) {
         const { code, message: problem } = toMusterError(error);
-        // The controller may be gone. If it is not, the next step tries again.
+        // Stop copying to an unreachable controller. The next repair step tries again.
         if (code === 'UNAVAILABLE') return;
         const isFull = code === 'STORAGE_FULL' && !isSingle(sha256);
         this.#onFailure(nodeId, problem, isFull ? [sha256, ...others] : [sha256]);
@@ -202,7 +202,7 @@ export class Repair {
     const holderIds = copies.holdersOf(sha256);
     if (this.#tombstones.has(sha256)) return copies.forget(sha256);
     if (holderIds.includes(to)) return;
-    // A follower gets the file once the leader has fetched it.
+    // Only the leader pushes files, so it must fetch the file itself before a follower can receive it.
     if (to !== nodeId && !holderIds.includes(nodeId)) return;
     const exists = await (to === nodeId
       ? peerFiles.pull(sha256, holderIds)

@@ -73,8 +73,8 @@ export class ReplicatedBlobs implements Blobs {
       await this.#once(sha256, () => this.#secondCopy(sha256));
       return sizeBytes;
     }
-    // Every new upload starts with this check, so it does not wait for one controller that is down.
-    // An acknowledged file has another copy.
+    // Every upload starts with this lookup, so skip an offline controller if it is the only one. An
+    // acknowledged file also has a copy on another controller.
     const found = await this.#find(
       sha256,
       otherIds().length - onlineIds.length > 1 ? otherIds() : onlineIds,
@@ -108,7 +108,8 @@ export class ReplicatedBlobs implements Blobs {
     try {
       const stored = await local.put(sha256, source, bytesMax, onWrite);
       await this.#revive(sha256);
-      // Only a file that the leader has accepted becomes complete on the other controller.
+      // End the copy's stream only now, so that the other controller never stores a file that the
+      // leader rejected.
       body.end();
       let holderId: string | undefined;
       try {

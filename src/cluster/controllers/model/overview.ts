@@ -125,7 +125,7 @@ export function isSettled({
   single_copy_files: singleCopies,
 }: Overview): boolean {
   if (singleCopies !== 0) return false;
-  // A voter that is down does not hold up a change that concerns the others.
+  // Do not wait for an offline etcd voter, because the remaining voters can complete the change.
   const isCopying = controllers.some(
     ({ problem, online, voter }) =>
       problem === copyingProblem ||

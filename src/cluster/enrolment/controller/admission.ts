@@ -251,7 +251,8 @@ export class Admission {
       draining: known?.draining ?? false,
       localRole: isLosingTrust ? 'none' : (known?.localRole ?? grant.localRole),
       ...(isUntrusted && { isUntrusted, localUser: undefined }),
-      // Without a sandbox, as in a pod, tasks can use the worker's keys.
+      // An ephemeral worker gets no local role, because its tasks can use its keys if it has no
+      // sandbox, as in a pod.
       ...(isEphemeral && { isEphemeral, localRole: 'none' }),
       ...(poolWorker && { poolWorker: poolWorker.id, labels: { pool: poolWorker.pool } }),
       ...((outbound ?? known?.outbound) && {

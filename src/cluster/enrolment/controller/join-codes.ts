@@ -170,7 +170,8 @@ export class JoinCodes {
       source,
     };
     if (record && verdict === 'good') {
-      // The record of an ephemeral worker can be purged before its code expires.
+      // Reject a used code whose node has no record. An ephemeral worker's record can be purged before
+      // its code expires.
       if (record.usedBy !== null && !this.#registry.get(record.usedBy)) throw verdictError('used');
       const used = { ...record, usedBy: application.nodeId };
       const audit: AuditRecord = { ...auditFields, result: 'ok', details: application.name };

@@ -94,7 +94,8 @@ export function httpsAddressesOf(
 ): readonly string[] {
   const listOfOne = ({ https, other_https: others = [] }: ControllerAddress) => [https, ...others];
   const own = controllers.filter(({ node_id: id }) => id === nodeId).flatMap(listOfOne);
-  // An address that no controller advertises, such as a forwarded port, may lead to any of them.
+  // Also try the address through which this node joined if no controller advertises it. Such an
+  // address, for example a forwarded port, may lead to any controller.
   const isUnlisted = joinedThrough && !controllers.flatMap(listOfOne).includes(joinedThrough);
   return isUnlisted ? own.toSpliced(1, 0, joinedThrough) : own;
 }

@@ -41,7 +41,8 @@ function windowsSensors(): PortableSensors {
     },
     availableMemoryBytes: async () => freemem(),
     async idleMs() {
-      // A process sees only the input of its own session, so that must be the session on the screen.
+      // Windows reports only the input of this process's session, so the idle time is known only if
+      // that is the console session.
       const session = new Int32Array(1);
       kernel.ProcessIdToSessionId(process.pid, session);
       if (session[0] !== kernel.WTSGetActiveConsoleSessionId()) return undefined;

@@ -79,7 +79,7 @@ export class Pings {
       () => this.#clock.now() - sentMs,
       () => null,
     );
-    // A link that has closed, for example because the daemon restarted, has not lost the ping.
+    // Do not count the ping as lost if its link has closed, for example because the daemon restarted.
     if (links.get(nodeId) !== session) return;
     this.#queue.recordPing(nodeId, roundTripMs);
     if (roundTripMs !== null) this.#onPinged(nodeId);

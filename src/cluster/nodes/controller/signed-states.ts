@@ -66,7 +66,7 @@ export function isSignedBy(
   try {
     const bytes = preAuthEncoding(statePayloadType, Buffer.from(statement));
     if (!verify(null, bytes, identityKeyOf(node), Buffer.from(signature, 'base64'))) return false;
-    // Any other JSON value fails the comparison or throws.
+    // The cast is safe, because a value of another shape fails the comparison below or throws.
     const claimed = JSON.parse(statement) as StateStatement;
     return claimed.node_id === node.id && claimed.nonce === nonce;
   } catch {

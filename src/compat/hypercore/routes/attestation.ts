@@ -37,7 +37,7 @@ export function attestationOf(node: NodeDetailView, signed: Signed) {
 
 /** Returns the `WorkloadProof` for the first of the tasks that the signed state lists, if there is one. */
 export function proofOf(taskIds: readonly string[], signed: Signed) {
-  // The node chose this text, so only the presence of an object is certain.
+  // The node controls this JSON, so every field is checked before use.
   const { attempts } = JSON.parse(signed.statement) as Partial<StateStatement>;
   const load: unknown = Array.isArray(attempts)
     ? attempts.find((one: { task_id?: string } | null) => taskIds.includes(one?.task_id ?? ''))

@@ -151,7 +151,7 @@ class Workloads {
 
   async #stateOf(node: typeof noNode, placements: ReturnType<typeof placementsOf>) {
     const { policies, states } = this.#deps.operations;
-    // A proof must list a workload that has just been spawned.
+    // Refresh the signed state, so that it includes a workload that has just been spawned.
     if (placements.length > 0) await states.refresh(node.id, proofAgeMsMax);
     const signed = states.of(node.id);
     const policy = policies.statusOn(node.id);

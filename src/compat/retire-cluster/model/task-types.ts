@@ -116,7 +116,7 @@ const types: Readonly<Record<string, TaskType>> = {
     result: ({ stdout }) => parsedOrText(stdout),
   }),
   command: shellCommand,
-  // Retire-Cluster's documentation uses both names.
+  // Retire-Cluster's documentation calls this task type both `command` and `shell_command`.
   shell_command: shellCommand,
 };
 

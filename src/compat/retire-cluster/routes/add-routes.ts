@@ -36,7 +36,7 @@ function isPosted({ body, routeOptions }: FastifyRequest, url: string, field: st
 }
 
 function respond(reply: FastifyReply, response: Promise<object>): void {
-  // Fastify passes an error that is sent to the route's error handler.
+  // Send errors too: if the payload is an error, Fastify calls the route's error handler.
   const send = (payload: unknown) => void reply.send(payload);
   response.then(send, send);
 }

@@ -81,7 +81,8 @@ export function privilegedReasons(spec: {
   const { cap_add = [], devices = [], security_opt = [], host_paths = [] } = container;
   const added = cap_add.map(capabilityName).filter((name) => !defaultCapabilities.includes(name));
   return [
-    // A Dockerfile runs arbitrary code in the engine, outside the limits and the network of a task.
+    // A build is privileged, because a Dockerfile runs arbitrary code in the engine, outside the task's
+    // limits and network.
     ...(spec.build ? ['image build'] : []),
     ...(container.privileged ? ['privileged'] : []),
     ...added.map((name) => `cap_add ${name}`),

@@ -241,7 +241,8 @@ export class ImageRoot {
     this.#resolved.clear();
     const found = this.#lstat(path);
     if (found === undefined) return;
-    // The inode's number may be reused.
+    // Forget the attributes when the last link is removed, because a later file may reuse the inode
+    // number.
     if (found.isDirectory() || found.nlink === 1) this.attributes.delete(found.ino);
     if (!found.isDirectory()) return unlinkSync(this.#hostPath(path));
     for (const inner of this.#entriesOf(path)) this.#remove(inner);

@@ -95,7 +95,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
       else deps.records.write('routes', routes);
     },
   };
-  // The proxy has every member of both objects.
+  // The proxy serves a member from `overrides` if it is defined there, and otherwise from the driver.
   return new Proxy(driver, {
     get(target, name) {
       const value: unknown = Reflect.get(name in overrides ? overrides : target, name);
@@ -122,7 +122,7 @@ function inNetwork(launch: Launch, joinedNetwork: JoinedNetwork): Launch {
 
 function withFeature(capabilities: DriverCapabilities, problem: string | null): DriverCapabilities {
   const { networkFeatures = [], notes } = capabilities;
-  // The notes already explain a missing sandbox or missing outbound access.
+  // Project networks need outbound access. If that is missing, `notes` already has the reason.
   if (!networkFeatures.includes('outbound')) return capabilities;
   if (problem === null)
     return { ...capabilities, networkFeatures: [...networkFeatures, 'projects'] };

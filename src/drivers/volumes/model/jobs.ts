@@ -140,7 +140,8 @@ export function encodeFailure({ code, message, details = '' }: MusterError): Buf
 
 function errorOf(text: string): MusterError {
   const [code = '', message = '', details] = text.slice(0, 2000).split('\0');
-  // A node's refusal must not look like a problem with the caller's credentials.
+  // Do not pass on UNAUTHENTICATED from a node, because the client would take it to mean that its own
+  // credentials are invalid.
   const isKnown = (it: string): it is ErrorCode =>
     Object.hasOwn(errorMeanings, it) && it !== 'UNAUTHENTICATED';
   return isKnown(code)

@@ -55,7 +55,8 @@ export function appointWatchers({
     if (nodeId === undefined) current = null;
     else {
       const watch = currentWatch();
-      // A node drops its watch when it registers, so a new link needs the message again.
+      // Include the link's id, so that the watch is resent on a new link. A node drops its watch when
+      // it registers.
       const sent = JSON.stringify([links.get(nodeId)?.id, watch]);
       if (sent !== current?.sent) send(nodeId, watch);
       current = { nodeId, sent };

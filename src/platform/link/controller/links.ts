@@ -175,7 +175,8 @@ export class Links {
         this.sendTo(nodeId, draft),
       );
     } catch (error) {
-      // The error is relayed to a client, for which this code means that its own session has ended.
+      // Do not pass on UNAUTHENTICATED from a node, because the client would take it to mean that its
+      // own session has ended.
       if (!(error instanceof MusterError) || error.code !== 'UNAUTHENTICATED') throw error;
       const name = this.#nameOf(nodeId) ?? 'the node';
       throw new MusterError('UNAVAILABLE', `${name} sent an invalid response`, { cause: error });

@@ -234,8 +234,8 @@ export class LinkServer {
   #send(connection: LineConnection, outgoing: OutgoingMessage): void {
     // Every outgoing message passes through here, including broadcasts.
     if (!this.#deps.queue.links.maySend(connection.peerNodeId, outgoing.message_type)) return;
-    // An acknowledgement renews the leases of the node's attempts. Another controller may be the
-    // leader by now, and would start those attempts elsewhere.
+    // Send nothing without the leader lease. An acknowledgement would renew the leases of the node's
+    // attempts, which a new leader may be starting elsewhere.
     if (this.#deps.holdsLease?.() === false) return connection.close();
     if (connection.backlogBytes > platformLimits.linkBacklogBytesMax) {
       this.counters.slow_peer += 1;

@@ -236,7 +236,8 @@ export class EtcdJournal implements LeaderLease {
     // This fails if another controller has already compacted the same revision.
     await etcd.call('kv/compaction', compaction, reclaimCallMs).catch(() => {});
     await etcd.call('maintenance/defragment', {}, reclaimCallMs);
-    // A member that is still too large raises its alarm again, and its controller then shrinks it.
+    // Clear the alarms of all members. A member that is still too large raises its alarm again, and its
+    // own controller then defragments it.
     const { alarms = [] } = await etcd.call('maintenance/alarm', { action: 'GET' }, journalCallMs);
     for (const alarm of alarms.filter((each) => each.alarm === 'NOSPACE'))
       await etcd.call('maintenance/alarm', { ...alarm, action: 'DEACTIVATE' }, journalCallMs);

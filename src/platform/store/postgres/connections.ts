@@ -123,12 +123,14 @@ export async function inTransaction<Result>(
 ): Promise<Result> {
   const client = connect(server);
   try {
-    // A reserved connection is not reopened after a failure, which would leave the transaction.
+    // Reserve a connection. The pool would reopen a failed one, and later statements would then run
+    // outside the transaction.
     const reserved = await withDeadline(server, transactionStatementMs, client.reserve());
     const statement: Statement = (sql, values = []) =>
       withDeadline(server, transactionStatementMs, run(reserved, sql, values));
     await statement(`begin ${mode}`);
-    // The server frees the locks by itself if this machine disappears.
+    // Set a timeout, so that the server releases the locks if this machine fails during the
+    // transaction.
     await statement(`set local idle_in_transaction_session_timeout = ${transactionStatementMs}`);
     const result = await work(statement);
     await statement('commit');

@@ -118,7 +118,8 @@ export class Leadership implements LeaderLease {
   async renew(): Promise<boolean> {
     const term = this.#term;
     if (term === null) return false;
-    // A call that waited for the connection would have too little time left to open a new one.
+    // Reject a concurrent renewal. After waiting for the connection, it would have too little time left
+    // to open a new one.
     if (term.isRenewing) throw new MusterError('UNAVAILABLE', 'the lease is already being renewed');
     term.isRenewing = true;
     const { epochId, durationMs } = term;
@@ -178,7 +179,8 @@ export class Leadership implements LeaderLease {
         this.#deadlines.commitMs + (payload.length / 1e6) * commitMsPerMegabyte,
       );
     } catch (error) {
-      // Even an error from the server proves nothing: it may have been sent after the commit.
+      // The outcome is unknown even if the server returned an error, because the error may have
+      // followed the commit.
       problem = toMusterError(error);
     }
     failures ??= await this.#settle(term, number, problem);
@@ -244,7 +246,8 @@ export class Leadership implements LeaderLease {
     return this.#call(this.#leaseConnection, expression, values, deadlineMs).catch(
       (error: unknown) => {
         if (error instanceof MusterError && error.code === 'UNAVAILABLE') throw error;
-        // For example, the server is read-only during its own failover. The caller should try again.
+        // Report any other error as UNAVAILABLE, so that the caller retries. For example, the server is
+        // read-only during its own failover.
         throw new MusterError('UNAVAILABLE', 'the leader lease cannot be accessed', {
           details: errorText(error),
         });

@@ -67,7 +67,8 @@ async function oldest(
 
 /** If the history exceeds its size limit, returns the oldest tasks of the owner who uses the most space. */
 function oldestLarge(read: Read, bytesMax: number): Promise<readonly number[]> {
-  // The size of the tables on disk is no shortcut, because PostgreSQL compresses large values.
+  // Sum the sizes of the values. The size of the tables on disk would be too low, because PostgreSQL
+  // compresses large values.
   return read(
     `array(
        with histories as (

@@ -70,7 +70,8 @@ export async function deployCompose(
   const envFiles = options.envFile?.map((path) => resolve(path));
   const source = new LocalSource(directory, cli.env);
   const scope = translateProject(source, { files, name, envFiles, profiles, services: keys });
-  // This also makes the source describe every path that the controller may need.
+  // Besides reporting problems, this loop records in `source` every local path that the controller may
+  // need.
   for (const draft of scope.drafts.values()) {
     completeSpec(draft, scope, noSurroundings).report();
     for (const bind of draft.binds) source.describe(bind.source);
@@ -105,7 +106,8 @@ export async function deployCompose(
   try {
     const { inputs, ...content } = await describeContent(cli, first, source, scope, scratch);
     const request = { ...base, ...content };
-    // With the hashes of the content, the plan shows which services change.
+    // Plan again with the content hashes, which the controller needs to determine which services
+    // change.
     if (options.dryRun)
       return await printDryRun(cli, await client.request('POST /projects/plan', request));
     await uploadInputs(cli, client, inputs);

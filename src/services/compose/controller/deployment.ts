@@ -110,7 +110,8 @@ export class Deployment {
   /** Returns the plan. Rejects only if the caller may not change the project. */
   async plan(): Promise<ProjectPlanView> {
     this.#checkOwner();
-    // Without a valid project, the checks of its services would report only consequences.
+    // Skip the checks of the services if the project is invalid, because they would only report
+    // follow-on errors.
     if (this.#scope.project.diagnostics.problems.length > 0) return this.#view([]);
     return this.#view((await this.#prepare(true))().map(({ service }) => service));
   }
@@ -236,7 +237,8 @@ export class Deployment {
       isTied:
         selector === undefined &&
         nodes.some(({ id }) => id === known?.nodeId) &&
-        // The scheduler knows where volumes are, but not which node's directories hold the data.
+        // Keep a project that writes to a local shared directory on its node. The scheduler tracks
+        // where volumes are, but not where such data is.
         services
           .inProject(project.name)
           .some(({ member, spec }) => member?.isColocated && writesToShare(spec, 'local')),
@@ -353,7 +355,8 @@ export class Deployment {
       this.#placement.services.map(({ draft, spec }) => {
         const { name, replicas, options } = draft;
         const count = replicas === 'each' ? { each_node: true } : { replicas, each_node: false };
-        // The plan explains better than the scheduler why no node fits.
+        // For a plan, skip the scheduler's rejection, because the plan has a better explanation of why
+        // no node fits.
         const checked: TaskSpec = isPlanOnly ? { ...spec, queue_if_unsatisfiable: true } : spec;
         const request = {
           ...options,

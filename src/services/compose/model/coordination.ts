@@ -83,7 +83,8 @@ export function mayRollBack(
   members: readonly GroupMember[],
 ): boolean {
   if (member === undefined) return true;
-  // The new version may already have migrated the data, which the old one could then corrupt.
+  // Do not roll back a service with data. The new version may already have migrated the data, which the
+  // old one could then corrupt.
   const hasData =
     writtenVolumesOf(spec).length > 0 || hostMountsOf(spec).some(({ writable }) => writable);
   if (member.isOneOff || hasData) return false;
@@ -117,15 +118,16 @@ export function coordinate(
   }
   const live = members.filter(({ isStopping }) => !isStopping);
   if (isWaiting) {
-    // Running replicas stay. The scheduler would place a lost one again at once, ahead of its
-    // dependencies, so it is cancelled and replaced later.
+    // While dependencies are not ready, keep running replicas but cancel lost ones. The scheduler would
+    // otherwise place a lost replica again before its dependencies are ready.
     const isUnplaced = ({ state }: GroupMember) => state === 'queued' || state === 'pending';
     const lost = live.filter((one) => isUnplaced(one) && wasLost(one.taskId));
     return { mayStart: false, stop: lost.map(({ taskId }) => taskId) };
   }
   if (!member?.isStopFirst || replicas > 1) return { mayStart: true, stop };
   const old = live.filter((one) => one.generation !== generation || one.mustMove);
-  // A replica on a silent node cannot confirm that it has stopped. Only exclusive work waits for its lease.
+  // A replica on an unreachable node cannot confirm that it has stopped. Wait for it only if it is
+  // exclusive or writes to a shared file system.
   const mayStillRun = ({ isUnreachable }: GroupMember) =>
     !isUnreachable || spec.on_disconnect === 'exclusive' || writesToShare(spec, 'named');
   const leaving = [...old, ...members.filter(({ isStopping }) => isStopping)];

@@ -107,7 +107,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     const [file] = source.describe(path)?.files ?? [];
     const { sha256, size_bytes } = file ?? pendingBlob;
     const own = file?.mode ?? 0;
-    // The copy has another owner than the original, so every user must be able to read it.
+    // Make the copy world-readable, because its owner differs from that of the original.
     files.push({ target, sha256, size_bytes, mode: mode ?? (own & 0o100 ? 0o555 : 0o444) });
     uploads.push(path);
     const warning = isReadOnly

@@ -79,7 +79,8 @@ function fit(unit: readonly Workload[], node: Candidate, before: Taken) {
   let taken = before;
   const rank = { risk: 0, preference: 0, cost: 0 };
   for (const { demand } of unit) {
-    // Check the demand together with what is taken, so that the live node need not be changed.
+    // Add the resources that the plan has already taken to the demand, so that the real node's state
+    // stays unchanged.
     const resources = addResources(demand.resources, taken.resources);
     const together = { ...demand, resources };
     if (firstFailedRule(node, together) !== null) return undefined;

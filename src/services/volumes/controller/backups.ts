@@ -236,7 +236,7 @@ export class VolumeBackups {
     const password = secretOf(options.password_secret ?? 'RESTIC_PASSWORD');
     const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
     if (kind === 's3') {
-      // restic connects from the node's own network.
+      // S3 requires the operator role, because restic connects from the host network.
       requireRole(caller, 'operator');
       const s3 = {
         keyId: secretOf(keyId ?? 'AWS_ACCESS_KEY_ID'),
@@ -278,7 +278,8 @@ export class VolumeBackups {
       });
     }
     if (!this.#deps.tasks.isOwner(caller, secret)) requireRole(caller, 'operator');
-    // Any user can claim a default name such as RESTIC_PASSWORD, and could then read the backups.
+    // Check a secret that belongs to another user. Any user can claim a default name such as
+    // RESTIC_PASSWORD, and could then read the backups.
     if (secret.owner !== volumeOwner) {
       const advice =
         'set a secret of your own, and name it with an option such as --password-secret';
@@ -290,7 +291,8 @@ export class VolumeBackups {
   #opened({ kind, location, password, s3 }: RepositoryRef): Repository {
     const { secrets } = this.#deps;
     const open = ({ name, createdAt }: SecretRef) => {
-      // Another user could have created a secret with the same name.
+      // Compare the creation time, because another user could have created a new secret with the same
+      // name.
       if (secrets.find(name)?.createdAt === createdAt) return secrets.open(name);
       throw new MusterError('NOT_FOUND', `the secret ${name} has been removed`, {
         details: 'set it again, and name the repository again with --to or --from',

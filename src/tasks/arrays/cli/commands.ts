@@ -101,7 +101,8 @@ export function define(program: MusterCommand, run: Run): void {
     run(async () => (await import('./map.ts')).map),
     '--arg-file',
     '--null',
-    // These would let a remote caller use the daemon's CPU and memory without limit.
+    // Forbid the next two flags for remote callers, who could use them to consume the daemon's CPU and
+    // memory without limit.
     '--colsep',
     '--dry-run',
     '--env-from',

@@ -115,7 +115,7 @@ async function shellOf(
   { shell, image }: Pick<MapOptions, 'shell' | 'image'>,
 ): Promise<string> {
   if (shell !== undefined) return shell;
-  // Many images contain no other shell.
+  // Use `sh` with an image, because many images contain no other shell.
   if (image !== undefined) return 'sh';
   const name = basename(cli.env.PARALLEL_SHELL || cli.env.SHELL || 'sh');
   if (shells.includes(name)) return name;

@@ -179,7 +179,7 @@ export class GroupTurn {
     const { ended, failed, cancelled, again } = this.progress;
     if (repeats === this.progress.repeats) return;
     if (this.#group.spec.nodes !== undefined) {
-      // A multi-node job also needs the ranks that have completed.
+      // Restart all ranks of a multi-node job, including those that have completed.
       this.progress = { ...newProgress(at), repeats, ended, since: { at, ended } };
       return;
     }

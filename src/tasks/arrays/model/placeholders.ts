@@ -74,7 +74,7 @@ export function fillText(template: string, text: string, index: number): string 
 
 /** Fills in one argument. Several values split it: `x{}y` becomes `xa` and `by`. */
 export function fillArgument(template: string, element: Element): readonly string[] {
-  // A value cannot contain NUL.
+  // NUL is a safe separator, because a value cannot contain it.
   return template.replace(placeholder, (word) => wordsOf(word, element).join('\0')).split('\0');
 }
 

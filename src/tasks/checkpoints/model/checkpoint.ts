@@ -85,7 +85,8 @@ export function findTornFile(
 ): FileState | undefined {
   if (exit.exitCode === 0 || stored.files.length === 0) return undefined;
   const sizes = new Map(stored.files.map(({ path, size_bytes: bytes }) => [path, bytes]));
-  // After SIGTERM or SIGINT, the last write is usually the complete work of a signal handler.
+  // SIGTERM and SIGINT do not count as a kill, because a signal handler usually finishes writing the
+  // checkpoint.
   const wasKilled = exit.signal !== undefined && !['SIGTERM', 'SIGINT'].includes(exit.signal);
   return files.find(({ path, sizeBytes, createdAt, modifiedAt }) => {
     if (modifiedAt < Math.max(since, exit.endedAt - recentMs)) return false;

@@ -23,7 +23,7 @@ export function agreedOutputOf(task: TaskRecord, attempt: number): AgreedOutput 
   const { id: taskId, spec, state, outcome } = task;
   if (spec.verify === undefined || !isTerminal(state) || attempt !== task.attempt) return undefined;
   const sha256 = (outcome?.receipt ?? outcome?.reused_from)?.stdout_sha256;
-  // Without a digest, no content matches.
+  // If the digest is missing, use an empty one, so that verification fails.
   return outcome?.stdout && { taskId, sha256: sha256 ?? '', sizeBytes: outcome.stdout.size_bytes };
 }
 

@@ -133,7 +133,8 @@ export class S3Blobs implements Blobs {
         chargedBytes += bytes;
         onWrite?.(bytes);
       });
-      // The holes of a sparse file take no disk space, but they do take space in the bucket.
+      // Also charge for the holes of a sparse file, which take no disk space but do take space in the
+      // bucket.
       if (created && sizeBytes > chargedBytes) onWrite?.(sizeBytes - chargedBytes);
       return { sizeBytes, created: await this.#upload(sha256, path, sizeBytes) };
     } finally {
@@ -197,7 +198,7 @@ export class S3Blobs implements Blobs {
   async #lookUp(sha256: string) {
     const { bucket } = this.#deps;
     const object = await bucket.stat(`files/${sha256}`);
-    // A missing bucket must not look like a missing file.
+    // Check the bucket, so that a missing bucket is not reported as a missing file.
     if (object === undefined && !this.#isListed) await bucket.check();
     return object;
   }

@@ -90,7 +90,8 @@ export const features = [
   'volumes',
   'image',
   'build',
-  // Stands for everything that came with restart policies, such as Docker's health check schedule.
+  // `restart` also covers the features that were added with restart policies, such as Docker's health
+  // check schedule.
   'restart',
   'container',
   'allow_privileged',

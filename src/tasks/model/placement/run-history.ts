@@ -32,7 +32,7 @@ export function kindOf(
   const script = interpreters.test(program.slice(program.lastIndexOf('/') + 1))
     ? command.slice(1, 8).find((word) => !word.startsWith('-') && word !== 'run')
     : undefined;
-  // The tasks of a sweep usually differ in their numbers.
+  // Normalise numbers, so that the tasks of a parameter sweep count as the same kind of task.
   const work = (name ?? `${program} ${script ?? ''}`).slice(0, 200).replaceAll(/\d+/g, '0');
   return [account, image, resources?.cpus, resources?.gpus, work].join('\u0000');
 }

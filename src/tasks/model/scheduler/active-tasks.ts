@@ -149,7 +149,8 @@ export class ActiveTasks {
   restore(at: Moment, record: TaskRecord, votes?: readonly Vote[]): ActiveTask {
     const task = this.#make({ ...record }, true);
     if (votes) task.setVotes(votes);
-    // The store does not record when a task that had been pending or running entered the queue.
+    // The store does not record when a retried, dependent or delayed task entered the queue, so use the
+    // current time.
     if (record.attempt > 0 || record.spec.after || record.spec.start_at) task.queuedAt = at.wallMs;
     if (record.attempt > 0 && record.notBefore !== null) {
       const latest = at.wallMs + backOffMsMax(record, this.#timing);
@@ -209,7 +210,7 @@ export class ActiveTasks {
       ...(receipt && { stdout_sha256: receipt.stdout_sha256 }),
     };
     const { record } = task;
-    // Logs and outputs belong to an attempt, so the task gets one that took no time.
+    // Give the task an attempt of zero duration, because logs and outputs are looked up by attempt.
     record.attempt = 1;
     record.nodeId = earlier.nodeId;
     record.assignedAt = wallMs;
@@ -485,7 +486,7 @@ export class ActiveTasks {
       record.losses = next.losses;
       if (record.outcome) {
         const { held: _held, ...whole } = record.outcome;
-        // The history has the output of an attempt that is retried.
+        // For a task that will be retried, keep only a summary. The attempt history has the output.
         const { outputs: _outputs, receipt: _receipt, ...summary } = withoutTails(whole);
         record.outcome = isTerminal(next.state) ? whole : summary;
       }
@@ -546,7 +547,8 @@ export class ActiveTasks {
 /** Removes the files and the standard output that no other node has confirmed. */
 function withoutResult(outcome: AttemptOutcome, verdict: Verdict | undefined): AttemptOutcome {
   const { outputs: _outputs, stdout: _stdout, receipt: _receipt, lacks_outputs, ...rest } = outcome;
-  // If the nodes agree that there is no result, the retained files help to find the cause.
+  // Keep `lacks_outputs` if the nodes agree that the outputs are missing, so that the user can fetch
+  // the retained files.
   const isAgreed = verdict !== undefined && verdict.state === undefined;
   return isAgreed && lacks_outputs ? { ...rest, lacks_outputs } : rest;
 }

@@ -606,7 +606,7 @@ export class Dispatcher {
       node === claimed || !this.#reservation.isBlocked(at, task, node);
     const mayUse = (node: FleetNode) => isOpen(node) && !this.#preemption.blockerOf(task, node);
     const isGang = task.record.spec.nodes !== undefined;
-    // The start times of the ranks can pass in different ticks.
+    // Wait until all ranks are queued, because their start times can pass in different ticks.
     if (isGang && this.#tasks.gangOf(task).some(({ record }) => record.state !== 'queued'))
       return 0;
     const found = isGang
@@ -644,7 +644,8 @@ export class Dispatcher {
 
   #hold(at: Moment, node: FleetNode, task: ActiveTask, sentMs: number | null): void {
     task.meteredMs = at.nowMs;
-    // An attempt that is restored or adopted again has been charged for some of its CPU time already.
+    // For a restored or re-adopted attempt, part of the CPU time has already been charged. Null makes
+    // its next report the baseline.
     task.meteredCpuMs = sentMs === null ? null : 0;
     node.hold(task.id, task.demand, sentMs);
     this.#shares.hold(task.account, task.demand);
@@ -885,7 +886,8 @@ export class Dispatcher {
     const record = this.task(taskId);
     if (state === 'ended') return false;
     if (!record) return true;
-    // The task runs again from its restored state, so an `exclusive` attempt cannot stay.
+    // The restored task will run again, so an `exclusive` attempt must be stopped instead of kept as an
+    // orphan.
     return attempt > record.attempt && record.spec.on_disconnect !== 'exclusive';
   }
 
@@ -1112,7 +1114,8 @@ export class Dispatcher {
 
   #markLost(at: Moment, node: FleetNode, task: ActiveTask, sentMs: number | null): void {
     const { attempt, spec, cancelReason } = task.record;
-    // A cancellation would wait in the silent link, and stop the attempt when the network returns.
+    // Stop only an exclusive or cancelled attempt. For others, a cancellation would wait in the
+    // unresponsive link and stop the attempt when the network recovers.
     if (spec.on_disconnect === 'exclusive' || cancelReason !== null)
       this.#stopStale(node, task.ref);
     else if (node.session !== null) {

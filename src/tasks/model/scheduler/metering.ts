@@ -18,7 +18,7 @@ export class Metering {
     const { resources, gpus } = task.demand;
     const elapsedMs = Math.max(0, nowMs - task.meteredMs);
     const meteredCpuMs = task.meteredCpuMs ?? cpuMs ?? 0;
-    // A node cannot charge more CPU time than it has, with some allowance for late reports.
+    // Cap the reported CPU time at the node's capacity, with some allowance for late reports.
     const cpuMsMax = ((elapsedMs + sampleGapMsMax) * node.capacity.milliCpus) / 1000;
     this.#meter.add(task.account, node.id, {
       cpuMs: (elapsedMs * resources.milliCpus) / 1000,
@@ -41,7 +41,7 @@ export class Metering {
       const loads = new Map(node.loads.map((load) => [load.task_id, load]));
       for (const task of [...node.tasks.keys()].flatMap((id) => taskOf(id) ?? [])) {
         const load = loads.get(task.id);
-        // Work that waits for an absent node uses nothing.
+        // Do not charge for the time during which the node is offline.
         if (!node.online) task.meteredMs = nowMs;
         else
           this.charge(

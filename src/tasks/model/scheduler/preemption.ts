@@ -141,7 +141,7 @@ export class Preemption {
     if (!suffice(candidates)) return null;
     const single = candidates.toSorted(compareVictims).find((one) => suffice([one]));
     if (single) return { node, victims: [single] };
-    // Spare the small tasks first, which leaves few victims.
+    // Remove the smallest tasks from the victims first, so that as few tasks as possible are preempted.
     let victims = candidates;
     for (const spared of candidates.toSorted(
       (a, b) => compareSizes(a, b) || compareVictims(b, a),

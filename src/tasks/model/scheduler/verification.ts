@@ -43,7 +43,8 @@ export function countVote(
   if (counted.verdict === 'agreed') {
     const { majority, outvoted } = counted;
     task.setVotes([]);
-    // A node may simply be too slow for the timeout, so a missing result proves no node wrong.
+    // Blame no node if the agreed vote has no result, because a node may simply be too slow for the
+    // timeout.
     if (vote.outcome === null) return { verdict: { reason: null }, wrongResults: [] };
     const wrongResults = outvoted
       .filter(({ outcome }) => outcome !== null)

@@ -72,7 +72,8 @@ export async function verifyReceipt(
 /** Without paths, checks every output under its own name. A given file may have been renamed. */
 async function checkFiles({ subjects }: Claims, paths: readonly string[]): Promise<FileCheck[]> {
   const names = subjects.map(({ name }) => name).filter((name) => name !== stdoutName);
-  // Many tasks print nothing, and a truncated file must not pass for their standard output.
+  // Ignore an empty standard output. Many tasks print nothing, so any file that was truncated to zero
+  // bytes would match.
   const emptySha256 = createHash('sha256').digest('hex');
   const contents = subjects.filter(
     ({ name, sha256 }) => name !== stdoutName || sha256 !== emptySha256,

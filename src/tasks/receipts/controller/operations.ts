@@ -45,9 +45,11 @@ export class ReceiptOperations {
   readonly endpoints: Operations<typeof endpoints, Call> = {
     show: async ({ id }, { caller }) => {
       const task = await this.#deps.tasks.find(id, caller);
-      // Anyone who knows the hash of an input can read that file, so viewers must not see it.
+      // Only the owner and admins may read a receipt. It lists the hashes of the inputs, and a hash is
+      // enough to read a file.
       if (!this.#deps.tasks.isOwner(caller, task)) requireRole(caller, 'admin');
-      // The original has the same account and inputs, but another API key may have submitted it.
+      // The original task needs no ownership check. It has the same account and inputs, even if another
+      // API key submitted it.
       return this.#view(await this.#original(task));
     },
     find: async ({ id: sha256 }, { caller }) => {

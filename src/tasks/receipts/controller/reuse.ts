@@ -65,7 +65,8 @@ export class Reuse {
     return (
       tasks
         .filter(({ state, outcome }) => state === 'completed' && outcome?.receipt !== undefined)
-        // Without `reuse`, an element of a job array gets variables that are not in its spec.
+        // Skip a job array's element that lacks `reuse`, because it received variables that are not in
+        // its spec.
         .filter(
           ({ spec, group }) => spec.reuse || (group?.index === undefined && !reuseObstacle(spec)),
         )

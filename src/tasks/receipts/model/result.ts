@@ -6,7 +6,8 @@ import { stdoutName } from './statement.ts';
 
 /** The parts of a result that must be equal on all nodes. Standard error is not compared. */
 function partsOf({ exit_code, outputs = [], stdout, receipt }: AttemptOutcome) {
-  // A node can list a path twice, and readers may use either entry.
+  // Compare every entry of a path, because a node can list a path twice and readers may use either
+  // entry.
   const files = Map.groupBy(outputs, ({ path }) => path);
   return new Map<string, string>([
     ...[...files].map(([path, entries]) => [path, entries.map(fileText).join()] as const),

@@ -92,7 +92,8 @@ function publicFields(spec: TaskSpec) {
   } = spec;
   return {
     ...{ command, entrypoint, image, workdir, outputs, resources, stdin, caches },
-    // A restored checkpoint can replace the inputs that the receipt lists.
+    // Include `checkpoint`, because a restored checkpoint can replace the inputs that the receipt
+    // lists.
     ...{ network, host_network, mounts, links, setup, checkpoint, nodes },
     env_names: Object.keys(env).toSorted(),
     secret_names: Object.keys(secrets).toSorted(),

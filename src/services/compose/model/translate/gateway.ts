@@ -45,7 +45,7 @@ function readAuth(value: Value): AccessRule | null | undefined {
   if (value.isList) return value.problem('expected true, false, or a mapping with role or users');
   if (!value.isMapping) return value.boolean() === false ? null : {};
   const { role, users } = value.fields('role', 'users');
-  // An empty key must not widen the rule to every user.
+  // Reject a key without a value. Ignoring it would make the rule admit every user.
   for (const [key, entry] of value.entries())
     if (entry.data === null) entry.problem(`${key} is empty: give it a value, or remove it`);
   const rule: AccessRule = {};
