@@ -257,7 +257,7 @@ export async function saveOutput(
     // run before the file exists and leave it behind.
     const handle = await open(temporary, 'wx', 0o600);
     const write = (chunks: AsyncIterable<Buffer>) => writeWithHoles(handle, chunks);
-    const steps = [content, verified(file, onBytes), write] as const;
+    const steps = [content, verifyChunks(file, onBytes), write] as const;
     try {
       await pipeline(...steps, signal === undefined ? {} : { signal });
     } finally {
@@ -328,7 +328,7 @@ export async function saveOutputs(
 ): Promise<void> {
   const content = await fetchContent();
   try {
-    await unpack(verified(file, onBytes)(content), async (inner, bytes) => {
+    await unpack(verifyChunks(file, onBytes)(content), async (inner, bytes) => {
       if (!isWanted(inner.path)) return;
       await saveOutput(async () => bytes, inner, root, signal === undefined ? {} : { signal });
     });
@@ -343,7 +343,7 @@ export async function saveOutputs(
  * Passes chunks through. Fails if the size or hash does not match `file`, and stops early on excess
  * data.
  */
-function verified(file: SavedFile, onBytes: OnBytes) {
+function verifyChunks(file: SavedFile, onBytes: OnBytes) {
   return async function* (chunks: AsyncIterable<Buffer>): AsyncGenerator<Buffer> {
     const hash = createHash('sha256');
     let size = 0;

@@ -343,7 +343,7 @@ export const privilegedOperations = {
   'shares.shareable': operation(fields({ path: Text, isWritable: Flag })).returns<string>(),
   /** Uses the directories that root has approved. `source` must be a host path. */
   'shares.find': operation(
-    fields({ source: AbsolutePath, writable: Flag, create: Flag, isWhole: Flag }),
+    fields({ source: AbsolutePath, writable: Flag, create: Flag, isForEngine: Flag }),
   ).returns<SharedPath>(),
 
   // `HostAccounts`

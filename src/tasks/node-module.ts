@@ -77,8 +77,8 @@ export function tasksModule(
     },
     requestRegionAccess: ({ taskId: task_id, attempt }, region) =>
       link.request('region_access_request', { task_id, attempt, ...region }),
-    sharedDirectory: (mount, isWhole) =>
-      adapters.sharedDirectories.find(mount, lending.state.rules, isWhole),
+    sharedDirectory: (mount, isForEngine) =>
+      adapters.sharedDirectories.find(mount, lending.state.rules, isForEngine),
     onDiskUnwritable: () => void metricsSampler.reportNow(),
     register: () => link.renew(),
     send: (message) => link.send(message),

@@ -234,7 +234,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const attempt = await world.launch([], { ...base, terminal: true, stdin: true });
     await attempt.started;
     const command = await world.driver.enter(attempt.key, []);
-    assert.equal(command.isWhole, true);
+    assert.equal(command.isMainCommand, true);
     const stdin = await world.driver.stdin(attempt.key);
     const screen = await openScreen(t, command);
     stdin.write('\n');

@@ -172,7 +172,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
       });
       await attempt.started;
       const command = await world.driver.enter(attempt.key, []);
-      assert.equal(command.isWhole, true);
+      assert.equal(command.isMainCommand, true);
       const stdin = await world.driver.stdin(attempt.key);
       const screen = await openScreen(t, command);
       stdin.write('\n');

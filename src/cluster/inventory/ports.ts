@@ -70,10 +70,10 @@ export interface SharedDirectories {
   /**
    * Resolves a directory or file that is shared or inside a shared directory. Otherwise rejects with
    * INVALID_ARGUMENT.
-   * @param isWhole Set when a container engine will mount the path. In a read-only share, it must then
+   * @param isForEngine Set when a container engine will mount the path. In a read-only share, it must then
    *   have no mounts below it, and other users must not be able to replace any part of it.
    */
-  find(mount: SharedPathRequest, shares: Shares, isWhole: boolean): Promise<SharedPath>;
+  find(mount: SharedPathRequest, shares: Shares, isForEngine: boolean): Promise<SharedPath>;
 }
 
 /** Gives a process access to its reserved GPUs and no others. */

@@ -29,11 +29,11 @@ after(async () => await rm(root, { recursive: true, force: true }));
 async function find(
   source: string,
   shared: readonly string[],
-  isWhole: boolean,
+  isForEngine: boolean,
   host = directories,
 ) {
   const mount = { source, writable: false, create: false };
-  return (await host.find(mount, { directories: shared }, isWhole)).path;
+  return (await host.find(mount, { directories: shared }, isForEngine)).path;
 }
 
 test('only a directory that is shared for writing can be written to or extended', async () => {

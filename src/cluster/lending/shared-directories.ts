@@ -69,7 +69,7 @@ export class HostDirectories implements SharedDirectories {
     return real;
   }
 
-  async find(mount: SharedPathRequest, shares: Shares, isWhole: boolean): Promise<SharedPath> {
+  async find(mount: SharedPathRequest, shares: Shares, isForEngine: boolean): Promise<SharedPath> {
     const assertShared = (source: string) => {
       const command = missingShare(shares, { ...mount, source });
       if (command === undefined) return;
@@ -96,7 +96,7 @@ export class HostDirectories implements SharedDirectories {
     // it without following links, and mounts that descriptor.
     const isRoot = process.getuid?.() === 0;
     if (share !== undefined && isRoot && real !== share) return { path, share };
-    if (isWhole && share === undefined && (await hasMountsBelow(real))) {
+    if (isForEngine && share === undefined && (await hasMountsBelow(real))) {
       throw notShared(
         requested,
         'a container could write to the file systems mounted below this directory',
@@ -104,11 +104,11 @@ export class HostDirectories implements SharedDirectories {
     }
     // Check the parent directories, because a container engine opens the path as root and would bypass
     // their permissions.
-    const closed = isWhole && share === undefined && findPrivateDirectory(dirname(real));
+    const closed = isForEngine && share === undefined && findPrivateDirectory(dirname(real));
     if (closed) throw notShared(requested, `${closed} is not accessible to other users`);
     // Skip this check for a sandbox with its own uid, which can read only what any user could read. On
     // a node without root, a sandbox has the daemon's uid.
-    if (isWhole || !isRoot) await assertNotReplaceable(real);
+    if (isForEngine || !isRoot) await assertNotReplaceable(real);
     return { path, ...(share !== undefined && { share }) };
   }
 

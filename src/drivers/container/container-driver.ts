@@ -639,9 +639,11 @@ export class ContainerDriver implements Driver {
     const attempt = this.#find(key);
     if (!attempt) throw new MusterError('NOT_FOUND', 'this attempt is not running on this node');
     const { record, pid } = attempt;
-    const isWhole = command.length === 0 && record.terminal === true;
+    const isMainCommand = command.length === 0 && record.terminal === true;
     const requested = command.length === 0 ? ['sh'] : command;
-    const plain = isWhole ? await commandBesideWithRetry(pid, this.#options.clock) : requested;
+    const plain = isMainCommand
+      ? await commandBesideWithRetry(pid, this.#options.clock)
+      : requested;
     const args = record.secretsFolder === undefined ? plain : withSecretVariables(plain);
     const { program } = this.#host.engine ?? noEngine();
     return {
@@ -652,7 +654,7 @@ export class ContainerDriver implements Driver {
         ),
       ),
       directory: '/',
-      ...(isWhole && { isWhole }),
+      ...(isMainCommand && { isMainCommand }),
     };
   }
 

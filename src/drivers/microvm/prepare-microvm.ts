@@ -117,7 +117,10 @@ export async function prepareMicrovm(
   };
 }
 
-/** The controller rejects these launches earlier, with a better message. */
+/**
+ * Throws for settings that a microVM cannot apply. The controller normally rejects them earlier, with a
+ * better message.
+ */
 function assertSupported(launch: Launch): void {
   const { container = {}, privileged, project, network, devices = [] } = launch;
   const unsupported = [
@@ -135,8 +138,8 @@ function assertSupported(launch: Launch): void {
 
 function takesImageFiles(launch: Launch, { kind, target, isReadOnly }: BindMount): boolean {
   const { noCopy, subpath } = launch.mountOptions?.[target] ?? {};
-  const isWhole = kind === 'volume' && !isReadOnly && subpath === undefined;
-  return isWhole && !noCopy && !isCache(launch.volumes?.[target] ?? '');
+  const isWholeVolume = kind === 'volume' && !isReadOnly && subpath === undefined;
+  return isWholeVolume && !noCopy && !isCache(launch.volumes?.[target] ?? '');
 }
 
 function bind(source: string, target: string, isReadOnly = true): BindMount {

@@ -22,7 +22,10 @@ import type { TerminalCommand } from '../pty/ports.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import { enterNamespaces, programEnvironment } from './namespaces.ts';
 
-/** Each container has its own state directory, so all can have the same name. */
+/**
+ * The name of every container for runc. It need not be unique, because each has its own state
+ * directory.
+ */
 export const containerName = 'container';
 export const stateDirectory = `${bundleDirectory}/state`;
 /** The file in which runc records the container's first process, once it has found the command. */
@@ -143,7 +146,7 @@ export async function enterContainer(
       suggestion: `see: muster tasks show ${key.taskId}`,
     });
   }
-  const isWhole = command.length === 0 && record.terminal === true;
+  const isMainCommand = command.length === 0 && record.terminal === true;
   const requested = command.length > 0 ? command : defaultShell;
   const isPrivileged = record.container?.launcher !== undefined;
   const script = [
@@ -153,8 +156,8 @@ export async function enterContainer(
       ? []
       : [`ulimit -f ${Math.ceil(record.fileSizeBytes / 512)}`]),
     `echo ${attemptOomScore} >/proc/self/oom_score_adj`,
-    // Run a health check in a new session. A timeout kills the caller's process group, and runc cannot
-    // forward SIGKILL.
+    // Keep runc out of this shell's process group. A health check timeout sends the group SIGKILL,
+    // which runc could not forward. With `--pdeathsig` below, runc gets SIGTERM instead.
     hasTerminal ? 'exec "$@"' : `${shellQuote(programs.setsid)} "$@"; exit`,
   ].join('\n');
   return {
@@ -173,10 +176,10 @@ export async function enterContainer(
       ],
       ...[...runcCommand(programs, isPrivileged), 'exec'],
       ...(hasTerminal ? ['--tty', '--env', 'TERM=xterm-256color'] : []),
-      ...[containerName, ...(isWhole ? await readTerminalCommand(first.pid) : requested)],
+      ...[containerName, ...(isMainCommand ? await readTerminalCommand(first.pid) : requested)],
     ],
     env: programEnvironment,
     directory: '/',
-    ...(isWhole && { isWhole }),
+    ...(isMainCommand && { isMainCommand }),
   };
 }

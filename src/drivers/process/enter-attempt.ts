@@ -75,7 +75,7 @@ export async function enterAttempt(
   ].join('\n');
   const sh = programOf(host, 'sh');
   const work = join(host.visibleDirectory, directoryName(host, attempt.facts.directory), 'work');
-  const isWhole = command.length === 0 && attempt.facts.record.terminal === true;
+  const isMainCommand = command.length === 0 && attempt.facts.record.terminal === true;
   const env = await environmentOf(pid);
   const inside = renderInside({
     // Always set `attemptVariable`, even if the attempt's command overwrote it, so that the new
@@ -83,7 +83,7 @@ export async function enterAttempt(
     env: [...env, [attemptVariable, attempt.name]],
     // An image may specify a different working directory.
     directory: isSandboxed ? (new Map(env).get('PWD') ?? '/work') : work,
-    command: isWhole ? await readTerminalCommand(pid) : command,
+    command: isMainCommand ? await readTerminalCommand(pid) : command,
     isSandboxed,
   });
   const entry = isSandboxed
@@ -94,7 +94,7 @@ export async function enterAttempt(
     env: { PATH: programPath },
     directory: '/',
     ...(isSandboxed && { within: { pid, uid: attempt.facts.uid ?? process.getuid?.() ?? 0 } }),
-    ...(isWhole && { isWhole }),
+    ...(isMainCommand && { isMainCommand }),
     descriptors: [{ kind: 'text', text: inside }, ...entry.descriptors],
   };
 }

@@ -825,7 +825,7 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     if (attempt?.facts.record.isolationLevel === microvmLevel) {
       const isMain = command.length === 0 && attempt.facts.record.terminal === true;
-      if (isMain) return { ...(await this.#enterMicrovm(attempt, 'main')), isWhole: true };
+      if (isMain) return { ...(await this.#enterMicrovm(attempt, 'main')), isMainCommand: true };
       return await this.#enterMicrovm(attempt, hasTerminal ? 'terminal' : 'check', command);
     }
     if (attempt?.facts.record.container)

@@ -21,7 +21,7 @@ export class HostTerminals implements Terminals {
   }
 
   async isMainCommand(request: TerminalRequest): Promise<boolean> {
-    return (await this.#commandFor(request)).isWhole === true;
+    return (await this.#commandFor(request)).isMainCommand === true;
   }
 
   async open(request: TerminalRequest, size: TerminalSize): Promise<Pty> {

@@ -30,7 +30,7 @@ export interface TerminalCommand {
    */
   readonly within?: { readonly pid: number; readonly uid: number };
   /** Whether this is the attempt's main command. See `Launch.terminal`. */
-  readonly isWhole?: boolean;
+  readonly isMainCommand?: boolean;
 }
 
 export interface PtyExit {

@@ -87,7 +87,7 @@ const copiedEtc =
  * Entries of /etc that are mounted instead of copied, because a copy would go stale. Each mount
  * costs 40 µs per attempt.
  */
-const livePaths = ['/etc/alternatives'];
+const mountedEtcPaths = ['/etc/alternatives'];
 /** Network configuration, which changes at run time and is therefore always mounted. */
 const networkPaths = [
   'resolv.conf',
@@ -137,7 +137,7 @@ export async function prepareSystemView(etcDirectory: string): Promise<SystemVie
   for (const name of names.filter((candidate) => copiedEtc.test(candidate))) {
     await copyPublicConfig(join('/etc', name), join(etcDirectory, name));
   }
-  const etc = await withMountPoints(livePaths, etcDirectory);
+  const etc = await withMountPoints(mountedEtcPaths, etcDirectory);
   const etcForNetwork = await withMountPoints(networkPaths, etcDirectory);
   const sys = { forDevices: deviceDirectories, forHostNetwork: await interfaceDirectories() };
   return { directories, links, etcDirectory, etc, etcForNetwork, ...sys };

@@ -265,7 +265,7 @@ export class MemoryServer {
   }
 
   #clusterClientFor(socket: Socket, tls: TlsConnection | null): MemoryClusterClient {
-    const { requestCluster: ask, forward } = this.#deps;
+    const { requestCluster, forward } = this.#deps;
     let apiKey: string | null = null;
     const check: MemoryClusterClient['identify'] = (key, done) => {
       apiKey = null;
@@ -285,7 +285,7 @@ export class MemoryServer {
         done(result);
       };
       if (key !== '') {
-        ask({ kind: 'key', key }, (name) => {
+        requestCluster({ kind: 'key', key }, (name) => {
           // A client with a ticket connects to other nodes directly and needs no forwarding.
           if (typeof name === 'string' && !key.startsWith(ticketPrefix)) apiKey = key;
           onResult(name);
@@ -294,7 +294,7 @@ export class MemoryServer {
       }
       const peer = readPeerCertificate(tls?.verifiedCertificate);
       const isMember = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
-      if (isMember) ask({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
+      if (isMember) requestCluster({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
       else done(memoryErrors.DENIED);
     };
     return {
@@ -303,7 +303,7 @@ export class MemoryServer {
         return apiKey !== null;
       },
       identify: (key, done) => this.#throttleAuth(socket, (checked) => check(key, checked), done),
-      route: (query, done) => ask({ kind: 'route', ...query }, done),
+      route: (query, done) => requestCluster({ kind: 'route', ...query }, done),
       forward: (head, payload, done) => {
         if (apiKey === null) done(memoryErrors.DENIED);
         else forward(apiKey, head, payload, done);

@@ -147,11 +147,11 @@ async function forwarding(t: TestContext, id: string) {
       .send(request, source, [], lifetime.signal)
       .then(text, (error: unknown) => toMusterError(error).code);
   };
-  return { asked: pending, send };
+  return { pending, send };
 }
 
 test('the forwarder evicts the oldest unfinished request of the busiest client', async (t) => {
-  const { asked: pending, send } = await forwarding(t, cluster.controller.id);
+  const { pending, send } = await forwarding(t, cluster.controller.id);
   const finished = new AbortController();
   const calls = [send('10.0.1.1'), send('10.0.2.1'), send('10.0.2.1', finished)];
   await until('three calls', () => pending.length === 3);
@@ -168,7 +168,7 @@ test('the forwarder evicts the oldest unfinished request of the busiest client',
 test('another node cannot impersonate the controller, even with TLS verification disabled', async (t) => {
   process.env['NODE_TLS_REJECT_UNAUTHORIZED'] = '0';
   t.after(() => delete process.env['NODE_TLS_REJECT_UNAUTHORIZED']);
-  const { asked: pending, send } = await forwarding(t, 'f'.repeat(32));
+  const { pending, send } = await forwarding(t, 'f'.repeat(32));
   let errorCode = '';
   void send('local').then((code) => (errorCode = code));
   await until('an error or the forwarded request', () => errorCode !== '' || pending.length > 0);

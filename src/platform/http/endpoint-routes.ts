@@ -11,7 +11,7 @@ import { requestAbortSignal } from './streams.ts';
 /** Lists the API endpoints and dispatches calls to their handlers. */
 export interface EndpointDispatcher {
   endpoints(): readonly ApiEndpoint[];
-  invokeUntyped(at: string, input: object, asked: EndpointContext): Promise<unknown>;
+  invokeUntyped(at: string, input: object, context: EndpointContext): Promise<unknown>;
 }
 
 /** Middleware for individual endpoints, keyed by route. Used to throttle password checks. */

@@ -25,13 +25,13 @@ export function remoteWorkloads(connection: PrivilegedConnection, clock: Clock):
     },
     sharedDirectories: {
       shareable: (path, isWritable) => connection.call('shares.shareable', { path, isWritable }),
-      async find(mount, shares, isWhole) {
+      async find(mount, shares, isForEngine) {
         // Check the daemon's lending rules first. They can be stricter than root's, and only they
         // contain the names of shares.
         const source = hostPathOf(shares, mount.source);
         if (source === undefined || missingShare(shares, mount) !== undefined)
           throw new MusterError('INVALID_ARGUMENT', `${mount.source} is no longer shared`);
-        return await connection.call('shares.find', { ...mount, source, isWhole });
+        return await connection.call('shares.find', { ...mount, source, isForEngine });
       },
     },
   };

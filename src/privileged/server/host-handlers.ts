@@ -45,8 +45,12 @@ export function hostHandlers(
       reclaimPorts({ host: textOf(config, 'bind'), ports, attemptsDirectory }, clock),
     'shares.shareable': ({ path, isWritable }) =>
       workloads.sharedDirectories.shareable(path, isWritable),
-    'shares.find': async ({ isWhole, ...mount }) =>
-      await workloads.sharedDirectories.find(mount, await readApprovedRules(home, config), isWhole),
+    'shares.find': async ({ isForEngine, ...mount }) =>
+      await workloads.sharedDirectories.find(
+        mount,
+        await readApprovedRules(home, config),
+        isForEngine,
+      ),
     'accounts.isLockedOrExpired': ({ account }) => accounts().isLockedOrExpired(account),
     'accounts.verify': ({ account, password, remoteHost }) =>
       accounts().verify(account, password, remoteHost),

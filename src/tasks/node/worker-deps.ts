@@ -57,7 +57,7 @@ export interface WorkerDeps {
     ): Promise<void>;
   };
   /** Resolves a host directory that the node's owner shares; see `SharedDirectories.find`. */
-  sharedDirectory(mount: SharedPathRequest, isWhole: boolean): Promise<SharedPath>;
+  sharedDirectory(mount: SharedPathRequest, isForEngine: boolean): Promise<SharedPath>;
   regionFiles(): Promise<RegionFiles>;
   /**
    * Requests access to an input region, or to a new region for an output. Rejects with UNAVAILABLE.

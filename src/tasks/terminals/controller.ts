@@ -145,14 +145,15 @@ export class TerminalOperations {
     const role = requiredRoles[options.target.kind];
     const change = changeOf('terminal.open', options, subjectOf(options.target));
     try {
-      const {
-        known,
-        nodeId,
-        asked: params,
-      } = await audit.change(caller, role, change, async (_commit, authenticated) => ({
-        known: authenticated,
-        ...(await this.#find(authenticated, options)),
-      }));
+      const { known, nodeId, params } = await audit.change(
+        caller,
+        role,
+        change,
+        async (_commit, authenticated) => ({
+          known: authenticated,
+          ...(await this.#find(authenticated, options)),
+        }),
+      );
       const connect = () => this.#deps.terminals.connect(nodeId, params, client);
       const { last, elapsedMs } = await this.#quota.withSlot(known, () =>
         this.#quotaPerNode.withSlot(known, connect, nodeId),
@@ -183,11 +184,11 @@ export class TerminalOperations {
   async #find(
     caller: AuthenticatedCaller,
     { target, command, columns, rows }: OpenTerminalOptions,
-  ): Promise<{ readonly nodeId: string; readonly asked: TerminalRequestData }> {
+  ): Promise<{ readonly nodeId: string; readonly params: TerminalRequestData }> {
     const { principal, source } = caller;
     const common = { command: [...command], columns, rows, actor: principal.actor, source };
     if (target.kind === 'node') {
-      return { nodeId: findNode(this.#deps.queue, target.node).id, asked: common };
+      return { nodeId: findNode(this.#deps.queue, target.node).id, params: common };
     }
     const task = await this.#deps.tasks.findAuthorised(caller, target.task);
     const { id, attempt, nodeId, state, spec } = task;
@@ -203,7 +204,7 @@ export class TerminalOperations {
       });
     }
     const device = target.isConsole && { console: true };
-    return { nodeId, asked: { ...common, task_id: id, attempt, ...device } };
+    return { nodeId, params: { ...common, task_id: id, attempt, ...device } };
   }
 }
 

@@ -95,7 +95,7 @@ export class GossipKeyRotation {
   }
 
   async #rotate(): Promise<void> {
-    const { keys, newKey, use, notifyNodes: tell, store, log } = this.#deps;
+    const { keys, newKey, use, notifyNodes, store, log } = this.#deps;
     const old = keys();
     if (old === null) {
       log.warn(
@@ -107,7 +107,7 @@ export class GossipKeyRotation {
       // Install the new key, make it primary, then remove the old keys.
       for (const ring of [[...old, next], [next, ...old], [next]]) {
         await use(ring.slice(0, ringMax));
-        tell();
+        notifyNodes();
         await this.#pause(stepMs);
         if (this.#isStopped) return;
       }

@@ -206,12 +206,12 @@ export class Gossip {
    * Responds to a `muster doctor` query from another node. The response states how that node's
    * beacons arrive here: by multicast, by unicast or not at all.
    */
-  #respondToDoctor(query: IncomingQuery, hears: GossipDeps['beaconChannelOf']): void {
+  #respondToDoctor(query: IncomingQuery, beaconChannelOf: GossipDeps['beaconChannelOf']): void {
     const requester = query.name === doctorQuery ? parseDoctorQuery(query.payload) : undefined;
-    const hearing = requester === undefined ? undefined : hears(requester);
-    if (hearing === undefined) return;
+    const channel = requester === undefined ? undefined : beaconChannelOf(requester);
+    if (channel === undefined) return;
     try {
-      this.serf?.respond(query, encodeDoctorResponse(hearing));
+      this.serf?.respond(query, encodeDoctorResponse(channel));
     } catch {
       // The query's deadline has passed.
     }

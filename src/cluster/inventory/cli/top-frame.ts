@@ -49,15 +49,15 @@ export function topFrame(
   size: TopSize,
   paint: Paint,
 ): readonly string[] {
-  const isWhole = size.lines === Number.POSITIVE_INFINITY;
+  const isSnapshot = size.lines === Number.POSITIVE_INFINITY;
   const sections = sectionsOf(data, view, size.columns, paint);
   const head = [headline(data, size.columns, paint)];
-  const foot = isWhole ? [] : [footer(view, size.columns, paint)];
+  const foot = isSnapshot ? [] : [footer(view, size.columns, paint)];
   const availableLines = size.lines - head.length - foot.length;
-  const body = isWhole
+  const body = isSnapshot
     ? sections.flatMap((section) => ['', ...section.lines(0, section.count)])
     : fitSections(sections, view.offset, availableLines);
-  const gap = isWhole ? 0 : Math.max(0, availableLines - body.length);
+  const gap = isSnapshot ? 0 : Math.max(0, availableLines - body.length);
   const blank = Array.from({ length: gap }, () => '');
   return [...head, ...body.slice(0, Math.max(0, availableLines)), ...blank, ...foot].slice(
     0,

@@ -132,7 +132,7 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
     },
     async label({ id: nameOrId, labels }, { commit }) {
       const { id } = find(nameOrId);
-      const change = (node: NodeRecord) => ({ labels: labelled(node.labels, labels) });
+      const change = (node: NodeRecord) => ({ labels: withLabelChanges(node.labels, labels) });
       await enrolment.updateNode(id, change, commit);
       return nodeView(find(id));
     },
@@ -198,7 +198,7 @@ async function setTrust(
 }
 
 /** Applies `KEY=VALUE` changes to the labels. Throws CONFLICT above the limit. */
-function labelled(labels: NodeRecord['labels'], changes: readonly string[]) {
+function withLabelChanges(labels: NodeRecord['labels'], changes: readonly string[]) {
   const all = new Map(Object.entries(labels ?? {}));
   for (const change of changes) {
     const [key = '', value = ''] = change.split('=');
@@ -215,8 +215,7 @@ function labelled(labels: NodeRecord['labels'], changes: readonly string[]) {
 function configuredNameError(name: string): MusterError {
   return new MusterError('CONFLICT', 'the node name is set in its configuration file', {
     details: `name = ${JSON.stringify(name)}`,
-    suggestion:
-      'change `name` in muster.toml on that node, then restart it: muster down, muster up',
+    suggestion: 'change `name` in muster.toml on that node, then run there: muster restart',
   });
 }
 

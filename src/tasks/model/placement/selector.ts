@@ -163,11 +163,11 @@ function parseWhere(text: string): NodeSelector {
       else gpuTests.push(test);
       continue;
     }
-    const isOfNode = field !== null && Object.hasOwn(nodeFields, field);
+    const isNodeField = field !== null && Object.hasOwn(nodeFields, field);
     const passes =
-      field === null ? nameTest(term) : termTest(term, isOfNode ? nodeFields : namesWith(field));
+      field === null ? nameTest(term) : termTest(term, isNodeField ? nodeFields : namesWith(field));
     if (typeof passes === 'string') problem ??= passes;
-    else tests.push({ text: textOf(term), passes, usesOnlyNamesAndLabels: !isOfNode });
+    else tests.push({ text: textOf(term), passes, usesOnlyNamesAndLabels: !isNodeField });
   }
   if (gpuTests.length > 0) {
     const gpuTerms = parseTerms(text).filter(({ field }) => Object.hasOwn(gpuFields, field ?? ''));

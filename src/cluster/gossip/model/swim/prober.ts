@@ -124,7 +124,7 @@ export class Prober {
   }
 
   #probeIndirectly(member: SwimMember, seqNo: number, timeoutMs: number): FailedPing {
-    const { members, profile, name, send, sendStreamRequest: ask } = this.#context;
+    const { members, profile, name, send, sendStreamRequest } = this.#context;
     const failure: FailedPing = { nacksExpected: 0, nacks: 0, isReachableOverTcp: false };
     const relays = members.pick(
       profile.indirectChecks,
@@ -143,7 +143,7 @@ export class Prober {
     }
     if (member.versions.pMax >= streamPingVersionMin) {
       const message = encodeMessage(messageTypes.ping, ping, this.#ping(seqNo, member.name));
-      ask(member.address, message, timeoutMs, (response) => {
+      sendStreamRequest(member.address, message, timeoutMs, (response) => {
         if (typeof response === 'string' || response.type !== 'ack') return;
         failure.isReachableOverTcp = response.ack.seqNo === seqNo;
       });
