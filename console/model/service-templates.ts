@@ -24,7 +24,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
     title: 'Static site',
     setupNotes:
       'Serves a directory of a node that has Python. First share the directory on that node:',
-    setupCommand: 'muster share /srv/site',
+    setupCommand: 'muster shares create /srv/site',
     form: {
       name: 'site',
       command: 'exec python3 -m http.server $PORT --bind $HOST --directory /site',
@@ -67,7 +67,7 @@ export const serviceTemplates: readonly ServiceTemplate[] = [
     title: 'Jellyfin',
     setupNotes:
       'A media server. It has its own accounts, because its apps cannot use Muster’s sign-in. First share your media on the node that has them:',
-    setupCommand: 'muster share /srv/media',
+    setupCommand: 'muster shares create /srv/media',
     source: 'https://jellyfin.org/docs/general/installation/container',
     form: {
       name: 'jellyfin',

@@ -58,7 +58,7 @@ const storageFields: Fields = [
     'mounts',
     'mounts',
     'Mounts',
-    'One directory of the node per line, e.g. /srv/photos:/photos. Add :rw to write to it. The node must share it with muster share.',
+    'One directory of the node per line, e.g. /srv/photos:/photos. Add :rw to write to it. The node must share it with muster shares create.',
   ],
 ];
 

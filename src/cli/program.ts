@@ -58,7 +58,7 @@ export const files: readonly (readonly [
     'lend shares share unshare',
     () => import('../cluster/lending/cli/commands.ts'),
   ],
-  ['Help:', 'completion mcp version', () => import('./help-commands.ts')],
+  ['Other commands:', 'completion mcp version', () => import('./help-commands.ts')],
 ];
 
 const helpFooter = `
@@ -99,7 +99,7 @@ export async function buildProgram(run: Run, argv: readonly string[] = []): Prom
     const { define } = await load();
     define(program.commandsGroup(heading), run);
   }
-  program.commandsGroup('Help:');
+  program.commandsGroup('Other commands:');
   program.helpCommand('help [command]', 'show help for a command');
   program.option('-V, --version', 'show the version');
   addGlobalOptions(program);

@@ -62,7 +62,7 @@ test('the plan lists the missing permissions with their commands', async () => {
   );
   await button('Update plan').click();
   const missing = plan.getByRole('list', { name: 'Missing permissions' });
-  await missing.getByText('muster share /srv/shop --write').waitFor();
+  await missing.getByText('muster shares create /srv/shop --write').waitFor();
   const advice = missing.getByText('Select “Allow privileged settings” above');
   await advice.waitFor();
   await assertFitsPhone();

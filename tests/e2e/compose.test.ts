@@ -167,7 +167,7 @@ describe('Compose projects', () => {
     const denied = await deploy('player', file, [...flags, '--dry-run']);
     assert.equal(denied.exitCode, 7);
     assert.ok(
-      denied.stdout.includes(`On controller, run: muster share ${media} --write`),
+      denied.stdout.includes(`On controller, run: muster shares create ${media} --write`),
       denied.stdout,
     );
     assert.equal((await deploy('player', file, flags)).exitCode, 7);

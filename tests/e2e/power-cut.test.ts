@@ -36,7 +36,7 @@ describe('a power cut of a single machine', { skip: testDiskSkipReason() }, () =
     assert.notEqual(await bootId(), before);
   });
 
-  test('a new cluster and the long output of a completed task survive', async () => {
+  test('a new cluster and the long output of a completed task survive a power cut', async () => {
     await node.up();
     const lineCount = 20_000;
     const id = await node.submit([], 'sh', '-c', `seq ${lineCount}; seq ${lineCount} >&2`);

@@ -38,7 +38,7 @@ describe('shared directories', () => {
   test('a task writes only to a directory that is shared with --write, as its owner', async () => {
     await first.expect('share', photos);
     const refused = await run(`${photos}:/photos:rw`, 'true');
-    assert.ok(refused.stderr.includes(`muster share ${photos} --write`), refused.stderr);
+    assert.ok(refused.stderr.includes(`muster shares create ${photos} --write`), refused.stderr);
     assert.match(await first.expect('share', photos, '--write'), /write/);
     await untilRuns(`${photos}:/photos:rw`, 'echo 1 >/photos/a; ! chmod u+s /photos/a');
     const { uid, gid, mode } = await stat(join(photos, 'a'));

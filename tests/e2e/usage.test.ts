@@ -16,7 +16,7 @@ describe('what the controller measures', () => {
     [controller] = await bed.cluster(['controller', 'other']);
   });
 
-  test('a node has a latency, a reliability and a signed state', async () => {
+  test('the controller reports the latency, reliability and signed state of a node', async () => {
     const { observed } = await until('the state is verified', async () => {
       const node = await controller.json<NodeDetailView>('nodes', 'show', 'other');
       return node.observed.state_verified_at !== null && node;

@@ -95,7 +95,10 @@ describe('volume transfers and backups', () => {
     const usb = join(bed.directory, 'usb');
     await mkdir(usb, 0o700);
     await chown(usb, 12_345, 12_345);
-    assert.match(await failure('backup', 'data', '--to', usb), /on nas: muster share \S+ --write/);
+    assert.match(
+      await failure('backup', 'data', '--to', usb),
+      /on nas: muster shares create \S+ --write/,
+    );
     await nas.expect('share', usb, '--write');
     await until('the backup succeeds', () => volumes('backup', 'data', '--to', `${usb}/restic`));
     assert.equal((await stat(join(usb, 'restic', 'config'))).uid, 12_345);

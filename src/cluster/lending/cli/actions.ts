@@ -106,7 +106,7 @@ export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags)
       'use letters, digits, ".", "_" and "-"',
     );
   if (directory === undefined && (isWritable || name !== undefined))
-    throw invalid('no directory specified', 'for example: muster share /srv/media --write');
+    throw invalid('no directory specified', 'for example: muster shares create /srv/media --write');
   const client = await cli.localClient();
   const before = (await client.request('GET /node/lending')).rules;
   if (directory === undefined) return await showShares(cli, before);

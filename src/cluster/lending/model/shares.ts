@@ -49,5 +49,5 @@ export function missingShare(shares: Shares, { source, writable }: MountRequest)
   const name = shareNameOf(source);
   const directory =
     name === undefined ? source : `${hostPathOf(shares, name) ?? 'DIR'} --as ${name}`;
-  return `muster share ${directory}${writable ? ' --write' : ''}`;
+  return `muster shares create ${directory}${writable ? ' --write' : ''}`;
 }

@@ -133,7 +133,7 @@ function defineRemoveSilence(
     parent,
     `${name} <silence>`,
     'remove a silence',
-    [['muster alerts silences remove 0a1b2c3d', 'use the ID from: muster alerts silences']],
+    [['muster alerts silences remove 0a1b2c3d', 'use the ID from: muster alerts silences list']],
     options,
   ).remoteAction(run(async () => (await import('./actions.ts')).removeSilence));
 }

@@ -554,7 +554,7 @@ class Silences {
     if (current.length >= observabilityLimits.alertSilencesMax) {
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many silences', {
         details: `the limit is ${observabilityLimits.alertSilencesMax}`,
-        suggestion: 'end unused silences; list them with: muster alerts silences',
+        suggestion: 'end unused silences; list them with: muster alerts silences list',
       });
     }
     const id = toHex(random.bytes(4));
@@ -572,7 +572,7 @@ class Silences {
     if (silence === undefined) {
       throw new MusterError('NOT_FOUND', 'silence not found', {
         details: id,
-        suggestion: 'list silences with: muster alerts silences',
+        suggestion: 'list silences with: muster alerts silences list',
       });
     }
     await audit.commit(this.#deps.store, [], [this.#records.delete(id)]);

@@ -112,7 +112,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
     uploads.push(path);
     const warning = isReadOnly
       ? ''
-      : ', read-only. If the service writes to it, share its directory with muster share --write';
+      : ', read-only. If the service writes to it, share its directory with muster shares create --write';
     if (access === 'either')
       reports.push(() => at.note(`a copy of ${shown(path)} is mounted${warning}`));
   }

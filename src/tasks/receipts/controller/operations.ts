@@ -21,7 +21,7 @@ import { verifiedEnvelope } from './signature.ts';
 
 /** A search for a file considers this many of the newest tasks that produced it. */
 const candidatesMax = 100;
-/** A search scans the task history and delays commits, so searches take at most this share of the time. */
+/** The largest fraction of time spent on searches, which scan the task history and delay commits. */
 const searchShare = 1 / 10;
 /** How long a search may wait for its turn. */
 const searchWaitMsMax = 30_000;
@@ -188,7 +188,9 @@ function rerunSpec(task: TaskRecord, node: NodeRecord | undefined): TaskSpec {
 function noResult({ id, state }: TaskRecord): MusterError {
   return new MusterError('CONFLICT', 'the task has no result', {
     details: `${id} is ${state}`,
-    suggestion: isTerminal(state) ? `see: muster show ${id}` : `wait for it: muster wait ${id}`,
+    suggestion: isTerminal(state)
+      ? `see: muster tasks show ${id}`
+      : `wait for it: muster tasks wait ${id}`,
   });
 }
 

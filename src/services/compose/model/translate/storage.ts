@@ -172,7 +172,7 @@ function addNamedVolume(
 }
 
 const networkStorageAdvice =
-  'Mount the file system on the node, share it with `muster share DIR --write`, and use a bind mount';
+  'Mount the file system on the node, share it with `muster shares create DIR --write`, and use a bind mount';
 
 export const readVolumesFrom: KeyReader = (value, draft, { drafts }) => {
   const own = new Set(
