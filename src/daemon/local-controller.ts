@@ -45,7 +45,10 @@ import type { Node } from './node/node.ts';
 
 const searchPath = process.env['PATH'] ?? '/usr/local/bin:/usr/bin:/bin';
 const retryMs = 2000;
-/** The role is checked when the controller set changes, so the periodic check can be rare. */
+/**
+ * The interval of the periodic role check. It is long, because a change of the controller set also
+ * triggers a check.
+ */
 const checkMs = 3_600_000;
 /** The settings that only the leader applies, and that should therefore be equal on all controllers. */
 const leaderSettings = /^(alerts|pam|oidc|files|controllers|console|gateway|acme)\./;
@@ -270,7 +273,10 @@ export class LocalController {
     });
   }
 
-  /** Other nodes need the port before this node leads, so port 0 cannot be left to the listener. */
+  /**
+   * Chooses the control link port in advance, because other nodes must know it before this node becomes
+   * the leader.
+   */
   async #chooseLinkPort(): Promise<void> {
     const { ports, freePort, config } = this.#deps.context;
     if (ports.link === 0) ports.link = await freePort(textOf(config, 'bind'));
@@ -405,7 +411,9 @@ export class LocalController {
     this.#app = serveController({ ...options, controller, version });
     await server.serveInstead(this.#app);
     if (epoch > 0)
-      context.log.info('the controller is open', { ms: Math.round(context.clock.now() - startMs) });
+      context.log.info('the controller has started', {
+        ms: Math.round(context.clock.now() - startMs),
+      });
     this.#epoch = epoch;
     this.#announce();
     controller.modules.gossip.onGossipMembers(gossip.members());

@@ -7,7 +7,7 @@ import { poolLimits } from './limits.ts';
 import type { Providers } from './ports.ts';
 import { readProvider } from './provider-files.ts';
 
-/** How long output is read after the exit. A background process can keep the pipes open for ever. */
+/** How long output is read after the exit. A background process can keep the pipes open forever. */
 const drainMs = 500;
 
 export function localProviders(

@@ -20,7 +20,10 @@ const fileName = 'lending.json';
 /** The file in which earlier versions recorded only the approved directories. */
 const legacySharesName = 'shares.json';
 const fileBytesMax = 1 << 20;
-/** Only the daemon knows the machine's capacity, and checks a change against it. */
+/**
+ * An unlimited capacity. Only the daemon knows the machine's real capacity, and checks a change against
+ * it.
+ */
 const anyMachine = { milliCpus: Infinity, memoryBytes: Infinity };
 
 /**
@@ -49,7 +52,10 @@ export async function withApproval<Result>(
   }
 }
 
-/** The parts of a change that end an access. A compromised daemon must not undo them by rejecting it. */
+/**
+ * Returns the parts of a change that revoke access. A compromised daemon must not undo them by
+ * rejecting the change.
+ */
 function revocationsIn(change: OwnerChange): readonly OwnerChange[] {
   if (!('rules' in change)) return 'unshare' in change ? [change] : [];
   const { is_on: isOn, off_for_ms: offForMs, privileged } = change.rules;
@@ -96,7 +102,10 @@ export async function adoptRules(home: string, isTrusted: boolean): Promise<void
   if (run.stat(legacySharesName)) await run.remove(legacySharesName);
 }
 
-/** Unreadable rules may have forbidden lending. The daemon reports the error. */
+/**
+ * Returns the rules, or turns lending off if they are unreadable, because they may have forbidden it.
+ * The daemon reports the error.
+ */
 function rulesOrOff(text: string, path: string): Rules {
   try {
     return parseRules(text, path);

@@ -14,9 +14,12 @@ const checkMs = 2000;
 const unusedCheckMs = 3600_000;
 /** If a node has not returned after this long, other nodes are woken in its place. */
 const resumeMsMax = 60_000;
-/** Bounds the cost of one check. */
+/** The most waiting tasks that one check considers, which bounds its cost. */
 const waitingTasksMax = 1000;
-/** A second sender covers the case that one cannot reach the node. */
+/**
+ * The number of nodes that send each packet. A second sender helps if the first cannot reach the
+ * sleeping node.
+ */
 const sendersMax = 2;
 
 interface Sleeper {

@@ -8,7 +8,10 @@ import { MusterError } from '../lib/errors.ts';
 import { type WakeInterface, wakeInterfacesMax } from './model/link-messages.ts';
 import { broadcastAddress, magicPacket, wakePort } from './model/wake-on-lan.ts';
 
-/** The node has no control link while the command runs. The timer does not count the time asleep. */
+/**
+ * The timeout of the suspend command, during which the node has no control link. Time asleep does not
+ * count.
+ */
 const suspendCommandMsMax = 300_000;
 
 /** Runs the `worker.suspend_command` setting, and waits for it. Rejects with UNAVAILABLE. */

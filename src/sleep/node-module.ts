@@ -47,7 +47,7 @@ export function sleepModule(
       .catch(() => null);
     if (response?.refusal) {
       if (response.refusal !== lastRefusal)
-        log.info('the machine stays awake', { reason: response.refusal });
+        log.info('the controller rejected the request to sleep', { reason: response.refusal });
       lastRefusal = response.refusal;
       return;
     }

@@ -208,7 +208,7 @@ describe('an image in an OCI container', () => {
   );
 
   test(
-    'fills a volume with the owners of the image, and keeps them',
+    'fills a volume from the image, and preserves the owners of the files',
     withImage(async (world, base) => {
       const launch = { ...base, volumes: volumeAt('/home/web', 'home') };
       const script = "stat -c '%u:%g %a' /home/web /home/web/*; chown 5:6 /home/web/key";

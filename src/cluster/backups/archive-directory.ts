@@ -123,7 +123,7 @@ export async function assertFreeSpace(directory: string, bytes: number): Promise
   const neededBytes = bytes + clusterLimits.backupFreeBytesMin;
   // Skip the check if the file system reports a size of 0, as some network file systems do.
   if (blocks === 0 || bavail * frsize >= neededBytes) return;
-  throw new MusterError('STORAGE_FULL', 'the disk has no room for a backup', {
+  throw new MusterError('STORAGE_FULL', 'not enough disk space for a backup', {
     details: `${directory} needs ${formatSize(neededBytes)} of free space`,
     suggestion: 'free some space on that disk',
   });

@@ -98,7 +98,7 @@ async function sourcesOf(files: readonly (readonly [path: string, from: string])
   return sources;
 }
 
-/** The controller keeps deleting files while the backup runs. */
+/** Ignores a missing file, because the controller keeps deleting files while the backup runs. */
 function ignoreMissing(error: unknown): undefined {
   if (error instanceof Error && 'code' in error && error.code === 'ENOENT') return undefined;
   throw error;
@@ -126,7 +126,7 @@ async function* tarOf(sources: readonly Source[], createdAt: number): AsyncGener
   yield* [header(manifestName, text.length), text, padding(text.length), tarEnd];
 }
 
-/** A file of standard input may grow while it is read. */
+/** Limits a file to its size in the archive, because a stdin file may grow while it is read. */
 async function* firstBytes(file: FileHandle, size: number): AsyncGenerator<Uint8Array> {
   for (let position = 0; position < size; ) {
     const buffer = Buffer.alloc(Math.min(size - position, 256 << 10));

@@ -99,7 +99,7 @@ async function setUp(context: TestContext) {
   };
 }
 
-test('a backup follows the start and each relevant change, and is otherwise skipped', async (context) => {
+test('a backup is created after startup and after each relevant change, and is otherwise skipped', async (context) => {
   const { after, change } = await setUp(context);
   assert.equal(await after(0), undefined);
   const first = await after(minuteMs);
@@ -156,7 +156,7 @@ test('the number and the total size of the backups are bounded', async (context)
   assert.deepEqual(surplusArchives(older, 40, 100), older.slice(1));
 });
 
-test('a restore has the inputs that fitted, and does not apply the old settings', async (context) => {
+test('a restore recovers the inputs that fitted in the backup, and does not apply the old settings', async (context) => {
   const { after, backups, path, root, blobs } = await setUp(context);
   const archive = join(path, (await after(minuteMs)) ?? '');
   assert.equal(backups.view().newest?.omitted_files, 1);

@@ -63,11 +63,11 @@ interface BackupRecord {
   readonly archive: StoredArchive;
   readonly createdAt: number;
   readonly omittedFiles: number;
-  /** The CA at that time. A worker cannot be promoted from a backup of another CA. */
+  /** The CA when the backup was created. A worker cannot be promoted from a backup of another CA. */
   readonly caFingerprint?: string;
   /** Null if the backup is in a directory. */
   readonly nodeId: string | null;
-  /** The directory, or the worker's name at that time. */
+  /** The directory, or the name that the worker had when the backup was created. */
   readonly location: string;
 }
 
@@ -81,7 +81,7 @@ export class Backups {
   #newest: BackupRecord | null = null;
   /** When the newest backup last matched the store, in wall-clock ms. */
   #currentAt = 0;
-  /** Changes before the start are unknown, so every start counts as one. */
+  /** Whether the store has changed since the newest backup. True at startup, when that is unknown. */
   #hasChanges = true;
   #isRequested = false;
   #problem: string | null = null;
@@ -151,7 +151,10 @@ export class Backups {
     return { state, summary, newest, problem, is_running: isRunning };
   }
 
-  /** Starts a backup at once, even if nothing has changed. Rejects with CONFLICT if there are none. */
+  /**
+   * Starts a backup at once, even if nothing has changed. Rejects with CONFLICT if the cluster has no
+   * automatic backups.
+   */
   async run(audit: AuditedCommit): Promise<BackupsView> {
     if (this.#inactiveState() !== null) {
       throw new MusterError('CONFLICT', 'this cluster has no automatic backups', {
@@ -185,14 +188,14 @@ export class Backups {
     return key;
   }
 
-  /** Opens the backup that is on offer to this node. Throws NOT_FOUND otherwise. */
+  /** Opens the backup that the controller has offered to this node. Throws NOT_FOUND otherwise. */
   download(nodeId: string, name: string): Readable {
     const offer = this.#offer;
     if (offer?.nodeId === nodeId && offer.staged.archive.name === name) return offer.staged.open();
-    throw new MusterError('NOT_FOUND', 'this backup is not on offer to this node');
+    throw new MusterError('NOT_FOUND', 'this backup is not available to this node');
   }
 
-  /** The messages that tell a node where the newest backup is. */
+  /** Returns the messages that notify a node of the newest backup's location. */
   locationMessages(): readonly OutgoingMessage[] {
     const record = this.#usableRecord();
     if (!record?.nodeId) return [];

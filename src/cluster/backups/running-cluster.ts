@@ -17,7 +17,7 @@ import { trustedCas } from '../pki/model/ca-rotation.ts';
 import { checkNodeIdentity } from '../pki/model/certificates.ts';
 
 const probeMs = 3000;
-/** Any one node that reaches the leader is enough, so a large cluster is sampled. */
+/** The most addresses to probe. A sample is enough, because any one node can confirm a leader. */
 const probedAddressesMax = 200;
 
 /** Returns the address of a controller that responds, or undefined. */

@@ -38,7 +38,7 @@ export interface ElectionDeps {
 }
 
 interface Term {
-  /** On the monotonic clock. */
+  /** When the lease expires, on the monotonic clock. */
   validUntilMs: number;
   opening: Promise<void>;
   ending: Promise<void> | null;
@@ -57,7 +57,7 @@ export class Election {
     this.#deps = deps;
   }
 
-  /** Whether no other controller can be the leader at this moment. */
+  /** Whether this controller holds an unexpired leader lease, so that no other can be the leader. */
   get holdsLease(): boolean {
     return this.#term !== null && this.#deps.clock.now() < this.#term.validUntilMs;
   }
@@ -146,7 +146,7 @@ export class Election {
     term.opening = lead(epoch).catch((error: unknown) => {
       this.#failure = toMusterError(error);
       const { message: problem, details } = this.#failure;
-      log.error('the controller failed to open', { problem, details });
+      log.error('the controller failed to start after its election', { problem, details });
       this.campaignAfter(2 * leaseMs);
       void this.#end(term, false);
     });
@@ -205,7 +205,7 @@ export class Election {
     term.ending ??= (async () => {
       await term.opening;
       await stepDown().catch((error: unknown) => {
-        log.error('the controller failed to close', { problem: toMusterError(error).message });
+        log.error('the controller failed to step down', { problem: toMusterError(error).message });
       });
       await (released ?? release());
       this.#term = null;

@@ -26,7 +26,7 @@ import { etcdEnvironment } from './etcd-program.ts';
 export const etcdDirectory = 'etcd';
 const recordName = 'member.json';
 const dataName = 'data';
-/** Far more than the streams and requests that etcd keeps open to one peer. */
+/** The limit on relayed connections. It is far above what etcd keeps open to one peer. */
 const relayedConnectionsMax = 64;
 const restartMs = 1000;
 const stopGraceMs = 1500;
@@ -57,12 +57,15 @@ export function checkSocketPaths(home: string, nodeId: string): void {
   });
 }
 
-/** Written before etcd first starts, and deleted before its data is. */
+/**
+ * Describes this controller's etcd member. It is written before etcd first starts, and deleted before
+ * etcd's data.
+ */
 export interface MemberRecord {
   readonly journalId: string;
-  /** The generation of the controller set at that time. */
+  /** The generation of the controller set when the member was created. */
   readonly generation: number;
-  /** The names of the members at that time. */
+  /** The names of all etcd members when this one was created. */
   readonly members: readonly string[];
   /** True if the member creates the etcd cluster, instead of joining it. */
   readonly isFounder?: boolean;
@@ -221,7 +224,7 @@ export class EtcdMember {
     let reason = '';
     createInterface({ input: child.stderr }).on('line', (line) => {
       reason = errorIn(line) ?? reason;
-      this.#deps.log.debug('etcd logged a line', { line });
+      this.#deps.log.debug('etcd output', { line });
     });
     const readiness = this.#watchReadiness(child);
     await once(child, 'exit').finally(() => {

@@ -6,9 +6,12 @@ import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 
-/** etcd preallocates two write-ahead log files of 64 MB, and the replica needs space too. */
+/**
+ * The free disk space required. etcd preallocates two write-ahead log files of 64 MB, and the replica
+ * needs space too.
+ */
 const freeBytesMin = 256 << 20;
-/** etcd loses elections when an fsync takes a large part of its election timeout. */
+/** The slowest acceptable fsync. etcd loses elections if an fsync takes much of its election timeout. */
 const fsyncMsMax = 250;
 const fsyncSamples = 9;
 

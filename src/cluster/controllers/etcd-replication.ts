@@ -24,9 +24,15 @@ import type { JournalUpdate, Report } from './peer-operations.ts';
 const memberCallMs = 3000;
 const startMsMax = 30_000;
 const startCheckMs = 100;
-/** A slow machine may miss reports while it starts etcd. Its join is undone only after this time. */
+/**
+ * How long a new member may miss reports before its join is undone. A slow machine needs time to start
+ * etcd.
+ */
 const joinGraceMs = 15_000;
-/** A follower takes a snapshot instead of more entries than this, which must fit in one RPC frame. */
+/**
+ * The most bytes of entries in one update, which must fit in an RPC frame. A follower that needs more
+ * takes a snapshot.
+ */
 const updateBytesMax = 40 << 20;
 /** The journal is trimmed in steps of at least this many entries. */
 const trimStepMin = 100;

@@ -5,7 +5,7 @@ import { type ControllerStatus, etcdStartingProblem } from './model/overview.ts'
 import { pollWaitMs, type Report } from './peer-operations.ts';
 
 const onlineMs = 3 * pollWaitMs;
-/** A follower does not report while it installs a snapshot. */
+/** How long a follower counts as present without a report. It sends none while it installs a snapshot. */
 const presentMs = 120_000;
 
 export class Followers {

@@ -21,7 +21,7 @@ const memberChangeMsMax = 15_000;
 const maintenanceWarningMs = 30_000;
 const transferMsMax = 30_000;
 const keysMsMax = 10_000;
-/** A successor with at most this many missing entries catches up at once when it takes over. */
+/** The most entries that a successor may lack. It can apply that many immediately when it takes over. */
 const transferLagMax = 100;
 
 export interface LeaderDeps {
@@ -40,7 +40,7 @@ export interface LeaderDeps {
   endJournal(): Promise<void>;
 }
 
-/** Exists while this node holds the leader lease of a shared store. */
+/** Serves the followers. An instance exists while this node holds the leader lease of a shared store. */
 export class Leader {
   readonly #deps: LeaderDeps;
   /** Serialises changes to etcd's members with changes to the controller set. */

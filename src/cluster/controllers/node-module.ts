@@ -16,7 +16,10 @@ import { announcedLeader, newerLeaders } from './model/leader-tag.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
 import { noLeaderError } from './model/no-leader.ts';
 
-/** Limits the connections that a false claim in gossip can cause. */
+/**
+ * The delay between checks of a claimed leader. It limits the connections that a false claim in gossip
+ * can cause.
+ */
 const claimRetryMs = 2000;
 const idleMs = 3_600_000;
 
@@ -56,7 +59,7 @@ export function leaderModule(context: NodeContext, deps: LeaderDeps) {
     if (claimCheck === null || !set || !isNewer(set, knownSet())) return claimRetryMs;
     await context.changeMembership((current) => withControllerSet(current, set));
     const names = set.controllers.map(({ name, node_id: id }) => name ?? id);
-    log.warn('following the new controllers of the cluster', { controllers: names });
+    log.warn('switching to the new controllers of the cluster', { controllers: names });
     deps.onControllersChanged();
     link()?.link.findLeader();
     return claimRetryMs;

@@ -17,7 +17,7 @@ import type { PeerOperations } from './peer-operations.ts';
 
 const connectTimeoutMs = 2000;
 const proofTimeoutMs = 5000;
-/** Far more than the streams and requests that etcd and one controller keep open. */
+/** The limit on connections per peer. It is far above what etcd and one controller keep open. */
 const socketsPerPeerMax = 128;
 
 export interface PeersDeps {

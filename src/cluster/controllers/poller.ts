@@ -18,12 +18,15 @@ import {
 } from './peer-operations.ts';
 import type { Peers } from './peers.ts';
 
-/** Lets entries accumulate, so that a busy leader sends them in batches. */
+/** The delay between polls. It lets entries accumulate, so that a busy leader sends them in batches. */
 const pollIntervalMs = 25;
 const retryMs = 500;
 /** A controller responds within `pollWaitMs`, so a connection that is idle for longer has failed. */
 const pollIdleMs = pollWaitMs + 3000;
-/** The leader copies its whole store before it sends the first byte. */
+/**
+ * The idle timeout of a snapshot. It is long, because the leader copies its whole store before it sends
+ * anything.
+ */
 const snapshotIdleMs = 300_000;
 
 export interface PollerDeps {

@@ -61,7 +61,7 @@ import { proveSet } from './set-proof.ts';
 
 /** While the leader has responded this recently, a follower does not query the lease. */
 const leaderContactMs = pollWaitMs + 500;
-/** How long the other controllers leave the lease to a successor. */
+/** How long the other controllers wait before competing, so that a chosen successor gets the lease. */
 const successorHeadStartMs = 3000;
 /** Time for the response to a transfer request to reach the client. */
 const resignDelayMs = 200;
@@ -69,7 +69,7 @@ const resignDelayMs = 200;
 const failoverMs = 10_000;
 const applyRetryMs = 2000;
 const leaderQueryMs = 5000;
-/** An incoming connection is idle while its follower installs a snapshot. */
+/** The idle timeout of incoming connections, which are idle while their follower installs a snapshot. */
 const incomingIdleMs = 300_000;
 
 export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adoptSet'> {
@@ -158,7 +158,7 @@ export class ControllerRole implements Leadership {
     );
   }
 
-  /** Whether no other controller can be the leader at this moment. */
+  /** Whether this controller holds an unexpired leader lease. */
   get holdsLease(): boolean {
     return this.#election?.holdsLease ?? true;
   }
@@ -344,7 +344,10 @@ export class ControllerRole implements Leadership {
     return this.holdsLease || this.#deps.clock.now() - this.#lastUpdateMs < failoverMs;
   }
 
-  /** Queries the others too, because this node may have just started, or may not reach the leader. */
+  /**
+   * Rejects if there is a leader. Queries the other controllers too, because this node may have just
+   * started or may be unable to reach the leader.
+   */
   async #assertNoLeader(): Promise<void> {
     const period = `in the last ${failoverMs / 1000} s`;
     if (this.#hasLeader()) throw leaderIsRunning(`a leader has responded ${period}`);

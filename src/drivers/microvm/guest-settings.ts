@@ -22,11 +22,17 @@ export interface Guest {
   readonly mounts: readonly { readonly target: string; readonly takesImageFiles: boolean }[];
 }
 
-/** One is for health checks. Each takes 4 MiB of the guest's memory. */
+/** The number of terminals, including one for health checks. Each takes 4 MiB of the guest's memory. */
 const terminalCount = 4;
-/** Nested virtualisation would expose the most complex part of the node's KVM to the guest. */
+/**
+ * The CPU model with KVM. Nested virtualisation is off, because it exposes the most complex part of KVM
+ * to the guest.
+ */
 const kvmCpu = 'host,vmx=off,svm=off';
-/** The extensions are those of x86-64-v2, which many images need, and a source of entropy. */
+/**
+ * The CPU model under emulation. It adds the x86-64-v2 extensions, which many images need, and a source
+ * of entropy.
+ */
 const emulatedCpu = 'qemu64,+ssse3,+sse4.1,+sse4.2,+popcnt,+rdrand';
 const emulatedKernelOptions = [
   'tsc=reliable no_timer_check mitigations=off',
@@ -38,7 +44,7 @@ const emulatedKernelOptions = [
 
 const words = (list: readonly string[]) => list.map(shellQuote).join(' ');
 
-/** A flag becomes `1` or the empty string. */
+/** Renders shell variable assignments. A boolean becomes `1` or the empty string. */
 function assignments(values: Readonly<Record<string, string | number | boolean>>): string[] {
   return Object.entries(values).map(([name, value]) => {
     const text = typeof value === 'boolean' ? '1'.repeat(Number(value)) : String(value);
@@ -76,7 +82,7 @@ export function renderLauncherSettings(guest: Guest): string {
   return [...variables, `set -- ${words(qemuArguments(guest))}`, ''].join('\n');
 }
 
-/** No argument contains text that the task chose. */
+/** Returns QEMU's arguments. None of them contains text from the task's spec. */
 function qemuArguments({ launch, busybox, usesKvm, memoryBytes }: Guest): string[] {
   const cpus = Math.min(driverLimits.microvmCpusMax, Math.max(1, Math.ceil(launch.cpus ?? 1)));
   const fifos = (id: string) => ['-chardev', `pipe,id=${id},path=${id}`];

@@ -105,7 +105,7 @@ export class Microvms {
     });
   }
 
-  /** A launch without an image is a test boot. */
+  /** Prepares the launch of a microVM. A launch without an image is a test boot. */
   async prepare(place: MicrovmPlace, launch: Launch): Promise<PreparedMicrovm> {
     const image =
       launch.image === undefined
@@ -143,7 +143,10 @@ export class Microvms {
     await boot.writeFile(testedFile, `${fingerprint} ${this.mode}`, 0o600);
   }
 
-  /** This process only copies the files. A sandbox decompresses and packs them. */
+  /**
+   * Builds the boot files. This process only copies the inputs, and a sandbox decompresses and packs
+   * them.
+   */
   async #build(boot: Directory): Promise<void> {
     const { busybox, kernel, modules } = this.#deps.requirements;
     const command = [busybox, 'sh', '-c', buildScript, 'build.sh', busybox];

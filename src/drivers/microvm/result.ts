@@ -14,7 +14,10 @@ export interface MicrovmResult {
   readonly forksRefused: number;
 }
 
-/** The guest chooses the values, so they are reduced to short printable text and small numbers. */
+/**
+ * Reads the result of a microVM. The guest controls the values, so they are reduced to short printable
+ * text and small numbers.
+ */
 export async function readMicrovmResult(attempt: Directory): Promise<MicrovmResult> {
   const lines = String((await attempt.read(resultFile, resultBytesMax))?.bytes ?? '').split('\n');
   const text = (name: string) =>

@@ -337,7 +337,10 @@ async function hideOwners(stageOf: () => MountStage, fd: number): Promise<string
   }
 }
 
-/** The engine resolves the path again as root, so a user who can replace a part of it could become root. */
+/**
+ * Throws unless only root can replace a part of the path. The engine resolves it again as root, so any
+ * other user could become root that way.
+ */
 function assertOnlyRootCanReplace({ base, path }: Source): void {
   using root = Directory.open(base);
   for (let entry = path; entry !== '.'; entry = dirname(entry)) {

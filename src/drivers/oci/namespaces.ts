@@ -55,7 +55,7 @@ async function startHolder(
     stdio: ['pipe', 'pipe', 'pipe', plan ? 'pipe' : 'ignore'],
   });
   const { stdout, stderr } = child;
-  if (!stdout || !stderr) throw new TypeError('a holder needs pipes');
+  if (!stdout || !stderr) throw new TypeError('the namespace holder has no stdio pipes');
   const input = child.stdio[3];
   if (input instanceof Socket) input.on('error', () => undefined).end(JSON.stringify(plan));
   const output = text(stderr).catch(() => '');

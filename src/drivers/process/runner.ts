@@ -85,7 +85,7 @@ export class Runner {
     onGone: (runner: Runner) => void,
   ) {
     const { stdin, stdout } = child;
-    if (!stdin || !stdout) throw new TypeError('a runner needs pipes');
+    if (!stdin || !stdout) throw new TypeError('the runner has no stdio pipes');
     this.slot = slot;
     this.network = network;
     this.pid = child.pid ?? 0;

@@ -27,7 +27,7 @@ export interface VolumeJobsDeps {
   readonly volumes: VolumeDirectories;
   readonly driver: Pick<WorkerDriver, 'check'>;
   readonly clock: Clock;
-  /** restic reaches S3 from the host network. */
+  /** The owner's host network setting. It applies because restic reaches S3 from the host network. */
   readonly hostNetwork: HostNetworkRule;
 }
 
@@ -41,7 +41,10 @@ type Restic = (
 /** The directory of managed repositories, next to the volumes. No volume can have this name. */
 const repositoriesDirectory = '.backups';
 const tarOptions = ['--numeric-owner', '--xattrs', '--xattrs-include=user.*'];
-/** A tar archive ends with two blocks of zeros. tar accepts an archive that is cut off between files. */
+/**
+ * The two blocks of zeros that end a tar archive. tar itself accepts an archive that is cut off between
+ * files.
+ */
 const tarEndBytes = 1024;
 
 export class SandboxedVolumeJobs implements VolumeJobs {
@@ -90,7 +93,7 @@ export class SandboxedVolumeJobs implements VolumeJobs {
 
   async #runCounted(job: VolumeJob, streams: JobStreams, share: string | undefined): Promise<void> {
     if (this.#running >= driverLimits.volumeJobsMax)
-      throw new MusterError('RESOURCE_EXHAUSTED', 'the node runs too many volume operations');
+      throw new MusterError('RESOURCE_EXHAUSTED', 'too many volume operations on the node');
     // The name of the job among the users of a volume. It is also the key of its mount stage.
     const place = join(this.#deps.volumes.path, `job-${randomUUID()}`);
     this.#running += 1;
@@ -242,7 +245,10 @@ export class SandboxedVolumeJobs implements VolumeJobs {
     };
   }
 
-  /** restic runs as the owner of the shared directory, as a file server expects. */
+  /**
+   * Mounts a repository for restic, which runs as the owner of the shared directory, as a file server
+   * requires.
+   */
   async #mountRepository(
     { kind, location }: Repository,
     place: string,

@@ -5,7 +5,7 @@ import { modelOfJson } from './model-routing.ts';
 
 const modelOf = (text: string) => modelOfJson(new TextEncoder().encode(text));
 
-test('only the top-level model counts, wherever it is', () => {
+test('only the top-level model field is used, at any position in the body', () => {
   for (const text of [
     '{"model":"a/b:1"}',
     ' {\n "model" \t:\n "a\\/b\\u003a1" }',
@@ -16,7 +16,7 @@ test('only the top-level model counts, wherever it is', () => {
     assert.equal(modelOf(text), JSON.parse(text).model, text);
 });
 
-test('a body without a string as its model has none', () => {
+test('a body whose model field is not a string selects no model', () => {
   for (const text of [
     '',
     '[',

@@ -12,7 +12,7 @@ const previous: ServiceRoutes = {
   links: [route('db', 'd1')],
 };
 
-test('only pending services keep their previous replicas', () => {
+test('a routing table keeps previous replicas only for services that it marks as pending', () => {
   const next = { services: [route('web'), route('blog', 'b2')], pending: ['web', 'db'] };
   const { services, links } = mergeRoutes(previous, next);
   assert.deepEqual(services, [route('web', 'w1', 'w2'), route('blog', 'b2')]);

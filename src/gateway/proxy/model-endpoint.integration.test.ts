@@ -101,7 +101,7 @@ test('a key sees and reaches only the models whose service admits it', async (co
   assert.deepEqual(received, []);
 });
 
-test('chunked, HTTP/2 and invalid requests', async (context) => {
+test('chunked and HTTP/2 requests are routed, and invalid requests are rejected', async (context) => {
   const { gateway, caPem, received, post } = await fixture(context);
   const chunks = '5\r\n{"mod\r\nc\r\nel":"small"}\r\n0\r\n\r\n';
   assert.match(

@@ -114,7 +114,7 @@ async function inspectLocalNode(cli: Cli, membership: Membership | null): Promis
 function assertNotOneOfSeveralControllers({ node, controllers = [] }: Membership): void {
   if (controllers.length <= 1 || !controllers.some(({ node_id: id }) => id === node.id)) return;
   throw new MusterError('CONFLICT', 'this node is one of the cluster’s controllers', {
-    details: 'the other controllers would keep counting on it',
+    details: 'the other controllers would still count it as a controller',
     suggestion: `first run: ${commandName()} controllers remove ${printable(node.name)}`,
   });
 }

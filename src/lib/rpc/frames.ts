@@ -39,7 +39,8 @@ export class FrameDecoder {
     while (rest.length >= headerBytes) {
       const jsonEnd = headerBytes + rest.readUInt32BE(0);
       const end = jsonEnd + rest.readUInt32BE(4);
-      if (end > frameBytesMax) throw new RangeError(`an RPC frame has ${end} bytes`);
+      if (end > frameBytesMax)
+        throw new RangeError(`an RPC frame has ${end} bytes, but the limit is ${frameBytesMax}`);
       if (rest.length < end) {
         if (frames.length === 0) this.#buffer.reserve(Math.min(end, reservedBytesMax));
         break;

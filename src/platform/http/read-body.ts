@@ -73,7 +73,7 @@ function rejectLoneSurrogates(_name: string, value: unknown): unknown {
 function parseJson(text: string): unknown {
   if (isTooDeep(text)) {
     throw new MusterError('INVALID_ARGUMENT', 'the body is nested too deeply', {
-      suggestion: 'see the request schemas at /docs',
+      suggestion: 'see the request schemas at /docs/api/',
     });
   }
   try {

@@ -22,7 +22,7 @@ export interface LinkMembers {
 export interface LinkAdapters {
   /** Creates the listener for control links. */
   listener(members: LinkMembers): LineListener;
-  /** Whether no other controller can be the leader at this moment. */
+  /** Whether this controller holds an unexpired leader lease. */
   readonly holdsLease: () => boolean;
 }
 

@@ -50,9 +50,12 @@ export interface PoolsDeps extends Pick<ControllerContext, 'store' | 'clock' | '
 }
 
 const stepMs = 500;
-/** Demand must last this long, because every task is queued for a moment before it is placed. */
+/**
+ * How long demand must last before a worker starts. Every task is queued for a moment before it is
+ * placed.
+ */
 const confirmMs = 100;
-/** After a controller's start, tasks are queued only because the nodes have not reconnected yet. */
+/** How long to ignore demand after the controller starts, while tasks wait for nodes to reconnect. */
 const reconnectMs = 10_000;
 const retryMs = 5000;
 const stopAgainMs = 30_000;
@@ -64,7 +67,10 @@ const idleListMs = 300_000;
 /** What a pool's loop remembers between its steps. */
 interface Loop {
   readonly repeater: Repeater;
-  /** The provider's latest list, and the workers that had been stored when it was requested. */
+  /**
+   * The provider's latest list of workers, and the workers that were in the store when that list was
+   * requested.
+   */
   listing: { atMs: number; listed: ReadonlySet<string>; known: ReadonlySet<string> } | null;
   wanted: number;
   /** When each worker was last stopped, and since when each has been without a connection. */
@@ -143,7 +149,10 @@ export class Pools implements ElasticCapacity {
     this.#ensureLoop(pool.name).repeater.wake();
   }
 
-  /** Deletes a pool without its provider. Its workers lose their membership, and then end themselves. */
+  /**
+   * Deletes a pool without calling its provider. Its workers lose their membership, and then stop by
+   * themselves.
+   */
   async delete(name: string, commit: AuditedCommit): Promise<void> {
     const workers = this.workersOf(name);
     const steps = [this.#pools.delete(name), ...workers.map(({ id }) => this.#workers.delete(id))];
@@ -341,7 +350,10 @@ export class Pools implements ElasticCapacity {
     this.#activity.set(id, activity);
   }
 
-  /** Stores which workers have joined or got a task. The latter ends a series of failures. */
+  /**
+   * Stores which workers have joined or received a task. Receiving a task resets the pool's failure
+   * count.
+   */
   async #recordProgress(name: string): Promise<void> {
     const steps: Step[] = [];
     let hasSucceeded = false;
@@ -375,7 +387,10 @@ export class Pools implements ElasticCapacity {
     }
   }
 
-  /** The interval grows with the wait, because a job can stay in Slurm's queue for hours. */
+  /**
+   * Whether to list the provider's workers again. The interval grows with the wait, because a job can
+   * stay in Slurm's queue for hours.
+   */
   #isListDue({ name }: PoolRecord, loop: Loop): boolean {
     const nowMs = this.#deps.clock.now();
     let intervalMs = idleListMs;
@@ -391,7 +406,10 @@ export class Pools implements ElasticCapacity {
     return loop.listing === null || nowMs - loop.listing.atMs >= intervalMs;
   }
 
-  /** A listed worker without a record, as after the restore of a backup, is recorded in order to stop it. */
+  /**
+   * Lists the provider's workers. An unknown one, as after a restore, gets a record so that it can be
+   * stopped.
+   */
   async #list(pool: PoolRecord, loop: Loop): Promise<void> {
     const { clock } = this.#deps;
     const known = new Set(this.workersOf(pool.name).map(({ id }) => id));
@@ -515,7 +533,7 @@ export class Pools implements ElasticCapacity {
   }
 }
 
-/** Its message is the provider's output. */
+/** A failed provider call. The message is the provider's output. */
 class ProviderError extends Error {}
 
 function shapeOfPool({ name, offer, isUntrusted }: PoolRecord): Candidate {

@@ -104,7 +104,10 @@ const slurm: Provider = {
 const poolLabel = 'app.kubernetes.io/instance';
 const workerLabel = 'muster-worker';
 
-/** Includes the scope, so that a controller cannot read or delete the pods of another cluster. */
+/**
+ * The label selector for pods. It includes the scope, so that a controller cannot read or delete the
+ * pods of another cluster.
+ */
 const selectorOf = (context: ProviderContext, worker: string) =>
   `--selector=${poolLabel}=${jobName(context, context.pool)},${workerLabel}=${worker}`;
 

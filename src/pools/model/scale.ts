@@ -96,7 +96,10 @@ export interface Scaling {
   readonly stop: readonly { readonly id: string; readonly failure: string | null }[];
 }
 
-/** Whether a worker is expected to take waiting tasks. One that cannot take any must not attract others. */
+/**
+ * Whether a worker is expected to take waiting tasks. A worker that cannot take any must not cause more
+ * to start.
+ */
 export function isUnused({
   state,
   hasHadTask,

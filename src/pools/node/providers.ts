@@ -16,7 +16,10 @@ import type { Providers } from '../ports.ts';
 type Request = DataOf<'pool_call_request'>;
 type Result = LinkResponse<'pool_call_request'>;
 
-/** Shorter than the time for which the controller waits for a response. */
+/**
+ * How long a request waits for its call before responding. It is shorter than the controller's request
+ * timeout.
+ */
 const respondAfterMs = 5000;
 const joinCodePattern = /^muster1(-[a-z0-9]{1,8})+$/i;
 

@@ -41,7 +41,10 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
   const exists = ({ resource }: GrantRecord) =>
     isSameResource(resource, tasks.resourceOf(resource.kind, resource.name));
 
-  /** A revoked grant is kept while the grantee's work refers to the resource, so that it cannot restart. */
+  /**
+   * Whether a grant can be deleted. A revoked grant is kept while the grantee's work refers to the
+   * resource, so that the work cannot restart.
+   */
   function isObsolete(record: GrantRecord): boolean {
     if (!exists(record)) return true;
     if (record.offered !== null) return false;

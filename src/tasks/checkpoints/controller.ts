@@ -145,7 +145,7 @@ export class Checkpoints {
       if (content && !(await this.#hasFiles(content)))
         throw new MusterError('UNAVAILABLE', 'a file of the checkpoint has not been uploaded');
       if (this.#saving.get(id) !== request)
-        throw new MusterError('CONFLICT', 'a later save has begun');
+        throw new MusterError('CONFLICT', 'a newer save of the checkpoint has started');
     } finally {
       if (this.#saving.get(id) === request) this.#saving.delete(id);
     }

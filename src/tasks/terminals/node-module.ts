@@ -31,7 +31,7 @@ export function terminalsModule(
       connection_request(request) {
         const dial = () => client.openChannel('connections', request.connection_id);
         void serveConnection(dial, () => worker.connect(request)).catch((error: unknown) => {
-          log.debug('a connection failed', { problem: toMusterError(error).message });
+          log.debug('a forwarded connection failed', { problem: toMusterError(error).message });
         });
       },
     },

@@ -73,7 +73,10 @@ export async function rotateRecoveryKey(cli: Cli): Promise<void> {
   await cli.note('Existing backups still need the previous key.');
 }
 
-/** Reads the recovery key from a file, a prompt or stdin. Other users could see an argument. */
+/**
+ * Reads the recovery key from a file, a prompt or stdin, but not from an argument, which other users
+ * could see.
+ */
 export async function readRecoveryKey(
   cli: Cli,
   file: string | undefined,

@@ -161,7 +161,10 @@ export class PeerFiles {
     return opening;
   }
 
-  /** A transfer may be idle for long, because of a slow client or disk, so pings detect a failure. */
+  /**
+   * Pings the peer to detect a failure. An idle timeout would not work, because a slow client or disk
+   * can stall a transfer.
+   */
   #closeWhenSilent(channel: RpcChannel<FileOperations>): void {
     const { clock } = this.#deps;
     const ping = async () => {

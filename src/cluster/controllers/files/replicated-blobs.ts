@@ -31,12 +31,15 @@ interface Found {
   readonly sizeBytes: number;
 }
 
-/** Exists while the controller is open. With a single controller, it only uses the local store. */
+/**
+ * The leader's blob store, which copies files to other controllers. With a single controller, it uses
+ * only the local store.
+ */
 export class ReplicatedBlobs implements Blobs {
   readonly repair: Repair;
   readonly #deps: ReplicatedBlobsDeps;
   readonly #tombstones: Tombstones;
-  /** During a sweep, a file may be deleted without having its tombstone yet. */
+  /** The sweeps in progress. During a sweep, a deleted file may not have its tombstone yet. */
   readonly #sweeps = new Mutex(Number.POSITIVE_INFINITY, notLeaderError);
   /** The second copies in progress, by hash. A client that retries waits for the same transfer. */
   readonly #copying = new Map<string, Promise<unknown>>();

@@ -43,7 +43,10 @@ export class Tombstones {
     return this.#confirmed.has(sha256);
   }
 
-  /** A former leader cannot commit, so its deletions never reach other controllers. */
+  /**
+   * Records deletions in the store. A former leader cannot commit, so its deletions never reach other
+   * controllers.
+   */
   add(hashes: readonly string[]): Promise<void> {
     return this.#exclusive.run(async () => {
       for (const batch of batchesOf(hashes)) {

@@ -29,7 +29,10 @@ export function latestUses(listings: Iterable<readonly ListedFile[]>): Map<strin
   return uses;
 }
 
-/** Covers the controllers that listed their files, including the leader. Others hold no known copy. */
+/**
+ * Tracks the copies on the controllers that listed their files, including the leader. Other controllers
+ * count as having none.
+ */
 export class FileCopies {
   readonly #missing = new Map<string, Set<string>>();
 

@@ -1,7 +1,7 @@
 /** The leader's decisions about etcd: which controllers vote, and how much of the journal to keep. */
 import { majorityOf } from './controller-set.ts';
 
-/** More voters would slow every commit. Five survive the loss of two. */
+/** The most voters. Five survive the loss of two, and more would slow every commit. */
 const votersMax = 5;
 /** Entries kept for a controller that is not responding. Beyond that, it needs a snapshot. */
 const retainedForAbsent = 1000;

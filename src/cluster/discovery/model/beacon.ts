@@ -310,8 +310,8 @@ export class Beacon {
   ): void {
     const { self, isSilent, timing } = this.#options;
     if (isSilent || (target !== '' && target !== self.nodeId)) return;
-    // If this node has not heard from the requester recently, the requester's multicast probably
-    // does not arrive here. Request its state by unicast in return.
+    // If this node has received no beacon from the requester recently, the requester's multicast
+    // probably does not arrive here. Request its state by unicast in return.
     const requester = this.#neighbours.get(from.node_id, at.now);
     if (requester === undefined || at.now - requester.lastSeenMs > timing.heartbeatMs) {
       this.#sendRequest(at.now, from.node_id, to, '');

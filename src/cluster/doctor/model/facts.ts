@@ -51,7 +51,10 @@ export interface MachineFacts {
   readonly diskFreeBytes: number | null;
   /** Why images cannot run as OCI containers without an engine, or null if they can. */
   readonly ociProblem: string | null;
-  /** What microVMs lack, with the Debian packages that provide it, or the kernel that they would boot. */
+  /**
+   * Either the missing requirements of microVMs and their Debian packages, or the kernel that microVMs
+   * would boot.
+   */
   readonly microvm:
     | { readonly problem: string; readonly packages: readonly string[] }
     | { readonly kernel: string; readonly hasKvm: boolean };

@@ -76,7 +76,7 @@ async function started(name: string, host: string, seeds: readonly Address[] = [
   return { node, keeper, address, alive, untilSees };
 }
 
-test('a node that is alone joins as soon as it has seeds and is prompted', async () => {
+test('a node without peers joins as soon as it has seeds and a join is triggered', async () => {
   const first = await started('a', '127.0.1.11');
   const second = await started('b', '127.0.1.12', []);
   second.node.seeds = [first.address()];

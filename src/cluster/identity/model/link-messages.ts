@@ -20,8 +20,8 @@ export const identityMessages = defineMessages({
   },
 
   /**
-   * Changes the lists of removed and untrusted nodes. A late change on a replaced link could undo a newer
-   * one. The node ignores it, and gets the full lists because its registration reports the old ones.
+   * Changes the lists of removed and untrusted nodes. A node ignores this message on a replaced link,
+   * because it could undo a newer change. The node then gets the full lists when it registers.
    */
   restricted_nodes_changed: { data: RestrictedNodesChange.properties, isResentOnRegister: true },
 });

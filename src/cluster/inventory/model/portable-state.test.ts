@@ -3,13 +3,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseIoregIdleMs, parsePmset, parseVmStat, parseWindowsPower } from './portable-state.ts';
 
-test('the power status of Windows', () => {
+test('parses the power status of Windows', () => {
   assert.deepEqual(parseWindowsPower(Uint8Array.of(0, 1, 80)), { battery: 80, mains: false });
   assert.deepEqual(parseWindowsPower(Uint8Array.of(1, 8, 255)), { mains: true });
   assert.deepEqual(parseWindowsPower(Uint8Array.of(1, 128, 255)), {});
 });
 
-test('the power status of macOS', () => {
+test('parses the power status of macOS', () => {
   const output = (source: string, state: string) =>
     `Now drawing from '${source}'\n -InternalBattery-0 (id=4653155)\t${state} remaining present: true\n`;
   assert.deepEqual(parsePmset(output('AC Power', '100%; charged; 0:00')), {
@@ -23,7 +23,7 @@ test('the power status of macOS', () => {
   assert.deepEqual(parsePmset("Now drawing from 'AC Power'\n"), {});
 });
 
-test('the idle time and available memory of macOS', () => {
+test('parses the idle time and available memory of macOS', () => {
   assert.equal(parseIoregIdleMs('    {\n      "HIDIdleTime" = 61234567890\n    }'), 61_234);
   assert.equal(parseIoregIdleMs(''), undefined);
   const pages = ['free: 10', 'active: 500', 'inactive: 20', 'speculative: 2'].map(

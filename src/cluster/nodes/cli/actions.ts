@@ -220,7 +220,7 @@ export async function setLocalUser(
   { clear = false }: { readonly clear?: boolean },
 ): Promise<void> {
   if (clear === (user !== undefined)) {
-    throw new MusterError('INVALID_ARGUMENT', 'give either a user name or --clear', {
+    throw new MusterError('INVALID_ARGUMENT', 'specify either a user name or --clear', {
       suggestion: `to see the current mapping, run: muster nodes show ${id}`,
     });
   }

@@ -35,7 +35,10 @@ while :; do
   [ -e "$record" ] || exit
 done`;
 
-/** A new namespace inherits some of these settings from the host. */
+/**
+ * The sysctls of a router. They are set explicitly, because a new namespace inherits some from the
+ * host.
+ */
 const routerSettings = `cd /proc/sys/net || exit
 echo 1 >ipv4/ip_forward || exit
 for scope in all default; do
@@ -43,7 +46,10 @@ for scope in all default; do
   [ ! -d ipv6 ] || echo 1 >ipv6/conf/$scope/disable_ipv6
 done`;
 
-/** Docker sets the same values in its containers. The second one fails in a user namespace. */
+/**
+ * The sysctls of a member, as Docker sets them in its containers. The second one fails in a user
+ * namespace.
+ */
 const memberSettings = `cd /proc/sys/net/ipv4 || exit
 echo 0 >ip_unprivileged_port_start
 echo 0 2147483647 >ping_group_range || :`;

@@ -105,7 +105,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
   }) as Driver & ProjectDriver;
 }
 
-/** A container is named after its service by default. */
+/** Gives a container the name of its service as the default host name. */
 function withHostname(launch: Launch, { names: [name = ''] }: ProjectNetwork): Launch {
   if (launch.image === undefined) return launch;
   return {

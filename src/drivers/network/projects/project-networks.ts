@@ -104,7 +104,7 @@ export class ProjectNetworks {
     await Promise.all(this.#changes.values());
   }
 
-  /** Never rejects because of a router. */
+  /** Applies a new routing table. The failure of a router does not make this reject. */
   async setRoutes(routes: NodeRoutes): Promise<void> {
     if (JSON.stringify(routes) === JSON.stringify(this.#routes)) return;
     this.#routes = routes;

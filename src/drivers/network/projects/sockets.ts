@@ -10,7 +10,7 @@ const dnsPort = 53;
 
 export interface ProjectAccess {
   readonly projects: Pick<ProjectRecords, 'members' | 'routers'>;
-  /** See `openProjectSocket`. */
+  /** Opens a socket or TUN device for the gateway in a project's network namespace. */
   openProjectSocket(kind: string, id: string): Promise<number> | number;
 }
 

@@ -16,7 +16,7 @@ import { pause } from '../../../lib/system/clock.ts';
 import type { LeaderLease, LeaseHolder } from '../ports.ts';
 import type { EtcdClient, EtcdResponse, KeyValue } from './etcd-client.ts';
 
-/** etcd rejects requests above 1.5 MiB. */
+/** The size at which an entry is split, because etcd rejects requests above 1.5 MiB. */
 const chunkBytes = 512 << 10;
 const chunkCountBytes = 4;
 const entriesPerRead = 64;

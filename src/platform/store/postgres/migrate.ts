@@ -62,7 +62,10 @@ async function readPending(
   return pendingMigrations(migrations, await connections.value(applied, [], deadlineMs));
 }
 
-/** Each migration is recorded first, so the primary key stops a concurrent run before it changes anything. */
+/**
+ * Renders the SQL of the migrations. Each is recorded first, so the primary key stops a concurrent run
+ * before it changes anything.
+ */
 function scriptOf(pending: readonly Migration[]): string {
   const setup = `create schema if not exists muster;
     create table if not exists muster.schema_migrations (number integer primary key, name text not null,

@@ -133,7 +133,10 @@ export class ProjectOperations {
     return this.#deps.tasks.isOwner(caller, owned) || hasRole(caller.principal.role, 'operator');
   }
 
-  /** An operator may have added services of their own to the project, so each one is checked. */
+  /**
+   * Returns a project if the caller may manage each of its services. An operator may have added
+   * services with another owner.
+   */
   #findAuthorised(caller: AuthenticatedCaller, name: string): ProjectRecord {
     const project = this.#find(name);
     const parts = [project, ...this.#deps.services.inProject(name)];

@@ -44,7 +44,10 @@ export interface Placement {
 
 const permanentRules = rules.filter(({ isPermanent }) => isPermanent);
 
-/** The source with which a node mounts a path. A shared file system goes by its name, for failover. */
+/**
+ * Returns the source with which a node mounts a path. A shared file system is identified by its name,
+ * which allows failover.
+ */
 function sourceOn({ shares = {} }: Candidate, path: string): string | undefined {
   if (missingShare(shares, { source: path }) !== undefined) return undefined;
   const named = Object.entries(shares.named_directories ?? {}).find(([, directory]) =>

@@ -60,7 +60,10 @@ const ResticSnapshots = Type.Array(
 export class VolumeBackups {
   readonly #deps: BackupDeps;
   readonly #records = new Collection<BackupRecord>('volume_backups');
-  /** The end of the last backup to each repository. Pruning needs the repository for itself. */
+  /**
+   * The end of the last backup to each repository. Backups take turns, because pruning needs exclusive
+   * access.
+   */
   readonly #turns = new Map<string, Promise<unknown>>();
   #cancelCheck = () => {};
 

@@ -7,7 +7,10 @@ import type { NodeJobs } from './node-jobs.ts';
 const waitMsMax = 2000;
 /** A node spends at most this fraction of its time on measuring. */
 const dutyCycleMax = 0.05;
-/** A faster measurement is repeated for every list, at most once in this time. */
+/**
+ * A measurement that takes less than this is repeated for every list, but at most once per this
+ * interval.
+ */
 const cheapMs = 500;
 
 interface Measurement {

@@ -163,7 +163,7 @@ export class VolumeTransfers {
       while (locations.usersOf(name).length > 0) {
         stopping.throwIfAborted();
         if (clock.now() > deadlineMs)
-          throw new MusterError('TIMEOUT', `the users of volume ${name} did not stop`);
+          throw new MusterError('TIMEOUT', `the workloads that use volume ${name} did not stop`);
         await new Promise<void>((resolve) => clock.after(stopPollMs, resolve));
       }
       await work();

@@ -29,7 +29,7 @@ export interface S3BlobsDeps {
   readonly directory: string;
   readonly clock: Clock;
   readonly log: Log;
-  /** Whether no other controller can be the leader. Only the leader deletes files. */
+  /** Whether this controller holds the leader lease. Only the leader deletes files. */
   holdsLease(): boolean;
 }
 

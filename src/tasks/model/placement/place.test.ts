@@ -221,7 +221,7 @@ test('an explanation lists every rule for every node and has a summary', () => {
   assert.match(size?.detail ?? '', /^needs 5 CPUs, 64 MiB; the node lends 4 CPUs, 8192 MiB$/);
 });
 
-test('demand keys are equal exactly when the demands are equal', () => {
+test('two tasks have the same demand key exactly when their placement requirements are equal', () => {
   const key = (spec: Partial<TaskSpec>, priority = 2) => demandKey(demand(spec), priority);
   assert.equal(key({ command: ['a'] }), key({ command: ['b'], env: { A: '1' } }));
   const different = [

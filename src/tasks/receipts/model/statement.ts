@@ -75,7 +75,7 @@ export function statementText(
   });
 }
 
-/** The fields that a receipt shows. A list of allowed fields keeps a future field with a secret out. */
+/** The fields that a receipt shows. This is an allowlist, so that a future field cannot leak a secret. */
 function publicFields(spec: TaskSpec) {
   const { command, entrypoint, image, workdir, outputs, resources, stdin, caches } = spec;
   const {

@@ -71,5 +71,5 @@ test('a request that declares a size over the limit is rejected at its header', 
 
 test('excessively nested values are rejected', () => {
   const nested = Buffer.concat([Buffer.from('81a178', 'hex'), Buffer.alloc(500, 0x91)]);
-  assert.deepEqual(readAll([nested]), [{ type: 'problem', problem: 'nested too deep' }]);
+  assert.deepEqual(readAll([nested]), [{ type: 'problem', problem: 'nested too deeply' }]);
 });

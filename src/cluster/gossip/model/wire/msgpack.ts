@@ -191,7 +191,7 @@ export class MsgpackReader {
 
   #enter(count: number, entryBytesMin: number): number {
     this.#depth += 1;
-    if (this.#depth > wireLimits.depthMax) this.fail('nested too deep');
+    if (this.#depth > wireLimits.depthMax) this.fail('nested too deeply');
     if (count > wireLimits.countMax) this.fail('too many entries');
     return this.#has(count * entryBytesMin) ? count : 0;
   }

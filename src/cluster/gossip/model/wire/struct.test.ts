@@ -138,6 +138,6 @@ test('out-of-range numbers, invalid UTF-8, deep nesting and wrong counts are rej
   assert.equal(problemOf('a2c328', text), 'text is not UTF-8');
   assert.equal(problemOf('dfffffffff'), 'too many entries');
   assert.equal(problemOf('de00ff'), 'truncated');
-  assert.equal(problemOf(`81a158${'91'.repeat(50)}c0`), 'nested too deep');
+  assert.equal(problemOf(`81a158${'91'.repeat(50)}c0`), 'nested too deeply');
   assert.equal(problemOf('c1', text), 'expected bytes or text');
 });

@@ -14,7 +14,10 @@ export const routerAddress = '10.0.3.1';
 export const tunnelDevice = 'tun0';
 /** The device of slirp4netns. */
 export const egressDevice = 'tap0';
-/** Large packets reduce the gateway's work per byte. They never cross a physical link. */
+/**
+ * The MTU in a project. Large packets reduce the gateway's work per byte, and never cross a physical
+ * link.
+ */
 export const projectMtu = 16_000;
 
 /** The name of the router's end of a member's veth pair. */
