@@ -48,7 +48,7 @@ export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =
 const firstMissingShare = ({ shares = {} }: Candidate, { mounts }: Demand) =>
   mounts.find((mount) => missingShare(shares, mount) !== undefined);
 
-/** A node's free disk space can grow, but that of a pool's future worker is fixed. */
+/** Whether a task needs more disk than a pool declares. Unlike a node's free space, that cannot grow. */
 const exceedsPoolDisk = ({ isPool, diskFreeBytes }: Candidate, { diskBytes }: Demand) =>
   isPool === true && diskBytes > diskFreeBytes;
 
