@@ -26,7 +26,7 @@ async function certificates(owners: Readonly<Record<string, readonly string[]>> 
 }
 
 test("a service certificate covers the service's host names and is not valid as a node certificate", async () => {
-  const certify = await certificates({ 'web.local': ['10.0.0.5'] });
+  const certify = await certificates({ 'web.local': ['10.0.0.5'], 'web.lan': ['127.0.0.1'] });
   const certificate = new X509Certificate((await certify('web')).certificate_pem);
   for (const name of ['web.local', 'web.lan', 'web.localhost']) {
     assert.equal(certificate.checkHost(name), name);

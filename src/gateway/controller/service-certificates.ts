@@ -3,6 +3,7 @@ import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Authority } from '../../cluster/identity/ports.ts';
 import { lanNames } from '../../cluster/pki/model/certificates.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { isLoopback } from '../../lib/ip-address.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LanProbe } from '../../lib/ports/network.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
@@ -70,8 +71,9 @@ export class ServiceCertificates {
       const names = lanNames(service, lanProbe.domain());
       const owners = await Promise.all(names.map((name) => lanProbe.resolveName(name)));
       const clusterAddresses = new Set(nodes().flatMap(({ addresses }) => addresses));
+      // A loopback address comes from the hosts file of the controller, and refers to the controller itself.
       const free = names.filter((_name, at) =>
-        owners[at]?.every((owner) => clusterAddresses.has(owner)),
+        owners[at]?.every((owner) => clusterAddresses.has(owner) || isLoopback(owner)),
       );
       return [...free, `${service}.localhost`];
     };
