@@ -1,28 +1,18 @@
 /** The operations on Compose projects that take several requests. The CLI and the console share them. */
 import type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
 import type { MusterClient } from './muster-client.ts';
+import { stoppingReplicas, untilReplicasExit } from './services.ts';
 
 type Client = Pick<MusterClient, 'request'>;
 
-const pollMs = 300;
-
 /** Stops a project, and waits for its replicas to end unless their nodes are offline. */
 export async function stopProjectAndWait(client: Client, id: string): Promise<ProjectView> {
-  let project = await client.request('POST /projects/:id/stop', { id });
-  for (;;) {
-    const active = project.services
-      .flatMap(({ service }) => (service.state === 'stopped' ? (service.tasks ?? []) : []))
-      .filter((task) => task.state !== 'completed' && task.state !== 'failed');
-    const mayEnd = async (node: string | null) => {
-      if (node === null) return true;
-      const view = await client.request('GET /nodes/:id', { id: node }).catch(() => null);
-      return view?.state === 'online';
-    };
-    const nodes = [...new Set(active.map(({ node }) => node))];
-    if (!(await Promise.all(nodes.map(mayEnd))).includes(true)) return project;
-    await new Promise((resolve) => setTimeout(resolve, pollMs));
-    project = await client.request('GET /projects/:id', { id });
-  }
+  await client.request('POST /projects/:id/stop', { id });
+  return await untilReplicasExit(
+    client,
+    () => client.request('GET /projects/:id', { id }),
+    ({ services }) => services.flatMap(({ service }) => stoppingReplicas(service)),
+  );
 }
 
 /**

@@ -88,7 +88,8 @@ describe('volumes', () => {
     await controller.expect('services', 'scale', 'db', '1');
     assert.equal(await controller.expect(...second), 'two\nthree\n');
     await controller.expect('volumes', 'remove', 'data.2', '--yes');
-    await controller.expect('services', 'stop', 'db');
+    const stopped = await controller.expect('services', 'stop', 'db', '--format', 'json');
+    assert.match(stopped, /"tasks": \[\]/, 'the command returns after the replica has exited');
     assert.equal(await run('cat log'), 'one\ntwo\nthree\n');
   });
 
@@ -111,8 +112,7 @@ describe('volumes', () => {
     const used = await controller.muster(['volumes', 'remove', 'data', '--yes']);
     assert.match(used.stderr, /the volume data is in use/);
     await controller.expect('services', 'remove', 'db', '--yes');
-    const remove = () => controller.muster(['volumes', 'remove', 'data', '--yes']);
-    await until('the volume can be removed', async () => (await remove()).exitCode === 0);
+    await controller.expect('volumes', 'remove', 'data', '--yes');
     assert.deepEqual(await list(), []);
     assert.equal(await run('ls', '--on', 'other'), '');
   });

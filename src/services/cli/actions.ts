@@ -6,6 +6,7 @@ import { invalidFlagValue } from '../../cli/command.ts';
 import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { deleteService } from '../../client/services.ts';
 import { describeAccess } from '../../gateway/model/access-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -222,10 +223,10 @@ export async function removeService(
   [id = '']: Arguments,
   { yes }: { readonly yes?: boolean },
 ): Promise<number> {
-  const { name, replicas } = await cli.request('GET /services/:id', { id });
-  const question = `Permanently remove ${name} and its ${replicas} replicas?`;
+  const { name } = await cli.request('GET /services/:id', { id });
+  const question = `Permanently remove the service ${name}?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
-  await cli.showOne(serviceListView, await cli.request('DELETE /services/:id', { id }));
+  await cli.showOne(serviceListView, await deleteService(await cli.client(), id));
   return 0;
 }
 

@@ -3,6 +3,7 @@
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { untilStopped } from '../../client/services.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { ServiceView } from '../api.ts';
 import { RolloutProgress } from './rollout-progress.ts';
@@ -20,8 +21,8 @@ export function replicaCountFields(replicas: number | 'each' | undefined) {
 }
 
 /**
- * Waits for the rollout to finish. Returns the service and an error message, which is null on
- * success.
+ * Waits for the rollout to finish, or for the replicas of a stopped service to exit. Returns the service and
+ * an error message, which is null on success.
  */
 export async function untilReady(cli: Cli, client: MusterClient, first: ServiceView) {
   const progress = new RolloutProgress();
@@ -31,6 +32,7 @@ export async function untilReady(cli: Cli, client: MusterClient, first: ServiceV
     await delay(pollMs);
     service = await client.request('GET /services/:id', { id: service.name });
   }
+  if (service.state === 'stopped') service = await untilStopped(client, service.name);
   service = await withAddress(client, service);
   const { name, state, failure } = service;
   if (failure?.version === first.version) {

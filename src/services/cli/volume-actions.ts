@@ -10,6 +10,7 @@ import type { Cli } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import type { SnapshotView, VolumeOperationView } from '../volumes/api.ts';
+import { untilReady } from './deployment.ts';
 
 type Arguments = readonly string[];
 
@@ -54,15 +55,29 @@ function repositoryFields(flags: RepositoryFlags) {
 }
 
 /** Waits for an operation, which continues on the controller if this command is interrupted. */
-async function follow(cli: Cli, started: VolumeOperationView): Promise<void> {
+async function follow(cli: Cli, started: VolumeOperationView, stop = false): Promise<void> {
   let operation = started;
   while (operation.state === 'running') {
     await delay(pollMs);
     operation = await cli.request('GET /volume-operations/:id', { id: operation.id });
   }
   const { kind, volume, error } = operation;
-  if (error === null) return await cli.showOne(operationView, operation);
-  throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, { details: error });
+  if (error !== null)
+    throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, { details: error });
+  await cli.showOne(operationView, operation);
+  if (stop) await untilServicesReady(cli, volume);
+}
+
+/** Waits for the services that `--stop` interrupted. Their failure does not undo the operation. */
+async function untilServicesReady(cli: Cli, volume: string): Promise<void> {
+  const client = await cli.client();
+  const volumes = await client.request('GET /volumes');
+  const users = volumes.find(({ name }) => name === volume)?.used_by ?? [];
+  for (const service of await client.all('GET /services')) {
+    if (!users.includes(service.name) || service.state !== 'starting') continue;
+    const { problem } = await untilReady(cli, client, service);
+    if (problem !== null) await cli.note(`muster: ${service.name}: ${problem}`);
+  }
 }
 
 const fileError = (action: 'read' | 'write', path: string) => (error: unknown) => {
@@ -109,6 +124,7 @@ export async function importVolume(
   const options = defined({ node: flags.on, replace: flags.replace, stop: flags.stop });
   await (await cli.client()).importVolume(name, archive, options).finally(() => archive.destroy());
   await cli.note(`muster: imported volume ${name}`);
+  if (flags.stop) await untilServicesReady(cli, name);
 }
 
 /** Decompresses the input if it starts with the magic number of gzip. */
@@ -134,6 +150,7 @@ export async function moveVolume(
   await follow(
     cli,
     await cli.request('POST /volumes/:id/move', { id, node, ...defined({ stop }) }),
+    stop,
   );
 }
 
@@ -161,7 +178,7 @@ export async function backUpVolume(
     pre_command: preCommand,
   });
   if (!off)
-    return await follow(cli, await cli.request('POST /volumes/:id/backup', { id, ...settings }));
+    return await follow(cli, await cli.request('POST /volumes/:id/backup', { id, ...settings }), stop);
   if (Object.keys(settings).length > 0)
     throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
   await cli.request('DELETE /volumes/:id/backup', { id });
@@ -200,5 +217,5 @@ export async function restoreVolume(
     stop,
     ...repositoryFields(flags),
   });
-  await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }));
+  await follow(cli, await cli.request('POST /volumes/:id/restore', { id, ...options }), stop);
 }
