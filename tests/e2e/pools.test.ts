@@ -111,6 +111,9 @@ test('a pool starts workers for waiting tasks, up to its maximum, and they end w
   const { node: worker } = await running(first);
   await running(second);
   assert.match(await muster('why', third), /pool local is at its maximum of 2/);
+  const elsewhere = await submit('--on', 'pool=other', '--queue-if-unsatisfiable', '--', 'true');
+  assert.doesNotMatch(await muster('why', elsewhere), /pool local/);
+  await muster('tasks', 'cancel', elsewhere);
 
   await muster('restart');
   await muster('tasks', 'cancel', second);
@@ -202,7 +205,11 @@ test('a pool borrows capacity from another cluster', async (t) => {
     return (await task(id)).state === 'completed';
   });
   assert.equal(await muster('logs', id), 'borrowed\n');
+  // The pool could never stop this task of another user, which has the name of its worker.
+  const [{ name }] = await other.json('tasks', 'list');
+  const impostor = await other.submit('--name', name, '--cpus', '0.1', '--', 'sleep', '600');
   await muster('pools', 'remove', 'lab');
+  await lender.muster('tasks', 'cancel', impostor);
   assert.deepEqual(await nodeNames(), ['main']);
   assert.deepEqual(await other.json('secrets', 'list'), []);
 });

@@ -9,6 +9,7 @@ import { testApplicant } from '../../cluster/enrolment/testing/cluster.ts';
 import { isClientOnly } from '../../cluster/identity/node/membership.ts';
 import { testCluster } from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { toHex } from '../../lib/bytes.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { providersModule } from '../node/providers.ts';
@@ -147,10 +148,29 @@ test('the join code of a pool admits one ephemeral worker, once', async (t) => {
   assert.deepEqual([node.name, node.roles, gossipKey], [id, ['worker'], '']);
   assert.equal(enrolment.node(node.id)?.localRole, 'none');
   assert.ok(isClientOnly(new X509Certificate(pem)));
+  await enrolment.setTrust(node.id, false, commitWith());
+  await assert.rejects(enrolment.setTrust(node.id, true, commitWith()), /cannot become trusted/);
   await assert.rejects(join({ ...testApplicant('second'), reach }), /used by another machine/);
   await enrolment.removeNode(node.id, commitWith());
   await assert.rejects(join(applicant), /removed from the cluster|unknown join code/);
   assert.deepEqual(enrolment.revocations.all(), []);
+});
+
+test('a rotation of the CA replaces the queued workers without counting failures', async (t) => {
+  const { cluster, machines, lead, add } = await setUp(t, 100);
+  const pools = await lead();
+  await add(pools);
+  await until('all workers are started', () => machines.size === testOffer.max);
+  await cluster.modules.pki.ca.replace({ isCompromised: false }, commitWith());
+  const pinsNewCa = (text: string) => {
+    const code = decodeJoinCode(text);
+    return code.ok && cluster.enrolment.caFingerprint.startsWith(toHex(code.value.caFingerprint));
+  };
+  await until(
+    'all workers have new join codes',
+    () => [...machines.values()].filter(pinsNewCa).length === testOffer.max,
+  );
+  assert.equal(pools.get('p')?.lastFailure, null);
 });
 
 test('removing the node of a provider revokes the join codes and the workers of its pool', async (t) => {

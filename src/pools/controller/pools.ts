@@ -179,7 +179,9 @@ export class Pools implements ElasticCapacity {
   describe(demand: Demand): readonly string[] {
     return this.all.flatMap((pool) => {
       if (pool.state === 'removing') return [];
-      const blocker = blockerOn(shapeOfPool(pool), demand);
+      const shape = shapeOfPool(pool);
+      if (demand.where?.missing(shape, false) !== undefined) return [];
+      const blocker = blockerOn(shape, demand);
       if (blocker !== undefined) return `pool ${pool.name} starts no worker for it (${blocker})`;
       const starting = this.workersOf(pool.name).filter(
         ({ id, state }) =>
@@ -303,7 +305,8 @@ export class Pools implements ElasticCapacity {
   }
 
   #factsOf(worker: WorkerRecord, loop: Loop | undefined): WorkerFacts {
-    const { id, state, createdAt } = worker;
+    const { id, state, createdAt, caFingerprint } = worker;
+    const currentCa = this.#deps.enrolment.caFingerprint;
     const { id: nodeId, live } = this.#nodes.get(id) ?? {};
     const isMember = this.#deps.enrolment.node(nodeId ?? '')?.state === 'active';
     const link = (live?.session ?? null) === null ? 'disconnected' : 'connected';
@@ -316,6 +319,7 @@ export class Pools implements ElasticCapacity {
       idleForMs: nowMs - busyMs,
       ageMs: this.#deps.clock.wallNow() - createdAt,
       node: nodeId === undefined ? 'none' : isMember ? link : 'removed',
+      isCodeOutdated: (caFingerprint ?? currentCa) !== currentCa,
       hasHadTask: worker.hasHadTask || live?.hasHadTask === true,
       isListed: loop?.listing?.known.has(id) ? loop.listing.listed.has(id) : null,
     };
@@ -432,6 +436,7 @@ export class Pools implements ElasticCapacity {
   async #startWorker(pool: PoolRecord): Promise<void> {
     const { enrolment, clock, random, log } = this.#deps;
     const id = `${pool.name}-${toHex(random.bytes(4))}`;
+    const { caFingerprint } = enrolment;
     const created = await enrolment.createJoinCode(
       {
         addresses: this.#deps.joinAddresses(),
@@ -446,7 +451,7 @@ export class Pools implements ElasticCapacity {
     if (this.get(pool.name)?.state !== 'active') return await enrolment.discardJoinCode(created.id);
     const fields = { pool: pool.name, createdAt: clock.wallNow(), joinCodeId: created.id };
     await this.#commit([
-      this.#workers.put(id, { ...fields, id, state: 'starting', hasHadTask: false }),
+      this.#workers.put(id, { ...fields, id, caFingerprint, state: 'starting', hasHadTask: false }),
     ]);
     log.info('starting a pool worker', { worker: id });
     const result = await this.call(pool, {

@@ -29,5 +29,7 @@ export interface WorkerRecord {
   readonly createdAt: number;
   /** Null if the worker has been expelled, or if the provider lists it but the store had no record of it. */
   readonly joinCodeId: string | null;
+  /** The cluster CA that the join code pins. Absent if the store had no record of the worker. */
+  readonly caFingerprint?: string;
   readonly hasHadTask: boolean;
 }

@@ -29,6 +29,20 @@ test('values that would have no effect, or could never work, are rejected', () =
   rejects('muster', { env: { MUSTER_SERVER: 'https://a' } }, /API key/);
 });
 
+test('the settings of the workers must exist and be valid', () => {
+  const check = (name: string, value: string) =>
+    checkDefinition(definitionOf('command', { worker_env: { [name]: value } }));
+  for (const name of ['MUSTER_LOG_LEVLE', 'muster_log_level']) {
+    assert.throws(() => check(name, 'debug'), {
+      message: `--worker-env: unknown setting ${name}`,
+      suggestion: 'did you mean MUSTER_LOG_LEVEL?',
+    });
+  }
+  assert.throws(() => check('MUSTER_LOG_LEVEL', 'loud'), /--worker-env: .*log\.level/);
+  check('MUSTER_LOG_LEVEL', 'debug');
+  check('CLUSTER_NAME', 'any');
+});
+
 test('a worker in another cluster reserves little memory for compiled code', () => {
   const context = { ...definitionOf('muster'), pool: 'p', scope: '', logDirectory: '', muster: [] };
   const [secret] = providers.muster.start(context, 'p-00000000', 'muster1-a');

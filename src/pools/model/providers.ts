@@ -1,7 +1,10 @@
 /** The commands with which each provider starts, lists and stops workers. A join code goes only to stdin. */
 
 import { shellWords } from '../../lib/command-text.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { suggestionFor } from '../../lib/suggestions.ts';
+import { loadConfig } from '../../platform/config/model/config.ts';
+import { settings } from '../../platform/config/model/settings.ts';
 import type { ProviderDefinition, ProviderKind } from './definition.ts';
 
 export interface ProviderCommand {
@@ -193,9 +196,9 @@ const kubernetes: Provider = {
 const secretName = (worker: string) => `WORKER_${worker.toUpperCase().replaceAll('-', '_')}`;
 const unfinished = 'pending,queued,assigned,running';
 
-/** Runs a subcommand for each task that has this name and one of these states. */
+/** Runs a subcommand for each of the key's own tasks that has this name and passes the filter. */
 function forTasks({ muster }: ProviderContext, name: string, filter: string, subcommand: string) {
-  const script = `ids=$("$@" tasks list --quiet --name "$0" ${filter}) || exit; for id in $ids; do "$@" ${subcommand} "$id"; done`;
+  const script = `ids=$("$@" tasks list --mine --quiet --name "$0" ${filter}) || exit; for id in $ids; do "$@" ${subcommand} "$id"; done`;
   return ['sh', '-c', script, name, ...muster];
 }
 
@@ -227,7 +230,7 @@ const muster: Provider = {
     ];
   },
   list: (context) => ({
-    argv: [...context.muster, 'tasks', 'list', `--state=${unfinished}`, '--format=tsv'],
+    argv: [...context.muster, 'tasks', 'list', '--mine', `--state=${unfinished}`, '--format=tsv'],
   }),
   parseList: (context, stdout) => ownJobs(context, words(stdout)),
   stop(context, worker) {
@@ -299,4 +302,22 @@ export function checkDefinition(definition: ProviderDefinition): void {
   const variable = Object.keys(definition.worker_env).find((it) => !/^[A-Za-z_]\w*$/.test(it));
   if (variable !== undefined)
     reject(`--worker-env: invalid name ${variable}`, 'use letters, digits and underscores');
+  checkWorkerSettings(definition.worker_env);
+}
+
+/** A worker would ignore an unknown setting, and would fail to start with an invalid value. */
+function checkWorkerSettings(env: Readonly<Record<string, string>>): void {
+  const known = settings.map(({ variable }) => variable);
+  const unknown = Object.keys(env).find((name) => /^muster_/i.test(name) && !known.includes(name));
+  if (unknown !== undefined) {
+    throw new MusterError('INVALID_ARGUMENT', `--worker-env: unknown setting ${unknown}`, {
+      suggestion: suggestionFor(unknown, known, 'see docs/reference/config.md for all settings'),
+    });
+  }
+  try {
+    loadConfig({ flags: {}, env, file: null });
+  } catch (error) {
+    const { message, details, suggestion } = toMusterError(error);
+    throw new MusterError('INVALID_ARGUMENT', `--worker-env: ${message}`, { details, suggestion });
+  }
 }

@@ -72,6 +72,8 @@ export interface WorkerFacts {
   readonly idleForMs?: number;
   /** The state of the worker's node. `none` means that it has not joined. */
   readonly node: 'none' | 'connected' | 'disconnected' | 'removed';
+  /** Whether a rotation of the CA has invalidated the worker's join code. Default: false. */
+  readonly isCodeOutdated?: boolean;
   readonly hasHadTask: boolean;
   /** Whether the provider lists the worker. Null if it has not been queried since the worker's start. */
   readonly isListed: boolean | null;
@@ -144,6 +146,8 @@ function reasonToStop(
     );
     return overdueMs >= poolLimits.workerOverdueMsMax ? null : undefined;
   }
+  // The worker can no longer join, through no fault of the provider.
+  if (worker.isCodeOutdated) return null;
   if (isListed === false) return 'the worker ended before it joined';
   if (ageMs >= offer.join_timeout_ms)
     return `the worker did not join within ${formatDuration(offer.join_timeout_ms)}`;

@@ -38,14 +38,24 @@ interface ListOptions {
   readonly state?: readonly TaskState[];
   readonly node?: string;
   readonly owner?: string;
+  readonly mine?: boolean;
   readonly name?: string;
   readonly group?: string;
   readonly since?: number;
   readonly limit?: number;
 }
 
+async function ownerOf(cli: Cli, { owner, mine }: ListOptions): Promise<string | undefined> {
+  if (!mine) return owner;
+  if (owner === undefined) return (await cli.request('GET /session')).actor;
+  throw new MusterError('INVALID_ARGUMENT', '--mine cannot be combined with --owner', {
+    suggestion: 'omit one of them',
+  });
+}
+
 export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): Promise<void> {
-  const { state, node, owner, name, group, since } = options;
+  const { state, node, name, group, since } = options;
+  const owner = await ownerOf(cli, options);
   const from = since === undefined ? undefined : new Date(Date.now() - since).toISOString();
   // Machine-readable output has no default limit: a truncated list would be mistaken for a complete
   // one.
@@ -55,7 +65,9 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
   // A table shows each job array as one row.
   const isGrouped = isTable && group === undefined;
   const hasGroups =
-    isGrouped && node === undefined && (await showNewestGroups(cli, client, options));
+    isGrouped &&
+    node === undefined &&
+    (await showNewestGroups(cli, client, { ...options, ...(owner !== undefined && { owner }) }));
   const query = { node, owner, name, since: from, group: isGrouped ? 'none' : group };
   // Show running tasks first, then waiting ones, however many tasks have ended since.
   const parts = isTable && state === undefined ? [running, waiting, finished] : [state];

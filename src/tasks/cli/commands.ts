@@ -82,6 +82,7 @@ function defineList(parent: MusterCommand, run: Run, shortcut?: string): void {
     .choices('--state <state>', 'show only tasks in this state', taskStates)
     .option('--on, --node <node>', 'show only tasks on this node')
     .option('--owner <owner>', 'show only tasks of this owner')
+    .option('--mine', 'show only tasks of the user or API key that runs this command')
     .option('--name <name>', 'show only tasks with this exact name')
     .option(
       '--group <group>',

@@ -94,6 +94,11 @@ export class Enrolment {
     return this.#registry.revocations;
   }
 
+  /** Identifies the CA that new join codes pin. A rotation invalidates all earlier codes. */
+  get caFingerprint(): string {
+    return this.#deps.authority.fingerprint;
+  }
+
   /**
    * Returns the member that a certificate belongs to. Throws UNAUTHENTICATED if the node is unknown
    * or removed. The caller must have verified that the cluster CA signed it
@@ -421,10 +426,17 @@ export class Enrolment {
 
   /**
    * Changes the trust in a node. A node that loses trust also loses its local role. Rejects with
-   * NOT_FOUND, or CONFLICT for a controller.
+   * NOT_FOUND, or with CONFLICT for a controller that would lose trust or a pool worker that would gain it.
    */
   setTrust(nodeId: string, isTrusted: boolean, audit: AuditedCommit): Promise<NodeRecord> {
     const change = (node: NodeRecord): Partial<NodeRecord> => {
+      if (isTrusted && node.isUntrusted && node.poolWorker !== undefined) {
+        throw new MusterError('CONFLICT', `the pool worker ${node.name} cannot become trusted`, {
+          details: 'an untrusted worker of a pool stays untrusted until it ends',
+          suggestion:
+            'run tasks with --allow-untrusted, or remove the pool and add it again without --untrusted',
+        });
+      }
       if (isTrusted) return { isUntrusted: false };
       if (!this.#isController(nodeId))
         return { isUntrusted: true, localRole: 'none', localUser: undefined };
