@@ -67,6 +67,12 @@ interface SavedGateway {
   readonly certificates: readonly (readonly [service: string, ServiceCertificate])[];
 }
 
+/** Omits a proxy whose URL has a password, which must not reach the disk. The next daemon sends it again. */
+function withoutProxyLogin(relay: RelayRoute): RelayRoute {
+  const { proxy, ...leader } = relay.leader;
+  return proxy?.url.includes('@') ? { ...relay, leader } : relay;
+}
+
 class RunningGateway {
   readonly #networks: NetworkAccess;
   readonly #ended = Promise.withResolvers<void>();
@@ -111,7 +117,7 @@ class RunningGateway {
     this.#certificates = new Map([...this.#certificates].filter(([name]) => names.has(name)));
     this.#restartFile.save({
       listen: { ...this.#settings, routes, takesOver: this.#gateway.port, published: [] },
-      relay: this.#relay,
+      relay: this.#relay && withoutProxyLogin(this.#relay),
       own: this.#customCertificates,
       certificates: [...this.#certificates],
     });

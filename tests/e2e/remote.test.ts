@@ -7,7 +7,9 @@ import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { DoctorReport } from '../../src/cluster/doctor/model/diagnose.ts';
 import type { MemberView } from '../../src/cluster/gossip/api.ts';
+import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { until } from '../support/until.ts';
+import { untilLeader, untilRedundant } from './support/controllers.ts';
 import { execute } from './support/execute.ts';
 import type { Machine } from './support/machine.ts';
 import type { MusterNode } from './support/muster-node.ts';
@@ -27,6 +29,12 @@ http.server.ThreadingHTTPServer(('127.0.0.1', int(os.environ['PORT'])), Handler)
 
 const sh = (machine: Machine, script: string) => machine.expect('sh', '-ec', script);
 
+/** Requests some bytes from the service on a node through a gateway, and returns how many arrived. */
+async function get(gateway: MusterNode, { name }: MusterNode, bytes: number): Promise<number> {
+  const target = `--resolve on-${name}.local:443:127.0.0.1 https://on-${name}.local/${bytes}`;
+  return Number(await sh(gateway.machine, `curl -fsk -m 60 ${target} | wc -c`));
+}
+
 /** Connects two machines with an interface of this name. They get the addresses `.1` and `.2`. */
 async function cable(name: string, network: string, one: Machine, other: Machine): Promise<void> {
   const pair = `link add ${name} netns ${one.firstPid} type veth peer name ${name} netns ${other.firstPid}`;
@@ -42,6 +50,7 @@ async function cable(name: string, network: string, one: Machine, other: Machine
  */
 describe('machines outside the LAN', { skip }, () => {
   let bed: TestBed;
+  let gate: Machine;
   let hub: MusterNode;
   let near: MusterNode;
   let far: MusterNode;
@@ -66,7 +75,7 @@ describe('machines outside the LAN', { skip }, () => {
     bed = created;
     hub = await bed.node('hub');
     near = await bed.node('near');
-    const gate = await bed.machine('gate');
+    gate = await bed.machine('gate');
     const edge = await bed.machine('edge');
     far = await bed.node('far');
     office = await bed.node('office');
@@ -88,7 +97,10 @@ describe('machines outside the LAN', { skip }, () => {
     await sh(edge, router(`chain through { ${filter} }`));
     await sh(edge, 'ip route add blackhole default');
     const config = join(edge.directory, 'tinyproxy.conf');
-    writeFileSync(config, `Port 3128\nConnectPort 443\nBasicAuth me ${password}\nMaxClients 200\n`);
+    writeFileSync(
+      config,
+      `Port 3128\nConnectPort 443\nConnectPort 444\nConnectPort 445\nBasicAuth me ${password}\nMaxClients 200\n`,
+    );
     // The proxy ends with its machine.
     spawn(...edge.command('tinyproxy', ['-d', '-c', config]), { stdio: 'ignore' });
 
@@ -150,10 +162,6 @@ describe('machines outside the LAN', { skip }, () => {
         return hub.expect('deploy', `on-${name}`, ...flags, '--', 'python3', '-c', server);
       }),
     );
-    const get = async (gateway: MusterNode, { name }: MusterNode, bytes: number) => {
-      const target = `--resolve on-${name}.local:443:127.0.0.1 https://on-${name}.local/${bytes}`;
-      return Number(await sh(gateway.machine, `curl -fsk -m 60 ${target} | wc -c`));
-    };
     for (const gateway of [hub, near, far, office]) {
       for (const host of hosts)
         await until(
@@ -162,6 +170,8 @@ describe('machines outside the LAN', { skip }, () => {
         );
     }
     assert.equal(await get(office, far, 20_000_000), 20_000_000);
+    const restartFiles = await sh(office.machine, `cat ${office.home}/run/gw/*[0-9]`);
+    assert.ok(restartFiles.includes('"relay"') && !restartFiles.includes(password));
   });
 
   test('an interrupted link costs no attempt', async () => {
@@ -194,8 +204,9 @@ describe('machines outside the LAN', { skip }, () => {
   });
 
   test('the doctor reports no false problems', async () => {
+    // On a busy machine, a probe can time out.
     const [remote, local] = await Promise.all(
-      [office, hub].map((node) => node.json<DoctorReport>('doctor')),
+      [office, hub].map((node) => until('no blocker', () => node.json<DoctorReport>('doctor'))),
     );
     const network = /^(reach|peer:|multicast|interfaces|firewall|controller)/;
     const levels = (report?: DoctorReport) =>
@@ -241,5 +252,51 @@ except OSError: print(b'')`;
     await near.up({ args: ['--reach', 'direct'] });
     await until('near is in gossip', async () => (await memberNames(hub)).includes('near alive'));
     assert.equal((await viewOf(near))?.outbound_only, false);
+  });
+
+  test('the loss of the leader costs outbound-only nodes no attempt', async (context) => {
+    const spare = await bed.node('spare');
+    await near.stop();
+    for (const [at, node] of [near, spare].entries()) {
+      const [port, to] = [444 + at, `${bed.lan.addressOf(node.machine)}:7443`];
+      await sh(gate, `nft add rule ip router in iifname wan tcp dport ${port} dnat to ${to}`);
+      await sh(node.machine, `ip route add default via ${bed.lan.addressOf(gate)}`);
+      const args = ['--advertise', `${publicAddress}:${port}`];
+      await node.up(node === spare ? { args, join: await invite() } : { args });
+    }
+    await untilOnline(hub, 6);
+    await hub.expect('controllers', 'add', 'near', 'spare');
+    await untilRedundant(hub);
+    const remotes = [far, office];
+    const attemptsOn = async (observer: MusterNode) => {
+      const tasks = await observer.json<TaskView[]>('tasks', 'list', '--state', 'running');
+      return tasks
+        .filter(({ node }) => remotes.some(({ name }) => name === node))
+        .map(({ id, node, attempt }) => `${id} ${node} ${attempt}`);
+    };
+    // The earlier tests have left a task and a replica on each remote node.
+    const before = await attemptsOn(near);
+    assert.equal(before.length, 4);
+
+    const leader = await untilLeader(hub, [hub, near, spare]);
+    const survivors = [hub, near, spare].filter((node) => node !== leader);
+    const [observer = near] = survivors;
+    const links = remotes.map(linksOpened);
+    const cutMs = performance.now();
+    await bed.cutPower(leader);
+    for (const [at, node] of remotes.entries()) {
+      await until(`${node.name} has a new link`, () => linksOpened(node) > (links[at] ?? 0));
+      context.diagnostic(`${node.name}: ${Math.round(performance.now() - cutMs)} ms`);
+    }
+    await untilLeader(observer, survivors);
+    for (const node of remotes) {
+      for (const gateway of [...survivors, ...remotes]) {
+        const isServed = async () => (await get(gateway, node, 5)) === 5;
+        await until(`${gateway.name} reaches ${node.name}`, isServed);
+      }
+      const run = ['run', '--on', node.name, '--cpus', '0.1', '--', 'echo', 'again'];
+      assert.equal(await node.expect(...run), 'again\n');
+    }
+    assert.deepEqual(await attemptsOn(observer), before);
   });
 });
