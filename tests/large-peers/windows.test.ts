@@ -171,6 +171,12 @@ test('Windows cannot create a cluster, and joins one as an outbound-only worker 
   );
 });
 
+test('the doctor reports no problem that applies only to Linux', async () => {
+  const text = await windows(['doctor'], { MUSTER_NTP_SERVERS: '' });
+  assert.match(text, /the node is running.*no sandbox on Windows.*No blockers found/s);
+  assert.doesNotMatch(text, /warning|apt-get|microVM/);
+});
+
 test('a Windows node holds no backup and cannot become a controller', async () => {
   assert.match(await cluster.muster('status', '--format', 'json'), /no_destination/);
   await assert.rejects(cluster.muster('controllers', 'add', 'win'), /outbound-only/);

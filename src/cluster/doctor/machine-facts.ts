@@ -18,6 +18,7 @@ import {
 } from '../../drivers/process/programs.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
+import { portableSystem } from '../../lib/operating-system.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
@@ -75,6 +76,7 @@ export async function readMachineFacts(
     hasNvidiaCard: pci.some(({ vendor }) => vendor === 'nvidia'),
     installCommand: `${sudo}${found?.[1] ?? installers['apt-get']}`,
     system: `${platform()} ${release()} ${arch()}`,
+    portableSystem,
     runtimeVersion: process.versions['bun'] ?? 'unknown',
     isRoot: process.getuid?.() === 0,
     home,

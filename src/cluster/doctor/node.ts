@@ -173,10 +173,12 @@ async function gatherMachine(
   known: Pick<MachineFacts, 'isDaemonRunning' | 'identityProblem'>,
 ): Promise<MachineFacts> {
   const isController = localMember?.membership.node.roles.includes('controller') ?? true;
+  const facts = await tools.readMachine(isController);
+  const isOutbound = facts.portableSystem ?? outboundOf({ config }, localMember);
   const servers = [
     'https',
-    ...(outboundOf({ config }, localMember) ? [] : (['gossip'] as const)),
-    ...(isController ? (['link'] as const) : []),
+    ...(isOutbound ? [] : (['gossip'] as const)),
+    ...(isController && !isOutbound ? (['link'] as const) : []),
   ] as const;
   const takenPorts: string[] = [];
   // Skip the check for ports in use if the daemon is running, or may be running as another user,
@@ -186,7 +188,7 @@ async function gatherMachine(
     const port = Number(textOf(config, `ports.${portName}`));
     if (await tools.isPortTaken(port)) takenPorts.push(`${portName} ${port}`);
   }
-  return { ...(await tools.readMachine(isController)), ...known, takenPorts };
+  return { ...facts, ...known, takenPorts };
 }
 
 async function gatherClock(

@@ -374,3 +374,17 @@ test('with several controllers, missing etcd is a blocker and an outage suggests
   assert.deepEqual(find('controllers')?.details, controllers.warnings);
   assert.match(find('controller')?.suggestion ?? '', /muster promote/);
 });
+
+test('Windows and macOS get none of the checks that apply only to Linux', () => {
+  const machine = {
+    ...healthyFacts.machine,
+    portableSystem: 'windows',
+    programs: { sh: false },
+  } as const;
+  const problems = (facts: Partial<Facts>) =>
+    diagnose({ ...healthyFacts, machine, ...facts })
+      .findings.filter(({ level }) => level !== 'ok')
+      .map(({ check, level }) => `${check} ${level}`);
+  assert.deepEqual(problems({ outbound: 'setting' }), ['isolation note']);
+  assert.deepEqual(problems({}), ['isolation note', 'clusters warning']);
+});

@@ -4,6 +4,7 @@
  */
 
 import { formatDuration } from '../../../lib/duration.ts';
+import { type PortableSystem, portableSystems } from '../../../lib/operating-system.ts';
 import { type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -33,11 +34,25 @@ export function diagnose({
   const findings = [
     ...diagnoseMachine(machine).filter(({ check }) => !outbound || check !== 'firewall'),
     ...diagnoseClock(clock),
-    ...(outbound ? diagnoseOutbound(outbound, network) : diagnoseNetwork(network)),
+    ...diagnoseReach(outbound, machine, network),
     ...(controllers ? diagnoseControllers(controllers) : []),
     ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
+}
+
+function diagnoseReach(
+  outbound: OutboundCause | undefined,
+  { portableSystem, identityProblem }: MachineFacts,
+  network: NetworkFacts,
+): readonly Finding[] {
+  if (outbound) return diagnoseOutbound(outbound, network);
+  if (!portableSystem) return diagnoseNetwork(network);
+  // Every member on Windows or macOS is outbound-only, so this machine has no readable membership.
+  const fix = 'run muster nodes invite on the cluster, and paste the command that it prints';
+  return identityProblem
+    ? []
+    : [issue('warning', 'clusters', 'this machine is not in a cluster', fix)];
 }
 
 /** Gossip, beacons and inbound ports do not matter to an outbound-only node. */
@@ -180,13 +195,26 @@ function diagnoseMachine(machine: MachineFacts): readonly Finding[] {
     ...(machine.identityProblem === null ? [] : [identityFinding(machine.identityProblem)]),
     daemonFinding(machine),
     homeFinding(machine),
+    ...(machine.portableSystem
+      ? [portableFinding(machine.portableSystem)]
+      : diagnoseLinux(machine)),
+    ...(machine.takenPorts.length === 0 ? [] : [portsFinding(machine)]),
+  ];
+}
+
+function portableFinding(system: PortableSystem): Finding {
+  const summary = `tasks have no sandbox on ${portableSystems[system]}, and have all the rights of this user`;
+  return issue('note', 'isolation', summary, 'run the node under a dedicated account');
+}
+
+function diagnoseLinux(machine: MachineFacts): readonly Finding[] {
+  return [
     isolationFinding(machine),
     ...taskNetworkFindings(machine),
     ...gpuFindings(machine),
     containerFinding(machine),
     microvmFinding(machine),
     ...(machine.hostSignin === null ? [] : [signinFinding(machine.hostSignin, machine.isRoot)]),
-    ...(machine.takenPorts.length === 0 ? [] : [portsFinding(machine)]),
     firewallFinding(machine),
   ];
 }

@@ -1,4 +1,5 @@
 /** The input to `diagnose`, and the wire format of the doctor's gossip query. */
+import type { PortableSystem } from '../../../lib/operating-system.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
 import type { Validity } from '../../pki/model/certificates.ts';
 
@@ -43,6 +44,8 @@ type ProgramName = (typeof programNames)[number];
 export interface MachineFacts {
   /** For example, `linux 6.18.1 x64`. */
   readonly system: string;
+  /** Set on Windows and macOS, where the facts about sandboxes, containers and drivers do not apply. */
+  readonly portableSystem?: PortableSystem | null;
   readonly runtimeVersion: string;
   readonly isRoot: boolean;
   readonly home: string;
