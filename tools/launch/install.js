@@ -10,6 +10,7 @@ import {
   renameSync,
   rmSync,
   symlinkSync,
+  writeFileSync,
 } from 'node:fs';
 import { join } from 'node:path';
 import { findRuntime } from './runtime.js';
@@ -20,6 +21,26 @@ export class SetupError extends Error {
 }
 
 /** @typedef {{ version?: string, dev?: boolean, optional?: boolean, devOptional?: boolean }} Locked */
+
+/**
+ * Which development dependencies an installation has. `build` means those in `buildPackages`.
+ *
+ * @typedef {'none' | 'build' | 'all'} Scope
+ */
+
+/** The development dependencies that build the console and the documentation site. */
+export const buildPackages = [
+  '@preact/signals',
+  '@xterm/addon-fit',
+  '@xterm/xterm',
+  'lean-qr',
+  'lucide-preact',
+  'preact',
+  'rapidoc',
+  'uplot',
+  'vite',
+  'vitepress',
+];
 
 /**
  * How long to wait for another process's installation, which can take minutes on a slow machine.
@@ -34,7 +55,7 @@ const waitMsMax = 10 * 60_000;
  * partial one.
  *
  * @param {string} root directory that contains package.json
- * @param {{ dev: boolean }} options dev: include development dependencies
+ * @param {{ dev: boolean }} options dev: include all development dependencies
  * @throws {SetupError}
  */
 export function ensureInstalled(root, { dev }) {
@@ -43,7 +64,7 @@ export function ensureInstalled(root, { dev }) {
     const unlock = lock(root);
     try {
       // Another process may have installed while this one waited.
-      if (!isInstalled(root, dev)) install(root, dev || wantsDevelopmentPackages(root));
+      if (!isInstalled(root, dev)) install(root, dev ? 'all' : scopeOf(readInstalled(root)));
     } finally {
       unlock();
     }
@@ -64,13 +85,15 @@ export function ensureInstalled(root, { dev }) {
  * @param {boolean} dev
  */
 export function isInstalled(root, dev) {
-  const installedPackages = readPackages(join(root, 'node_modules', '.package-lock.json'));
+  const installedPackages = readInstalled(root);
   const lockedPackages = readPackages(join(root, 'package-lock.json'));
   // Bun has one package per platform, so npm treats them all as optional. Check for it explicitly,
   // because an installation from before Muster used Bun lacks it.
   if (findRuntime(root) === undefined) return false;
+  const buildPaths =
+    scopeOf(installedPackages) === 'none' ? [] : buildPackages.map((it) => `node_modules/${it}`);
   return Object.entries(lockedPackages).every(([path, entry]) => {
-    if (path === '' || (entry.dev && !dev)) return true;
+    if (path === '' || (entry.dev && !dev && !buildPaths.includes(path))) return true;
     const installed = installedPackages[path];
     if (installed === undefined) return entry.optional || (entry.devOptional && !dev);
     return installed.version === entry.version;
@@ -78,16 +101,20 @@ export function isInstalled(root, dev) {
 }
 
 /**
- * The first installation includes development dependencies, because they build the console. Later
- * installations keep the existing choice.
+ * The first installation omits the linters and test tools. Later installations keep the existing scope.
  *
- * @param {string} root
+ * @param {Record<string, Locked>} installedPackages
+ * @returns {Scope}
  */
-function wantsDevelopmentPackages(root) {
-  const installedPackages = Object.values(
-    readPackages(join(root, 'node_modules', '.package-lock.json')),
-  );
-  return installedPackages.length === 0 || installedPackages.some((entry) => entry.dev);
+function scopeOf(installedPackages) {
+  if ('node_modules/oxlint' in installedPackages) return 'all';
+  const entries = Object.values(installedPackages);
+  return entries.length === 0 || entries.some((entry) => entry.dev) ? 'build' : 'none';
+}
+
+/** @param {string} root */
+function readInstalled(root) {
+  return readPackages(join(root, 'node_modules', '.package-lock.json'));
 }
 
 /**
@@ -104,9 +131,9 @@ function readPackages(path) {
 
 /**
  * @param {string} root
- * @param {boolean} dev
+ * @param {Scope} scope
  */
-function install(root, dev) {
+function install(root, scope) {
   console.error('muster: installing dependencies with npm ci (once; about a minute at most)');
   const staging = join(root, `node_modules.${process.pid}.tmp`);
   const fresh = join(staging, 'node_modules');
@@ -114,10 +141,17 @@ function install(root, dev) {
   removeLeftovers(root);
   mkdirSync(staging);
   try {
-    for (const file of ['package.json', 'package-lock.json', '.npmrc']) {
+    for (const file of ['package-lock.json', '.npmrc'])
       copyFileSync(join(root, file), join(staging, file));
-    }
-    const omit = dev ? '--include=dev' : '--omit=dev';
+    const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
+    // npm skips the locked packages that the manifest does not need.
+    const devDependencies = Object.fromEntries(
+      Object.entries(manifest.devDependencies ?? {}).filter(
+        ([name]) => scope !== 'build' || buildPackages.includes(name),
+      ),
+    );
+    writeFileSync(join(staging, 'package.json'), JSON.stringify({ ...manifest, devDependencies }));
+    const omit = scope === 'none' ? '--omit=dev' : '--include=dev';
     npm(staging, ['ci', '--include=optional', omit]);
     if (existsSync(current)) renameSync(current, join(staging, 'old'));
     renameSync(fresh, current);

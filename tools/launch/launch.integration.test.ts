@@ -36,7 +36,8 @@ const npm = `#!/bin/sh
 echo "npm $*" >> "$MUSTER_TEST_LOG"
 while [ -e "$MUSTER_TEST_GATE" ]; do sleep 0.02; done
 [ -n "$MUSTER_TEST_FAIL" ] && echo 'no network' >&2 && exit 7
-mkdir -p node_modules && cp package-lock.json node_modules/.$$ && mv node_modules/.$$ node_modules/.package-lock.json
+mkdir -p node_modules && cp package.json node_modules/requested.json
+cp package-lock.json node_modules/.$$ && mv node_modules/.$$ node_modules/.package-lock.json
 `;
 const commandLine = `
 const [verb, argument] = process.argv.slice(2);
@@ -119,6 +120,25 @@ test('reinstalls when the lock file changes', () => {
   lockVersion('1.0.1');
   muster(['x']);
   assert.equal(installs(), 2);
+});
+
+test('a first start omits the test tools, and later ones keep the build tools up to date', () => {
+  const devDependencies = { oxlint: '1.0.0', preact: '1.0.0' };
+  writeFileSync(join(clone, 'package.json'), JSON.stringify({ type: 'module', devDependencies }));
+  const requestedWith = (names: readonly string[], version: string) => {
+    const packages = Object.fromEntries(
+      names.map((name) => [`node_modules/${name}`, { version, dev: true }]),
+    );
+    writeFileSync(join(clone, 'package-lock.json'), JSON.stringify({ packages }));
+    muster(['x']);
+    const manifest = readFileSync(join(clone, 'node_modules', 'requested.json'), 'utf8');
+    return Object.keys(JSON.parse(manifest).devDependencies);
+  };
+  assert.deepEqual(requestedWith(['preact'], '1.0.0'), ['preact']);
+  assert.deepEqual(requestedWith(['preact', 'oxlint'], '1.0.1'), ['preact']);
+  // The fake npm has now installed the linter, as a test run would.
+  assert.deepEqual(requestedWith(['preact', 'oxlint'], '1.0.2'), ['oxlint', 'preact']);
+  assert.equal(installs(), 3);
 });
 
 test('reinstalls when an existing installation lacks the runtime', () => {
