@@ -218,11 +218,18 @@ interface Installation {
 
 /**
  * Determines how Muster is installed and what to remove. Only a single-file executable is deleted,
- * because npm tracks its own files, and a git checkout may contain the user's changes.
+ * because npm and dpkg track their own files, and a git checkout may contain the user's changes.
  */
 async function inspectInstallation(): Promise<Installation> {
   if (isSingleExecutable(import.meta.url)) {
     const path = await realpath(process.execPath);
+    const debianFiles = await readFile('/var/lib/dpkg/info/muster.list', 'utf8').catch(() => '');
+    if (debianFiles.split('\n').includes(path))
+      return {
+        path,
+        removals: [],
+        retained: ['the package; remove it with: sudo apt purge muster'],
+      };
     if (await succeeds(access(dirname(path), constants.W_OK)))
       return { path, removals: [executableRemoval(path)], retained: [] };
     return {
