@@ -4,6 +4,7 @@ import { mkdirSync, readdirSync, readFileSync, renameSync, rmSync, writeFileSync
 import { dirname, join } from 'node:path';
 import { brotliCompressSync, constants, gzipSync } from 'node:zlib';
 import { build } from 'vite';
+import { checkBundle } from '../release/shipped-packages.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 
@@ -20,6 +21,7 @@ export async function buildConsole(directory: string): Promise<void> {
       configFile: false,
       logLevel: 'warn',
       publicDir: false,
+      plugins: [checkBundle('console')],
       build: {
         outDir: fresh,
         emptyOutDir: true,

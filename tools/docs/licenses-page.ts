@@ -1,6 +1,7 @@
 /** Generator of the third-party licence notices. */
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { prebuiltPackages, shippedPackages } from '../release/shipped-packages.ts';
 
 const root = join(import.meta.dirname, '..', '..');
 const line = '-'.repeat(78);
@@ -15,33 +16,32 @@ its own program as plain JavaScript. To use modified versions of these libraries
 build Muster from source with that Bun: npm run build.
 `;
 
-interface Locked {
-  readonly version?: string;
-  readonly license?: string;
-  readonly dev?: boolean;
-}
-
 /** Generates src/cli/licenses.txt: the licences of everything in the executable. */
 export function licensesPage(): string {
-  const lock = readFileSync(join(root, 'package-lock.json'), 'utf8');
-  // npm generates this file in a known format.
-  const { packages } = JSON.parse(lock) as { packages: Readonly<Record<string, Locked>> };
-  const used = Object.entries(packages).filter(
-    ([path, { dev }]) => path !== '' && dev !== true && !path.includes('@oven/'),
-  );
+  const used = shippedPackages().filter(({ name }) => !name.startsWith('@oven/'));
   return [
     'Muster is licensed under Apache-2.0. It includes the following third-party software.\n',
     runtime,
     readFileSync(join(import.meta.dirname, 'lgpl-2.1.txt'), 'utf8'),
-    ...used.map(([path, { version, license }]) => {
-      const name = path.slice(path.lastIndexOf('node_modules/') + 'node_modules/'.length);
-      return `${name} ${version}, ${license}\n\n${licenseText(join(root, path))}`;
-    }),
+    ...used.map(
+      ({ path, name, version, license }) =>
+        `${name} ${version}, ${license}\n\n${licenseText(join(root, path))}`,
+    ),
+    `${prebuiltPackages().notice.replaceAll('\r\n', '\n').trim()}\n`,
   ].join(`\n${line}\n\n`);
 }
 
+/** Returns a package's licence files or, if it has none, the MIT licence in its README. */
 function licenseText(directory: string): string {
-  const names = readdirSync(directory).filter((name) => /^(licen[sc]e|copying|notice)/i.test(name));
-  const texts = names.sort().map((name) => readFileSync(join(directory, name), 'utf8').trim());
-  return `${texts.join('\n\n').replaceAll('\r\n', '\n')}\n`;
+  const read = (pattern: RegExp) =>
+    readdirSync(directory)
+      .filter((name) => pattern.test(name))
+      .sort()
+      .map((name) => readFileSync(join(directory, name), 'utf8').trim())
+      .join('\n\n')
+      .replaceAll('\r\n', '\n');
+  const text =
+    read(/^(licen[sc]e|copying|notice)/i) ||
+    /^\(The MIT License\)$.*?SOFTWARE\.$/ms.exec(read(/^readme/i))?.[0];
+  return `${text ?? 'The package contains no licence text.'}\n`;
 }

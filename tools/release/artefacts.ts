@@ -5,6 +5,7 @@ import { executableFileName, type Platform, platforms } from '../../src/lib/exec
 import { version } from '../../src/lib/version.ts';
 import { buildDebianPackage, debianPlatforms } from './debian-package.ts';
 import { root, run } from './run.ts';
+import { generateSbom } from './sbom.ts';
 
 interface Build {
   /** The directory that receives the finished files. */
@@ -43,7 +44,10 @@ export const artefacts: Readonly<Record<string, Artefact>> = {
     build: ({ output }) => run('npm', ['pack', '--ignore-scripts', '--pack-destination', output]),
   },
   wheel: { build: buildWheel },
-  sbom: { build: buildSbom },
+  sbom: {
+    build: async ({ output }) =>
+      writeFile(join(output, `muster-${version}.cdx.json`), await generateSbom()),
+  },
   chart: {
     build: ({ output }) =>
       run('helm', ['package', chart, '-d', output, '--version', version, '--app-version', version]),
@@ -95,14 +99,4 @@ async function buildWheel({ output, scratch }: Build): Promise<void> {
   await cp(join(root, 'clients', 'python'), scratch, { recursive: true });
   await copyFile(join(root, 'LICENSE'), join(scratch, 'LICENSE'));
   await run('python3', ['-m', 'pip', 'wheel', '--no-deps', '--wheel-dir', output, scratch]);
-}
-
-/**
- * Writes a CycloneDX SBOM of the lock file. It includes development dependencies, marked as such,
- * because the console and the documentation bundle some of them.
- */
-async function buildSbom({ output }: Build): Promise<void> {
-  const options = ['--sbom-format=cyclonedx', '--sbom-type=application', '--package-lock-only'];
-  const sbom = await run('npm', ['sbom', ...options, '--include=dev']);
-  await writeFile(join(output, `muster-${version}.cdx.json`), sbom);
 }

@@ -5,10 +5,14 @@ import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
+import manifest from '../../package.json' with { type: 'json' };
 import { version } from '../../src/lib/version.ts';
 import { missingPackages, systemPath } from '../../tests/setup/system-packages.js';
+import { buildPackages } from '../launch/install.js';
 import { goModuleFiles, readRepositoryUrl, setRepositoryUrl } from './repository.ts';
 import { root } from './run.ts';
+import { generateSbom } from './sbom.ts';
+import { bundledPackages, checkBundle } from './shipped-packages.ts';
 
 const manifests = ['clients/rust/Cargo.toml', 'clients/python/pyproject.toml'];
 const options = { cwd: root, env: { PATH: systemPath() }, encoding: 'utf8' } as const;
@@ -25,6 +29,35 @@ test('the GitHub workflows pass actionlint', { skip }, () => {
 test('the client libraries have the version of the program', () => {
   for (const path of manifests)
     assert.ok(readFileSync(join(root, path), 'utf8').includes(`\nversion = "${version}"\n`), path);
+});
+
+// `npm sbom` first appeared in npm 10.2, and Debian 12 has npm 9.
+const hasSbom = spawnSync('npm', ['sbom', '--help'], options).status === 0;
+const needsSbom = { skip: !hasSbom && 'needs npm 10.2 or newer' };
+test('the SBOM and the licence notices list exactly the shipped libraries', needsSbom, async () => {
+  const sbom = JSON.parse(await generateSbom());
+  const components: readonly { name: string; version: string }[] = sbom.components;
+  const names = new Set(components.map(({ name }) => name));
+  for (const name of ['@oven/bun-windows-x64', 'fastify', 'preact', 'minisearch', 'rapidoc', 'lit'])
+    assert.ok(names.has(name), name);
+  for (const name of ['typescript', 'vite', 'playwright-core']) assert.ok(!names.has(name), name);
+  assert.equal(sbom.metadata.component.name, manifest.name);
+  const notices = readFileSync(join(root, 'src/cli/licenses.txt'), 'utf8');
+  for (const it of components.filter(({ name }) => !name.startsWith('@oven/')))
+    assert.ok(notices.includes(`\n${it.name} ${it.version}`), it.name);
+});
+
+test('a bundle with an unlisted package fails the build', () => {
+  const modules = { '/a/node_modules/@scope/new/index.js': { renderedLength: 1 } };
+  assert.throws(
+    () => checkBundle('console').generateBundle({}, { main: { type: 'chunk', modules } }),
+    /contains these packages: @scope\/new;/,
+  );
+});
+
+test('a first start installs the libraries that the console and the site bundle', () => {
+  for (const name of Object.values(bundledPackages).flat())
+    assert.ok(!(name in manifest.devDependencies) || buildPackages.includes(name), name);
 });
 
 test('a new repository address replaces the previous one in every manifest', () => {

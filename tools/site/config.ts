@@ -3,6 +3,7 @@ import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { dirname, join, relative, resolve } from 'node:path';
 import type { DefaultTheme, MarkdownRenderer, UserConfig } from 'vitepress';
 import { readRuns } from '../../bench/support/results.ts';
+import { checkBundle } from '../release/shipped-packages.ts';
 import { benchmarkCharts } from './benchmark-charts.ts';
 import { sidebarOf } from './sidebar.ts';
 
@@ -24,8 +25,11 @@ export const config: UserConfig<DefaultTheme.Config> = {
   // Disabling transitions needs an inline style sheet, which the content security policy blocks.
   appearance: { disableTransition: false },
   head: [['link', { rel: 'icon', href: logo }]],
-  // The search index is one large chunk, which is loaded on the first search.
-  vite: { build: { chunkSizeWarningLimit: 4000 } },
+  vite: {
+    // The search index is one large chunk, which is loaded on the first search.
+    build: { chunkSizeWarningLimit: 4000 },
+    plugins: [checkBundle('site')],
+  },
   themeConfig: {
     logo,
     // `target` makes the browser load these pages, which the site's router does not know.
