@@ -10,6 +10,24 @@ import { readProvider } from './provider-files.ts';
 /** How long output is read after the exit. A background process can keep the pipes open forever. */
 const drainMs = 500;
 
+/**
+ * Kills a process group if the daemon dies before it calls the returned function. Otherwise, a `start` that
+ * outlives the daemon creates a worker that the next daemon has not counted towards the pool's maximum.
+ */
+function killWithDaemon(groupId: number): () => void {
+  // `read` fails when the pipe closes without a line, which the kernel does when the daemon dies.
+  const script = 'read -r _ || kill -s KILL -- "-$1"';
+  const watchdog = spawn('sh', ['-c', script, 'sh', String(groupId)], {
+    cwd: '/',
+    detached: true,
+    stdio: ['pipe', 'ignore', 'ignore'],
+  });
+  // The provider still works without a watchdog.
+  watchdog.on('error', () => {});
+  watchdog.stdin.on('error', () => {});
+  return () => void watchdog.stdin.end('\n');
+}
+
 export function localProviders(
   home: string,
   nodeId: string,
@@ -34,6 +52,7 @@ export function localProviders(
         env: { ...Object.fromEntries(inherited), ...env, MUSTER_POOL: pool },
         detached: true,
       });
+      const release = child.pid === undefined ? undefined : killWithDaemon(child.pid);
       const output = { stdout: '', stderr: '' };
       const killReasons = new Set<string>();
       const kill = (reason: string) => {
@@ -62,6 +81,7 @@ export function localProviders(
           resolve(code === 0 ? null : (name ?? `exit code ${code}`)),
         );
       });
+      release?.();
       signal.removeEventListener('abort', abort);
       const cancel = clock.after(drainMs, closed.resolve);
       await closed.promise;
