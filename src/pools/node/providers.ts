@@ -11,6 +11,7 @@ import type { NodeModule } from '../../platform/node/module.ts';
 import { poolLimits } from '../limits.ts';
 import { isWorkerOf } from '../model/definition.ts';
 import { type ProviderCommand, type ProviderContext, providers } from '../model/providers.ts';
+import { redactOutput } from '../model/redact-output.ts';
 import type { Providers } from '../ports.ts';
 
 type Request = DataOf<'pool_call_request'>;
@@ -80,6 +81,7 @@ export function providersModule(
 
   /** Never rejects. */
   async function call(request: Request): Promise<Result> {
+    const definition = await adapters.providers.read(request.pool).catch(() => null);
     const timeout = new AbortController();
     const cancel = clock.after(poolLimits.providerCallMsMax, () => timeout.abort());
     const result = await perform(request, AbortSignal.any([stopping.signal, timeout.signal])).then(
@@ -90,9 +92,7 @@ export function providersModule(
       },
     );
     cancel();
-    // Redact the join code, which a provider prints if it runs with `set -x` or quotes a rejected
-    // request.
-    const redacted = result.output.replaceAll(/muster1(-[a-z0-9]{1,8}){4,}/gi, '[join code]');
+    const redacted = redactOutput(result.output, definition ?? {});
     return { ...result, output: redacted.trim().slice(-poolLimits.providerOutputLengthMax) };
   }
 
