@@ -178,7 +178,11 @@ export async function backUpVolume(
     pre_command: preCommand,
   });
   if (!off)
-    return await follow(cli, await cli.request('POST /volumes/:id/backup', { id, ...settings }), stop);
+    return await follow(
+      cli,
+      await cli.request('POST /volumes/:id/backup', { id, ...settings }),
+      stop,
+    );
   if (Object.keys(settings).length > 0)
     throw new MusterError('INVALID_ARGUMENT', '--off cannot be combined with backup settings');
   await cli.request('DELETE /volumes/:id/backup', { id });
