@@ -73,6 +73,13 @@ test('the documented commands verify the signature and the checksums', slow, asy
   const output = await shell(`cd "$RELEASE"\n${commands}`);
   assert.match(output, /Signature Verified Successfully/);
   assert.ok(output.includes(`${deb('amd64')}: OK`), output);
+  // An attacker replaces a file and its checksum, but cannot sign the checksums.
+  const forged = `mkdir forged; cd forged; cp "$RELEASE/release-key.pem" "$RELEASE/SHA256SUMS.sig" .
+    echo forged >${deb('amd64')}; sha256sum *.deb >SHA256SUMS
+    set +e`;
+  await assert.rejects(shell(`${forged}\n${commands}`), {
+    stdout: 'Signature Verification Failure\n',
+  });
 });
 
 const formats: Readonly<Record<Platform, RegExp>> = {
@@ -138,9 +145,12 @@ test('the Debian package installs, upgrades, and is purged without its data', sl
     muster status
     muster down
     ${runTask}
+    MUSTER_HOME=/unused muster uninstall --yes 2>&1
+    muster signing-key pin ed25519:${'A'.repeat(43)}
     apt-get purge -y muster
-    ls -d /usr/bin/muster /usr/share/doc/muster /etc/systemd/system/muster.service \
+    ls -d /usr/bin/muster* /usr/share/doc/muster /etc/systemd/system/muster.service \
       /var/lib/muster/store.sqlite 2>/dev/null | sed 's/^/remaining: /'`);
+  assert.match(output, /remove it with: sudo apt purge muster/);
   assert.match(output, /Unpacking muster \(.*\) over \(0\.0\.1\)/);
   assert.match(output, /^task-42$/m);
   assert.deepEqual(output.match(/^remaining: .*/gm), ['remaining: /var/lib/muster/store.sqlite']);
@@ -183,12 +193,13 @@ test('the packaged Helm chart has the version of the release', async () => {
   assert.ok(chart.includes(`\nappVersion: ${version}\n`), chart);
 });
 
-test('the SBOM lists the runtime and the bundled libraries', async () => {
+test('the SBOM lists the runtime and the bundled libraries, and no build tool', async () => {
   const sbom = JSON.parse(await readFile(join(release, `muster-${version}.cdx.json`), 'utf8'));
   const components: readonly { name: string }[] = sbom.components;
   const names = new Set(components.map(({ name }) => name));
   for (const name of ['@oven/bun-linux-x64', '@oven/bun-windows-x64', 'fastify', 'preact'])
     assert.ok(names.has(name), name);
+  assert.ok(!names.has('typescript'));
 });
 
 test('the Rust crate builds from its package', slow, async () => {
