@@ -141,8 +141,9 @@ function install(root, scope) {
   removeLeftovers(root);
   mkdirSync(staging);
   try {
-    for (const file of ['package-lock.json', '.npmrc'])
-      copyFileSync(join(root, file), join(staging, file));
+    copyFileSync(join(root, '.npmrc'), join(staging, '.npmrc'));
+    const lockFile = readFileSync(join(root, 'package-lock.json'), 'utf8');
+    writeFileSync(join(staging, 'package-lock.json'), withoutEngines(lockFile));
     const manifest = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8'));
     // npm skips the locked packages that the manifest does not need.
     const devDependencies = Object.fromEntries(
@@ -159,6 +160,18 @@ function install(root, scope) {
     rmSync(staging, { recursive: true, force: true });
     removeLeftovers(root);
   }
+}
+
+/**
+ * Removes the Node.js version requirements from a lock file, because the packages run on Bun. With Debian
+ * 12's Node.js 18, npm would silently skip optional packages such as the bundler's native module.
+ *
+ * @param {string} lockFile the text of package-lock.json
+ */
+function withoutEngines(lockFile) {
+  const parsed = JSON.parse(lockFile);
+  for (const entry of Object.values(parsed.packages ?? {})) delete entry.engines;
+  return JSON.stringify(parsed);
 }
 
 /**

@@ -122,6 +122,14 @@ test('reinstalls when the lock file changes', () => {
   assert.equal(installs(), 2);
 });
 
+test('npm receives no Node.js version requirements, so it skips no optional package', () => {
+  const packages = { '': {}, 'node_modules/b': { optional: true, engines: { node: '>=99' } } };
+  writeFileSync(join(clone, 'package-lock.json'), JSON.stringify({ packages }));
+  spawnSync('node', [join(clone, 'tools/launch/muster.js'), 'version'], { env: environment() });
+  const received = readFileSync(join(clone, 'node_modules', '.package-lock.json'), 'utf8');
+  assert.deepEqual(JSON.parse(received).packages['node_modules/b'], { optional: true });
+});
+
 test('a first start omits the test tools, and later ones keep the build tools up to date', () => {
   const devDependencies = { oxlint: '1.0.0', preact: '1.0.0' };
   writeFileSync(join(clone, 'package.json'), JSON.stringify({ type: 'module', devDependencies }));
