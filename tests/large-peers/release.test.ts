@@ -145,7 +145,7 @@ test('the Debian package installs, upgrades, and is purged without its data', sl
     muster status
     muster down
     ${runTask}
-    MUSTER_HOME=/var/lib/muster muster uninstall --yes 2>&1
+    MUSTER_HOME=/var/lib/muster muster uninstall --yes --force 2>&1
     muster signing-key pin ed25519:${'A'.repeat(43)}
     apt-get purge -y muster
     ls -d /usr/bin/muster* /usr/share/doc/muster /etc/systemd/system/muster.service \
