@@ -98,7 +98,7 @@ function evaluate(
           const directory = isFile ? directoryOf(path) : path;
           grant(
             `${writable ? 'writes to' : 'reads'} ${source}`,
-            shellWords(['muster', 'share', directory, ...(writable ? ['--write'] : [])]),
+            shellWords(['muster', 'shares', 'create', directory, ...(writable ? ['--write'] : [])]),
           );
         }
       } else if (rule.name === 'privileged') {
