@@ -50,6 +50,7 @@ export class Election {
   #loop: Repeater | null = null;
   #term: Term | null = null;
   #waitUntilMs = 0;
+  #successor: { readonly id: string; untilMs: number } | null = null;
   #isStopping = false;
   #failure: MusterError | null = null;
 
@@ -65,6 +66,12 @@ export class Election {
   /** Why this controller last failed to become the leader, or null. */
   get failure(): MusterError | null {
     return this.#failure;
+  }
+
+  /** The controller to which this one is transferring the leadership, or null. */
+  get successorId(): string | null {
+    const successor = this.#successor;
+    return successor && this.#deps.clock.now() < successor.untilMs ? successor.id : null;
   }
 
   start(): void {
@@ -109,6 +116,22 @@ export class Election {
     if (this.#term) await this.#end(this.#term, false);
   }
 
+  /**
+   * Resigns, and leaves the lease to the successor for one lease duration. That period starts when the lease
+   * is free, because closing the controller can take longer than the period itself. Never rejects.
+   */
+  async resignFor(successorId: string): Promise<void> {
+    const successor = { id: successorId, untilMs: Number.POSITIVE_INFINITY };
+    this.#successor = successor;
+    await this.resign();
+    successor.untilMs = this.#deps.clock.now() + this.#deps.leaseMs;
+  }
+
+  /** Ends a transfer early, because another controller has become the leader. */
+  endTransfer(): void {
+    this.#successor = null;
+  }
+
   /** Resigns, and stops competing. */
   async stop(): Promise<void> {
     this.#isStopping = true;
@@ -130,8 +153,8 @@ export class Election {
   async #campaign(): Promise<number> {
     const { clock, log, lease, leaseMs, nodeId, mayCampaign, lead } = this.#deps;
     const sentMs = clock.now();
-    if (!this.#isRunning() || sentMs < this.#waitUntilMs || !mayCampaign())
-      return campaignIntervalMs;
+    const isWaiting = sentMs < this.#waitUntilMs || this.successorId !== null;
+    if (!this.#isRunning() || isWaiting || !mayCampaign()) return campaignIntervalMs;
     const epoch = await lease.acquire(nodeId, leaseMs).catch(async (error: unknown) => {
       await this.#deps.repair?.(error);
       throw error;

@@ -61,8 +61,6 @@ import { proveSet } from './set-proof.ts';
 
 /** While the leader has responded this recently, a follower does not query the lease. */
 const leaderContactMs = pollWaitMs + 500;
-/** How long the other controllers wait before competing, so that a chosen successor gets the lease. */
-const successorHeadStartMs = 3000;
 /** Time for the response to a transfer request to reach the client. */
 const resignDelayMs = 200;
 /** A promotion must wait for this long after the leader's last response. */
@@ -114,7 +112,6 @@ export class ControllerRole implements Leadership {
   #leader: Leader | null = null;
   #isOpen = false;
   #isStopped = false;
-  #successor: { readonly id: string; readonly untilMs: number } | null = null;
   #leaderContact: { readonly peerId: string; readonly atMs: number } | null = null;
   /** When a leader last sent an update. Unlike `#leaderContact`, a resignation does not reset it. */
   #lastUpdateMs = Number.NEGATIVE_INFINITY;
@@ -290,11 +287,7 @@ export class ControllerRole implements Leadership {
     const { clock } = this.#deps;
     await this.#requireLeader().prepareSuccessor(nodeId);
     await this.#etcd?.moveEtcdLeader(nodeId);
-    clock.after(resignDelayMs, () => {
-      this.#successor = { id: nodeId, untilMs: clock.now() + successorHeadStartMs };
-      this.#election?.campaignAfter(successorHeadStartMs);
-      void this.#election?.resign();
-    });
+    clock.after(resignDelayMs, () => void this.#election?.resignFor(nodeId));
   }
 
   /** Resolves when enough controllers have this node's keys for a change of leader. */
@@ -482,10 +475,9 @@ export class ControllerRole implements Leadership {
     const unsubscribeLeader = leader()?.onNews(report, woken.resolve);
     await woken.promise;
     for (const end of [cancel, unsubscribe, unsubscribeLeader]) end?.();
-    const successorId = clock.now() < (this.#successor?.untilMs ?? 0) ? this.#successor?.id : null;
     if (leader()) this.#etcd?.noteReport(peerId, report);
     const update = await leader()?.updateFor(peerId, report);
-    return { update: update ?? null, successorId: successorId ?? null };
+    return { update: update ?? null, successorId: this.#election?.successorId ?? null };
   }
 
   #newPoller(peerId: string): Poller {
@@ -506,15 +498,17 @@ export class ControllerRole implements Leadership {
       }),
       onResponse: async (report, { update, successorId }, snapshot) => {
         if (update) {
+          this.#election?.endTransfer();
           this.#lastUpdateMs = clock.now();
           this.#leaderContact = { peerId, atMs: this.#lastUpdateMs };
           return await this.#updates.run(() => this.#follow(report, update, snapshot));
         }
-        if (this.#leaderContact?.peerId !== peerId) return 0;
-        // The leader has resigned.
-        this.#leaderContact = null;
-        const isPassedOver = successorId !== null && successorId !== nodeId;
-        this.#election?.campaignAfter(isPassedOver ? successorHeadStartMs : 0);
+        const hasResigned = this.#leaderContact?.peerId === peerId;
+        if (hasResigned) this.#leaderContact = null;
+        // Every response extends the wait, because the old leader may take long to release the lease.
+        if (successorId !== null && successorId !== nodeId)
+          this.#election?.campaignAfter(this.#deps.leaseMs);
+        else if (hasResigned) this.#election?.campaignAfter(0);
         return 0;
       },
       onControllerSet: async (set) => {
