@@ -20,6 +20,11 @@ const responseTimeoutMs = 10_000;
  * restarts.
  */
 const socketTimeoutMs = 60_000;
+/**
+ * Timeout for Podman's test container. The test runs only once, when the machine may be busy booting, and a
+ * failure disables containers until the node restarts.
+ */
+const testContainerTimeoutMs = 45_000;
 /** Size of Docker's in-memory event history (`eventsLimit` in its source). */
 const eventHistorySize = 256;
 const responseBytesMax = 16 << 20;
@@ -342,7 +347,7 @@ async function tryPodman(podman: Engine, directory: string): Promise<void> {
   }
   const runArgs = ['run', '--rm', '--network', 'none', ...volumeArgs, '--rootfs', root];
   try {
-    await podman.request([...runArgs, '/usr/bin/env', 'true'], responseTimeoutMs);
+    await podman.request([...runArgs, '/usr/bin/env', 'true'], testContainerTimeoutMs);
   } finally {
     await rm(root, { recursive: true, force: true });
   }
