@@ -13,6 +13,7 @@ import { prepare } from './setup/prepare.js';
 import { flakyMax, report } from './setup/report.js';
 import { run, stopAll } from './setup/run.js';
 import { runStages } from './setup/run-stages.js';
+import { hasSpareCpu } from './setup/spare-cpu.js';
 import { stages } from './setup/stages.js';
 
 const usage = `Usage: npm test -- [--quick] [--only STAGE[,STAGE]] [--list]
@@ -25,10 +26,12 @@ A failed test file is rerun in isolation at the end, and is reported as flaky if
 than ${flakyMax} flaky files fail the run. With CI=true, skipped tests count as failures.`;
 
 /**
- * Jobs mostly wait for timeouts, such as lease expiry or failure detection. With two jobs per core,
- * a fifth of the CPU time went unused.
+ * Many jobs wait for timeouts, such as lease expiry, so one job per core leaves CPU time unused. Additional
+ * jobs start only while that is the case, because the nodes under test miss their deadlines on an
+ * overloaded machine.
  */
-const jobsPerCore = 2.5;
+const extraJobsPerCore = 1.5;
+const coreCount = availableParallelism?.() ?? 2;
 const root = dirname(dirname(fileURLToPath(import.meta.url)));
 
 let isStopping = false;
@@ -69,7 +72,8 @@ async function main() {
     ...(chosen.some(({ startsMuster }) => startsMuster)
       ? { program: buildTestExecutable(runtime) }
       : {}),
-    jobsAtOnce: Math.ceil(jobsPerCore * (availableParallelism?.() ?? 2)),
+    jobsAtOnce: coreCount,
+    extraJobs: { max: Math.ceil(extraJobsPerCore * coreCount), mayStart: hasSpareCpu },
   });
   const { text, isGreen } = report(outcomes, flaky, { strict: process.env.CI === 'true' });
   console.log(`\n${text}`);

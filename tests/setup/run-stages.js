@@ -11,7 +11,9 @@ const rerunsMax = 10;
  *
  * @typedef {object} StagesContext
  * @property {ReadonlyMap<string, string>} reasons skip reasons by stage name
- * @property {number} jobsAtOnce
+ * @property {number} jobsAtOnce the number of jobs that run regardless of the machine's load
+ * @property {{ max: number, mayStart(): Promise<boolean> }} [extraJobs] additional jobs, each of which
+ *   starts only after `mayStart` has resolved with true
  * @property {(text: string) => void} [log] receives progress messages; defaults to console.log
  */
 
@@ -46,18 +48,16 @@ export async function runStages(stages, context) {
     }
     for (const outcome of result.outcomes) outcomes.set(outcome.name, outcome);
   };
-  /** @param {Job[]} jobs */
-  const runNext = async (jobs) => {
-    for (let job = jobs.shift(); job; job = jobs.shift()) {
-      await runOne(job);
-      const { name } = job.stage;
-      remainingJobs.set(name, (remainingJobs.get(name) ?? 0) - 1);
-      if (remainingJobs.get(name) === 0) log(summary(name, [...outcomes.values()]));
-    }
+  /** @param {Job} job */
+  const runAndSummarise = async (job) => {
+    await runOne(job);
+    const { name } = job.stage;
+    remainingJobs.set(name, (remainingJobs.get(name) ?? 0) - 1);
+    if (remainingJobs.get(name) === 0) log(summary(name, [...outcomes.values()]));
   };
   const concurrent = waiting.filter((job) => !isExclusive(job));
-  await Promise.all(Array.from({ length: context.jobsAtOnce }, () => runNext(concurrent)));
-  await runNext(waiting.filter(isExclusive));
+  await runConcurrently(concurrent, runAndSummarise, context);
+  for (const job of waiting.filter(isExclusive)) await runAndSummarise(job);
 
   const failures = [...outcomes.values()].filter(
     ({ failed, files }) => failed > 0 && files.length > 0,
@@ -74,6 +74,31 @@ export async function runStages(stages, context) {
     if (!failedAgain) flaky.push(failure);
   }
   return { outcomes: [...outcomes.values()], flaky };
+}
+
+/**
+ * Starts the jobs in order, and resolves when all have finished.
+ *
+ * @template Item
+ * @param {readonly Item[]} jobs
+ * @param {(job: Item) => Promise<void>} run must not reject
+ * @param {Pick<StagesContext, 'jobsAtOnce' | 'extraJobs'>} limits
+ */
+export async function runConcurrently(jobs, run, { jobsAtOnce, extraJobs }) {
+  /** @type {Set<Promise<boolean>>} */
+  const running = new Set();
+  for (const job of jobs) {
+    while (running.size >= jobsAtOnce) {
+      const hasRoom = extraJobs && running.size < jobsAtOnce + extraJobs.max;
+      if (await Promise.race([...running, ...(hasRoom ? [extraJobs.mayStart()] : [])])) break;
+    }
+    const finished = run(job).then(() => {
+      running.delete(finished);
+      return false;
+    });
+    running.add(finished);
+  }
+  await Promise.all(running);
 }
 
 /** @param {Job} job */

@@ -4,7 +4,8 @@ import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { runStages } from './run-stages.js';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { runConcurrently, runStages } from './run-stages.js';
 
 const root = mkdtempSync(join(tmpdir(), 'muster-stages-'));
 after(() => rmSync(root, { recursive: true }));
@@ -85,4 +86,21 @@ test('exclusive files start after all other jobs have finished', async () => {
   const stage = { name: 'both', about: '', tests: ['early', 'late'], alone: 'early' };
   const { outcomes, flaky } = await runStages([stage], { ...context, jobsAtOnce: 1 });
   assert.deepEqual([outcomes.map(({ passed }) => passed), flaky], [[1, 1], []]);
+});
+
+test('additional jobs start only while the machine has spare CPU time, and up to a maximum', async () => {
+  async function peakConcurrency(hasSpareCpu: boolean): Promise<number> {
+    let running = 0;
+    let peak = 0;
+    const run = async () => {
+      peak = Math.max(peak, ++running);
+      for (let turn = 0; turn < 20; turn++) await nextTurn();
+      running -= 1;
+    };
+    const extraJobs = { max: 3, mayStart: () => nextTurn(hasSpareCpu) };
+    await runConcurrently(Array.from({ length: 10 }), run, { jobsAtOnce: 2, extraJobs });
+    assert.equal(running, 0);
+    return peak;
+  }
+  assert.deepEqual([await peakConcurrency(false), await peakConcurrency(true)], [2, 5]);
 });
