@@ -8,7 +8,7 @@ import { makeImage, needsBusybox } from '../support/images.ts';
 import { until } from '../support/until.ts';
 import { serveImage } from './support/image-registry.ts';
 import { runtimeSkipReason, runtimes } from './support/runtimes.ts';
-import { type TestBed, useTestBed } from './support/test-bed.ts';
+import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';
 
 const image = '127.0.0.1:5000/checked:1';
 const Healthcheck = {
@@ -36,6 +36,7 @@ describe('the health check of an image', () => {
     if (runtime === 'podman')
       await node.machine.execute('podman', ['pull', '--tls-verify=false', image], { env });
     await node.up({ env });
+    await untilOnline(node, 1);
     const file = join(bed.directory, `${name}.yaml`);
     await writeFile(file, JSON.stringify({ name: 'shop', services: { db, app } }));
     return { node, env, deploy: ['deploy', '-f', file] };

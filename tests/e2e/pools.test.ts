@@ -100,7 +100,8 @@ test('an ephemeral worker leaves before its wall time is over', async () => {
 test('a pool starts workers for waiting tasks, up to its maximum, and they end when idle', async () => {
   const onPool = ['--on', 'pool=local'];
   await assert.rejects(submit(...onPool, '--', 'true'), /no node matches/);
-  await addLocalPool('local', '--max', '2', ...withMuster);
+  // On a busy machine, a shorter timeout can end a worker before its first task arrives.
+  await addLocalPool('local', '--max', '2', '--idle-timeout', '15s', ...withMuster);
   assert.match(await muster('plan', ...onPool, '--', 'true'), /pool local can start a worker/);
   await assert.rejects(submit(...onPool, '--cpus', '2', '--', 'true'), /pool local: size/);
   await assert.rejects(submit(...onPool, '--disk', '1g', '--', 'true'), /pool declares none/);

@@ -4,7 +4,12 @@ import {
   describeMachineLossOnPostgres,
 } from '../e2e/support/machine-loss.ts';
 
-const intensity = { powerCuts: 20, freezeMs: 45_000, partitionUntil: 'restarted' } as const;
+const intensity = {
+  lease: '3s',
+  powerCuts: 20,
+  freezeMs: 45_000,
+  partitionUntil: 'restarted',
+} as const;
 
 describeMachineLossOnEtcd(intensity);
 describeMachineLossOnPostgres(intensity);

@@ -1,4 +1,5 @@
 /** Helpers for tests of pools on real nodes. */
+import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { chmod, copyFile, mkdir, mkdtemp } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -29,7 +30,8 @@ export function observe({ muster }: Commands) {
     running: (id: string, attempt = 1) =>
       until(`attempt ${attempt} of ${id} runs`, async () => {
         const found = await task(id);
-        return found.state === 'running' && found.attempt === attempt && found;
+        assert.deepEqual([found.state, found.attempt], ['running', attempt], JSON.stringify(found));
+        return found;
       }),
     empty: (name: string) =>
       until(`the pool ${name} is empty`, async () => (await pool(name)).workers.length === 0),

@@ -28,6 +28,8 @@ import { secondsSinceBoot, Witness } from './witness.ts';
 const silenceS = 2;
 
 export interface Intensity {
+  /** `controllers.lease`. Tests that share the machine with others need more than the default of 3 s. */
+  readonly lease: string;
   /** How many times the leader loses power. */
   readonly powerCuts: number;
   /** The shortest freeze. A freeze also lasts until another controller leads. */
@@ -50,6 +52,7 @@ interface Cluster {
 }
 
 export function describeMachineLossOnEtcd({
+  lease,
   powerCuts,
   freezeMs,
   partitionUntil,
@@ -57,7 +60,9 @@ export function describeMachineLossOnEtcd({
   describe('machine loss with etcd', { skip: testDiskSkipReason() }, () => {
     let cluster: Cluster;
     useTestBed(async (bed) => {
-      cluster = await startCluster(bed, { env: { MUSTER_MEMORY_LEND: '64m' } });
+      cluster = await startCluster(bed, {
+        env: { MUSTER_MEMORY_LEND: '64m', MUSTER_CONTROLLERS_LEASE: lease },
+      });
     });
 
     test(`no task is lost or completed twice in ${powerCuts} power cuts of the leader`, (context) =>
@@ -79,6 +84,7 @@ export function describeMachineLossOnEtcd({
 }
 
 export function describeMachineLossOnPostgres({
+  lease,
   powerCuts,
   freezeMs,
 }: Omit<Intensity, 'partitionUntil'>): void {
@@ -93,6 +99,7 @@ export function describeMachineLossOnPostgres({
       const wrapper = ['nsenter', `--target=${machine.firstPid}`, '--net', '--'];
       postgres = await startPostgres({ host: bed.lan.addressOf(machine), wrapper });
       const env = {
+        MUSTER_CONTROLLERS_LEASE: lease,
         MUSTER_STORE: postgres.url(await postgres.createDatabase()),
         MUSTER_STORE_PASSWORD_FILE: postgres.passwordFile,
       };
