@@ -1,4 +1,5 @@
 /** The gateway's routing table, load balancing and passive health checks. */
+import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   chooseReplica,
@@ -21,6 +22,8 @@ const avoidMs = 5000;
  * node that loses power does not close its connections.
  */
 const probeAfterMs = 1000;
+/** How long a tunnel waits for the route to its replica. The peer's connect timeout is longer. */
+export const routeWaitMs = 1500;
 /** Minimum interval between probes of one replica. */
 const probeIntervalMs = 5000;
 /**
@@ -63,6 +66,9 @@ export class LoadBalancer {
   /** Service names by custom domain. */
   #domains = new Map<string, string>();
   #ids = new Set<string>();
+  /** The replicas of the previous routing table, to which other gateways may still send requests. */
+  #previousIds = new Set<string>();
+  readonly #routesChanged = new Notifier();
   readonly #replicaLoads = new Map<string, MutableReplicaLoad>();
   /**
    * Requests in progress. Each stores its array index in `activeIndex` for O(1) removal. A Set
@@ -127,6 +133,24 @@ export class LoadBalancer {
     return undefined;
   }
 
+  /**
+   * Like `localReplica`, but waits briefly for an unknown replica. Gateways receive their routes at
+   * different times, so another gateway can use a new replica before this one has its route.
+   */
+  async awaitLocalReplica(replicaId: string): Promise<ServiceReplica | undefined> {
+    if (!this.#ids.has(replicaId) && !this.#previousIds.has(replicaId)) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const cancelTimer = this.#clock.after(routeWaitMs, resolve);
+      const unsubscribe = this.#routesChanged.subscribe(() => {
+        if (this.#ids.has(replicaId)) resolve();
+      });
+      await promise;
+      cancelTimer();
+      unsubscribe();
+    }
+    return this.localReplica(replicaId);
+  }
+
   setRoutes(routes: ServiceRoutes): void {
     const { services, links = [] } = routes;
     this.#idle.setRoutes(routes);
@@ -147,9 +171,11 @@ export class LoadBalancer {
     this.#domains = new Map(
       services.flatMap(({ name, domains = [] }) => domains.map((domain) => [domain, name])),
     );
+    this.#previousIds = this.#ids;
     this.#ids = new Set(
       [...services, ...links].flatMap(({ replicas }) => replicas.map(({ id }) => id)),
     );
+    this.#routesChanged.notify();
     this.sweep();
   }
 

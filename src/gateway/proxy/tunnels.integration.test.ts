@@ -6,6 +6,7 @@ import { connect } from 'node:tls';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { tunnelRoutes } from '../model/routes.ts';
 import { readUntilClose, replica, testGateways, testServer } from '../testing/gateways.ts';
+import { routeWaitMs } from './load-balancer.ts';
 import { Tunnels } from './tunnels.ts';
 
 const clock = createSystemClock();
@@ -69,4 +70,25 @@ test('a tunnel is not opened to a server with the certificate of another node or
       /no valid certificate/,
     );
   }
+});
+
+test('a tunnel to a new replica succeeds if it arrives before the route to that replica', async (t) => {
+  const waiting = Promise.withResolvers<void>();
+  const { gateway } = await testGateways(t, {
+    ...clock,
+    after(delayMs, callback) {
+      if (delayMs === routeWaitMs) waiting.resolve();
+      return clock.after(delayMs, callback);
+    },
+  });
+  const [early, late] = await Promise.all([gateway(), gateway()]);
+  const { port } = await testServer(t, (_request, response) => response.end());
+  const web = replica(late.nodeId, port, { gateway: late.address });
+  const tunnels = new Tunnels(early.credentials, clock);
+
+  const opening = tunnels.open(web, timeoutMs);
+  await Promise.race([waiting.promise, opening]);
+  late.gateway.setRoutes({ services: [{ name: 'web', replicas: [web] }] });
+  (await opening).destroy();
+  await assert.rejects(tunnels.open({ ...web, id: 'unknown' }, timeoutMs), /cannot reach/);
 });

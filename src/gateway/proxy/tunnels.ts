@@ -195,8 +195,9 @@ async function serveTunnel(
     socket.write(connectedLine);
     return takeOver(socket);
   }
-  const replica = greeting === null ? undefined : replicas.localReplica(greeting.text.trimEnd());
-  if (replica === undefined || greeting === null) return void socket.destroy();
+  if (greeting === null || target !== undefined) return void socket.destroy();
+  const replica = await replicas.awaitLocalReplica(greeting.text.trimEnd());
+  if (replica === undefined) return void socket.destroy();
   try {
     const upstream = await replicas.connections.openSocket(replica);
     if (socket.destroyed) return void upstream.destroy();
