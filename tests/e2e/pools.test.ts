@@ -29,7 +29,8 @@ after(async () => {
 function addLocalPool(name: string, ...flags: readonly string[]) {
   return muster(
     ...['pools', 'add', name, '--provider', 'command', '--memory', '512m', '--sandbox', 'off'],
-    ...['--worker-env', 'MUSTER_WORKER_ISOLATION_MAX=none', '--idle-timeout', '2s', ...flags],
+    // On a busy machine, a shorter timeout can end a worker before its first task arrives.
+    ...['--worker-env', 'MUSTER_WORKER_ISOLATION_MAX=none', '--idle-timeout', '15s', ...flags],
     ...['--', provider, join(directory, name)],
   );
 }
@@ -100,8 +101,7 @@ test('an ephemeral worker leaves before its wall time is over', async () => {
 test('a pool starts workers for waiting tasks, up to its maximum, and they end when idle', async () => {
   const onPool = ['--on', 'pool=local'];
   await assert.rejects(submit(...onPool, '--', 'true'), /no node matches/);
-  // On a busy machine, a shorter timeout can end a worker before its first task arrives.
-  await addLocalPool('local', '--max', '2', '--idle-timeout', '15s', ...withMuster);
+  await addLocalPool('local', '--max', '2', ...withMuster);
   assert.match(await muster('plan', ...onPool, '--', 'true'), /pool local can start a worker/);
   await assert.rejects(submit(...onPool, '--cpus', '2', '--', 'true'), /pool local: size/);
   await assert.rejects(submit(...onPool, '--disk', '1g', '--', 'true'), /pool declares none/);
