@@ -4,6 +4,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { brotliCompressSync } from 'node:zlib';
 import { consoleDirectory } from './console-files.ts';
 
 let directory: string;
@@ -48,4 +49,28 @@ test('the ETag of the page changes after a rebuild', async () => {
   const old = (await consoleDirectory(directory).page())?.etag;
   await writeFile(join(directory, 'index.html'), '<p>new');
   assert.notEqual((await consoleDirectory(directory).page())?.etag, old);
+});
+
+test('concurrent responses share one copy of a file', async () => {
+  await mkdir(join(directory, 'docs'));
+  await writeFile(join(directory, 'docs', 'index.html.br'), brotliCompressSync('<p>docs'));
+  const lookups = [
+    () => consoleDirectory(directory).asset('a-1.js'),
+    () => consoleDirectory(join(directory, 'console')).site('index.html'),
+  ];
+  for (const lookup of lookups) {
+    for (const encoding of ['identity', 'br'] as const) {
+      const read = async () => await (await lookup())?.read(encoding);
+      const [first, second] = await Promise.all([read(), read()]);
+      assert.ok(first);
+      assert.equal(second, first);
+      assert.equal(await read(), first);
+    }
+  }
+});
+
+test('the documentation site serves no file outside its directory', async () => {
+  const files = consoleDirectory(join(directory, 'console'));
+  for (const path of ['../console/a-1.js', 'x/../../console/a-1.js', `${directory}/console/a-1.js`])
+    assert.equal(await files.site(path), null, path);
 });

@@ -4,6 +4,7 @@ import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../lib/ports/process.ts';
 import { isSingleExecutable } from '../lib/subprocess.ts';
+import { readSharedFile } from './shared-reads.ts';
 import { contentTypeOf, readSiteFile } from './site-files.ts';
 
 /** The build output: `dist/console` in a clone or package, or embedded in the single executable. */
@@ -22,14 +23,14 @@ const suffixes: Readonly<Record<ConsoleEncoding, string>> = {
 
 /**
  * Serves a directory that `tools/console` built: `index.html`, and the assets in `console/`, whose
- * names contain a content hash. Files are not cached in memory, because requests are rare and the
- * kernel has a page cache. The documentation site is read from the sibling directory `docs`.
+ * names contain a content hash. Files stay in memory only while in use, because requests are rare and
+ * the kernel has a page cache. The documentation site is read from the sibling directory `docs`.
  */
 export function consoleDirectory(directory: string = builtConsoleDirectory): ConsoleFiles {
   const fileAt = (path: string, etag: string): ConsoleFile => ({
     type: contentTypeOf(path) ?? 'application/octet-stream',
     etag,
-    read: (encoding) => readFile(`${path}${suffixes[encoding]}`),
+    read: (encoding) => readSharedFile(`${path}${suffixes[encoding]}`),
   });
   return {
     async page() {
