@@ -19,6 +19,7 @@ import {
 import { NodeObservations } from '../../../cluster/nodes/model/observations.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import type { MicrovmMode } from '../../../drivers/microvm/model/microvm.ts';
+import { canonicalAddress } from '../../../lib/ip-address.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { taskLimits } from '../../limits.ts';
@@ -392,7 +393,9 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.isAsleep = false;
     this.wasActiveAtClose = false;
     this.lostOnLink.clear();
-    this.registration = data;
+    // The addresses reach exported proxy configurations and the environment of other nodes' tasks.
+    const addresses = data.addresses.flatMap((text) => canonicalAddress(text) ?? []);
+    this.registration = { ...data, addresses };
     this.remainingMs = data.remaining_ms ?? Number.POSITIVE_INFINITY;
     this.#endsAtMs = Number.POSITIVE_INFINITY;
     this.revision += 1;
