@@ -112,12 +112,11 @@ export function isLoopback(address: string): boolean {
 
 /** Matches a host name, IPv4 address or bracketed IPv6 address, followed by a port. */
 const addressPattern =
-  /^(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|\[[0-9A-Fa-f:.]{2,45}\]):([0-9]{1,5})$/;
+  /^(?:[A-Za-z0-9](?:[A-Za-z0-9.-]{0,252})|\[[0-9A-Fa-f:.]{2,45}\]):[0-9]{1,5}$/;
 
 /** Returns true for `host:port` with a port from 1 to 65535. */
 export function isServerAddress(text: string): boolean {
-  const port = Number(addressPattern.exec(text)?.[1]);
-  return port >= 1 && port <= 65_535;
+  return addressPattern.test(text) && (splitHostPort(text)?.port ?? 0) >= 1;
 }
 
 /** Converts a host name or an IP address to `host:port`. Text that has a port is returned unchanged. */

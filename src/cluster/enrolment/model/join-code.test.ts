@@ -105,7 +105,19 @@ test('a server address requires a host and a port', () => {
   for (const good of ['nas:7443', '10.0.0.1:1', '[::1]:65535', 'a.b-c.d:80']) {
     assert.ok(isServerAddress(good), good);
   }
-  for (const bad of ['', 'nas', ':1', 'nas:', '::1:1', 'nas:99999', 'u@nas:1', 'nas:1/x', '-:1']) {
+  for (const bad of [
+    '[10.0.0.1:99999]:1',
+    '[cafe:]:1',
+    '',
+    'nas',
+    ':1',
+    'nas:',
+    '::1:1',
+    'nas:99999',
+    'u@nas:1',
+    'nas:1/x',
+    '-:1',
+  ]) {
     assert.ok(!isServerAddress(bad), bad);
   }
 });
