@@ -9,7 +9,10 @@ import { clusterLimits } from '../../limits.ts';
 
 const text = (max: number) => Type.String({ maxLength: max });
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
-const Amount = Type.Number({ minimum: 0 });
+/** Far above any real measurement, but neither a sum nor a 32-bit float of the history overflows. */
+const magnitudeMax = 1e24;
+const Amount = Type.Number({ minimum: 0, maximum: magnitudeMax });
+const Reading = Type.Number({ minimum: -magnitudeMax, maximum: magnitudeMax });
 const Percent = Type.Number({ minimum: 0, maximum: 100 });
 const Id = Type.String({ minLength: 1, maxLength: 64, pattern: '^[A-Za-z0-9_-]+$' });
 
@@ -86,7 +89,7 @@ export const Gpu = Type.Object({
   is_memory_unified: Type.Optional(Type.Boolean()),
   utilization: Type.Optional(Percent),
   /** °C */
-  temperature: Type.Optional(Type.Number()),
+  temperature: Type.Optional(Reading),
   power_watts: Type.Optional(Amount),
   power_limit_watts: Type.Optional(Amount),
   clock_mhz: Type.Optional(Amount),
@@ -127,18 +130,18 @@ export type OwnFootprint = Static<typeof OwnFootprint>;
 
 export const SystemMetrics = Type.Object({
   /** Usage in percent of all CPUs, of memory, and of the disk that tasks use. */
-  cpu_usage: Type.Optional(Type.Number()),
-  memory_usage: Type.Optional(Type.Number()),
-  disk_usage: Type.Optional(Type.Number()),
-  load_average: Type.Optional(Type.Array(Type.Number(), { maxItems: 3 })),
+  cpu_usage: Type.Optional(Reading),
+  memory_usage: Type.Optional(Reading),
+  disk_usage: Type.Optional(Reading),
+  load_average: Type.Optional(Type.Array(Reading, { maxItems: 3 })),
   /** Seconds since boot. */
-  uptime: Type.Optional(Type.Number()),
+  uptime: Type.Optional(Reading),
   /** Highest CPU temperature, in °C. */
-  temperature: Type.Optional(Type.Number()),
+  temperature: Type.Optional(Reading),
   /** Power of the CPU packages. Absent unless the daemon can read their energy counters. */
   cpu_power_watts: Type.Optional(Amount),
   /** Battery charge in percent. */
-  battery: Type.Optional(Type.Number()),
+  battery: Type.Optional(Reading),
   /** True if the machine runs on mains power. Absent if unknown. */
   mains: Type.Optional(Type.Boolean()),
   disk_free_bytes: Type.Optional(Count),
@@ -158,7 +161,7 @@ export const SystemMetrics = Type.Object({
   ),
   muster: Type.Optional(OwnFootprint),
   /** Local time minus NTP server time, in seconds. */
-  clock_drift_s: Type.Optional(Type.Number()),
+  clock_drift_s: Type.Optional(Reading),
   /** Records that the daemon has failed to export since it started. */
   export_dropped: Type.Optional(
     Type.Object({

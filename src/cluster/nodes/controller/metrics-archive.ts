@@ -12,11 +12,12 @@ import type { Log } from '../../../lib/ports/log.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import { Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
+import { WallMs } from '../../../lib/wall-time.ts';
 import { historyRanges, type Summary, storedStepMs } from '../../inventory/model/node-history.ts';
 
 const weekMs = historyRanges['7d'];
 const Values = Type.Record(Type.String(), Type.Number());
-const SummaryLine = Type.Object({ at_ms: Type.Number(), mean: Values, max: Values });
+const SummaryLine = Type.Object({ at_ms: WallMs, mean: Values, max: Values });
 
 /** Holds the current and the previous week, and so always at least seven days. */
 export class MetricsArchive {
@@ -26,16 +27,18 @@ export class MetricsArchive {
     this.#directory = directory;
   }
 
-  /** Appends summaries, which are given by node id. */
+  /** Appends summaries, which are given by node id. Rejects with the first error after trying every file. */
   async append(summaries: ReadonlyMap<string, Summary>, nowMs: number): Promise<void> {
     const [, current] = weeksAt(nowMs);
     await mkdir(join(this.#directory, current), { recursive: true, mode: 0o700 });
+    const errors: unknown[] = [];
     for (const [nodeId, summary] of summaries) {
       // The line break comes first, so that a line cut short by a crash does not damage the next one.
       await appendFile(this.#path(current, nodeId), `\n${JSON.stringify(summary)}`, {
         mode: 0o600,
-      });
+      }).catch((error: unknown) => errors.push(error));
     }
+    if (errors.length > 0) throw errors[0];
   }
 
   /** Deletes the weeks before the previous one. Does nothing if the directory does not exist. */

@@ -1,10 +1,12 @@
 /** Tests that the history of node metrics survives a restart and stays bounded on disk. */
 import assert from 'node:assert/strict';
-import { appendFile, mkdtemp, readdir, rm } from 'node:fs/promises';
+import { appendFile, mkdir, mkdtemp, readdir, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import { createSystemClock } from '../../../lib/system/clock.ts';
+import { matches } from '../../../lib/validate.ts';
+import { SystemMetrics } from '../../inventory/model/schemas.ts';
 import { NodeMetrics } from './metrics.ts';
 import { MetricsArchive, metricsRetentionModule } from './metrics-archive.ts';
 
@@ -95,11 +97,31 @@ test('after a restart, hourly summaries precede the five-minute ones', async (t)
   );
 });
 
-test('a line that was cut short by a crash does not affect the others', async (t) => {
+test('a damaged or incomplete line does not affect the others', async (t) => {
   const { directory, open, run } = await setUp(t);
   await run(open(), 1);
   const [week = ''] = await readdir(directory);
-  await appendFile(join(directory, week, 'n1.jsonl'), '\nnull\n{"at_ms":17');
+  await appendFile(
+    join(directory, week, 'n1.jsonl'),
+    '\nnull\n{"at_ms":1e300,"mean":{},"max":{}}\n{"at_ms":17',
+  );
   await run(open(), 1);
   assert.equal((await open().downsampled('n1', '7d')).summaries.length, 2);
+});
+
+test('a file that cannot be written does not affect the history of other nodes', async (t) => {
+  const { directory, open, run } = await setUp(t);
+  await run(open(), 1);
+  const [week = ''] = await readdir(directory);
+  await mkdir(join(directory, week, 'n0.jsonl'));
+  const metrics = open();
+  metrics.record('n0', { system_metrics: {} });
+  await assert.rejects(run(metrics, 1), { code: 'EISDIR' });
+  assert.equal((await open().downsampled('n1', '7d')).summaries.length, 2);
+});
+
+test('a measurement that would overflow the history is rejected', () => {
+  assert.ok(matches(SystemMetrics, { temperature: -40, network_in_bytes_per_s: 2 ** 64 }));
+  for (const sample of [{ cpu_usage: 1e39 }, { temperature: -1e39 }, { cpu_power_watts: 1e308 }])
+    assert.ok(!matches(SystemMetrics, sample));
 });

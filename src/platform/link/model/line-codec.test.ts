@@ -98,10 +98,10 @@ test('a number that overflows to infinity is rejected', () => {
     message_id: 'm',
     timestamp: '',
     message_type: 'metrics',
-    data: { system_metrics: { cpu_usage: 7e99 } },
+    data: { system_metrics: { cpu_usage: 7e22 } },
   });
   assert.equal(decodeLine(line).ok, true);
-  assert.equal(decodeLine(line.replace('7e+99', '1e999')).ok, false);
+  assert.equal(decodeLine(line.replace('7e+22', '1e999')).ok, false);
 });
 
 test('a rejection includes the message id if possible, and quotes little of the line', () => {
