@@ -179,7 +179,8 @@ export const taskLimits = {
   /** Tasks and job arrays in the dependency graph of a task. The nearest are shown. */
   graphNodesMax: 100,
   /**
-   * Tasks of the same owner, before and after a task, among which its graph searches for ended dependents.
+   * Tasks of the same owner, before and after a task, among which its graph searches for the dependents of
+   * ended tasks.
    */
   graphSearchMax: 500,
   /**

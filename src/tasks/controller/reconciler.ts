@@ -14,6 +14,7 @@ export type DispatcherView = Pick<
   Dispatcher,
   | 'accountOf'
   | 'activeTasks'
+  | 'dependentsOf'
   | 'waitingDemands'
   | 'membersOf'
   | 'node'

@@ -45,11 +45,16 @@ export function taskInsightsModule(deps: InsightsDeps): ControllerModule {
     );
     const earlier = await queue.tasks({ owner, group: null }, { ...page, after: id });
     const hasDependencies = ({ spec }: Pick<TaskRecord, 'spec'>) => spec.after !== undefined;
-    const records = [...queue.dispatcher.activeTasks(), ...later.items, ...earlier.items];
+    const records = [...later.items, ...earlier.items];
     return [
-      ...records.filter((task) => task.group === null && hasDependencies(task)).map(taskNode),
+      ...records.filter(hasDependencies).map(taskNode),
       ...groups.all.filter(hasDependencies).map(arrayNode),
     ];
+  }
+
+  function* dependentsOf(id: string, candidates: readonly GraphNodeView[]): Iterable<string> {
+    for (const task of queue.dispatcher.dependentsOf(id)) if (task.group === null) yield task.id;
+    for (const node of candidates) if (Object.hasOwn(node.after, id)) yield node.id;
   }
 
   return {
@@ -72,7 +77,8 @@ export function taskInsightsModule(deps: InsightsDeps): ControllerModule {
           // An element has the dependencies of its job array.
           const group = task.group === null ? undefined : groups.find(task.group.id);
           const start = group ? arrayNode(group) : taskNode(task);
-          return await connectedGraph(start, await candidatesFor(task), findNode);
+          const candidates = await candidatesFor(task);
+          return await connectedGraph(start, (other) => dependentsOf(other, candidates), findNode);
         },
       }),
   };

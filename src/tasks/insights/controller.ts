@@ -4,22 +4,23 @@ import type { GraphNodeView, GraphView } from './api.ts';
 
 /**
  * Returns the connected component of `start`, searching breadth first.
- * @param candidates The nodes among which dependents are searched.
+ * @param dependentsOf Yields the ids of a node's dependents. It is read only until the graph is full.
  * @param find Looks up a dependency. Resolves with undefined if it has been deleted.
  */
 export async function connectedGraph(
   start: GraphNodeView,
-  candidates: readonly GraphNodeView[],
+  dependentsOf: (id: string) => Iterable<string>,
   find: (id: string) => Promise<GraphNodeView | undefined>,
 ): Promise<GraphView> {
-  const edges = candidates.flatMap((node) => Object.keys(node.after).map((id) => ({ id, node })));
-  const edgesTo = Map.groupBy(edges, ({ id }) => id);
+  function* neighboursOf({ id, after }: GraphNodeView): Iterable<string> {
+    yield* Object.keys(after);
+    yield* dependentsOf(id);
+  }
   const nodes = new Map([[start.id, start]]);
   const visited = new Set([start.id]);
   // Breadth-first search: a Map iterator also visits the entries that the loop adds.
   for (const node of nodes.values()) {
-    const dependents = edgesTo.get(node.id)?.map((edge) => edge.node.id) ?? [];
-    for (const id of [...Object.keys(node.after), ...dependents]) {
+    for (const id of neighboursOf(node)) {
       if (visited.has(id)) continue;
       if (visited.size >= taskLimits.graphNodesMax)
         return { nodes: sorted(nodes), is_truncated: true };

@@ -66,3 +66,18 @@ test('a large graph is truncated', async () => {
   const graph: GraphView = await get(`/tasks/${root}/graph`);
   assert.deepEqual([graph.nodes.length, graph.is_truncated], [taskLimits.graphNodesMax, true]);
 });
+
+test('the graph finds the waiting tasks of other owners without scanning the queue', async (t) => {
+  const root = await submit('shared', parked);
+  await cluster.queue.submit('local', [
+    { name: 'theirs', command: ['true'], after: { [root]: 'ok' } },
+  ]);
+  const { dispatcher } = cluster.queue;
+  dispatcher.activeTasks = () => [];
+  t.after(() => Reflect.deleteProperty(dispatcher, 'activeTasks'));
+  const { nodes }: GraphView = await get(`/tasks/${root}/graph`);
+  assert.deepEqual(
+    nodes.map(({ name }) => name),
+    ['shared', 'theirs'],
+  );
+});

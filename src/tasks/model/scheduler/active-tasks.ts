@@ -224,6 +224,10 @@ export class ActiveTasks {
     this.#dependents.ended(id, state, name);
   }
 
+  dependentsOf(id: string): readonly ActiveTask[] {
+    return this.#dependents.of(id);
+  }
+
   /**
    * Queues the tasks whose dependencies are satisfied, and cancels those whose dependencies failed.
    * Returns true if any task was queued.

@@ -28,6 +28,11 @@ export class Dependents {
     }
   }
 
+  /** Returns the tasks that were added with this dependency, until the dependency ends. */
+  of(id: string): readonly ActiveTask[] {
+    return this.#waiting.get(id) ?? [];
+  }
+
   /** Records that a task or job array has ended. `name` is its display name. */
   ended(id: string, state: TaskState, name: string): void {
     if (this.#waiting.has(id)) this.#ended.push({ id, state, name });

@@ -254,6 +254,14 @@ export class Dispatcher {
     return this.#tasks.values().map((task) => task.record);
   }
 
+  /** Returns the tasks that depend on a task or job array that has not ended. */
+  dependentsOf(id: string): Iterable<Readonly<TaskRecord>> {
+    return this.#tasks
+      .dependentsOf(id)
+      .values()
+      .map((task) => task.record);
+  }
+
   /** Counts the queued tasks of each kind that wait only for a node, oldest kind first. */
   waitingDemands(): readonly { readonly demand: Demand; readonly count: number }[] {
     const kinds = new Map<string, { readonly demand: Demand; count: number }>();
