@@ -12,6 +12,8 @@ export const poolLimits = {
   poolFailuresMax: 3,
   /** Time for one call of a provider. The provider's processes are then killed. */
   providerCallMsMax: 10 * 60_000,
+  /** Time for a provider's `list` operation, including the wait for earlier calls. The call then fails. */
+  providerListMsMax: 50_000,
   /** Provider calls that a node has queued or keeps the result of. Further calls are rejected. */
   providerCallsMax: 64,
   /** Characters of a provider's output that are kept. Earlier output is discarded. */

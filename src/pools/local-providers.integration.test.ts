@@ -6,6 +6,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../tests/support/until.ts';
+import { ManualClock } from '../cluster/enrolment/testing/cluster.ts';
+import { localProviders } from './local-providers.ts';
+import { testProvider } from './testing/offer.ts';
 
 test('the processes of a provider command are killed when the daemon dies', async () => {
   const directory = await mkdtemp(join(tmpdir(), 'muster-provider-'));
@@ -32,4 +35,15 @@ test('the processes of a provider command are killed when the daemon dies', asyn
     daemon.kill('SIGKILL');
     await rm(directory, { recursive: true });
   }
+});
+
+test('a provider that floods its output is killed, and its incomplete line is dropped', async () => {
+  const providers = localProviders('/', 'node', process.env, new ManualClock());
+  const argv = ['sh', '-c', 'printf "whole\\nhalf-a-secr"; exec yes >&2'];
+  const { failure, stdout } = await providers.run(
+    testProvider,
+    { argv },
+    new AbortController().signal,
+  );
+  assert.deepEqual([failure, stdout], ['too much output', 'whole\n']);
 });

@@ -89,7 +89,14 @@ export function localProviders(
       child.stdout.destroy();
       child.stderr.destroy();
       const [killReason] = killReasons;
-      return { failure: killReason ?? failure, ...output };
+      if (killReason === undefined) return { failure, ...output };
+      // The last line may end within a credential, which could then not be recognised and redacted.
+      const wholeLines = (text: string) => text.slice(0, text.lastIndexOf('\n') + 1);
+      return {
+        failure: killReason,
+        stdout: wholeLines(output.stdout),
+        stderr: wholeLines(output.stderr),
+      };
     },
   };
 }

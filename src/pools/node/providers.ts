@@ -3,6 +3,7 @@
  * id and its join code. Everything else, including the maximum size, comes from the owner's definition.
  * The calls of one pool run one at a time, so a `list` never overtakes a `start`.
  */
+import { formatDuration } from '../../lib/duration.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -80,11 +81,11 @@ export function providersModule(
   }
 
   /** Never rejects. */
-  async function call(request: Request): Promise<Result> {
+  async function call(request: Request, signal: AbortSignal): Promise<Result> {
     const definition = await adapters.providers.read(request.pool).catch(() => null);
     const timeout = new AbortController();
     const cancel = clock.after(poolLimits.providerCallMsMax, () => timeout.abort());
-    const result = await perform(request, AbortSignal.any([stopping.signal, timeout.signal])).then(
+    const result = await perform(request, AbortSignal.any([signal, timeout.signal])).then(
       (done): Result => ({ ...done, state: 'done' }),
       (error: unknown): Result => {
         const output = error instanceof ProviderFailure ? error.message : errorText(error);
@@ -96,15 +97,42 @@ export function providersModule(
     return { ...result, output: redacted.trim().slice(-poolLimits.providerOutputLengthMax) };
   }
 
+  /**
+   * Runs a `list` after the previous call, but fails before the CLI's request times out, because
+   * `muster pools add` waits for it. Never rejects.
+   */
+  async function listAfter(previous: Promise<unknown>, request: Request): Promise<Result> {
+    const timeout = new AbortController();
+    const expired = Promise.withResolvers<void>();
+    const cancel = clock.after(poolLimits.providerListMsMax, () => {
+      timeout.abort();
+      expired.resolve();
+    });
+    await Promise.race([previous, expired.promise]);
+    if (timeout.signal.aborted) {
+      const output = `an earlier call of the provider is still running; it is killed after ${formatDuration(poolLimits.providerCallMsMax)}`;
+      return { state: 'failed', output, workers: [] };
+    }
+    return await call(request, AbortSignal.any([stopping.signal, timeout.signal])).finally(cancel);
+  }
+
   async function begin(request: Request): Promise<void> {
     const { call_id: id, pool } = request;
     await contextOf(pool);
     if (calls.size >= poolLimits.providerCallsMax)
       throw new MusterError('RESOURCE_EXHAUSTED', 'too many provider calls are in progress');
     if (calls.has(id)) return;
-    const result = (lastCalls.get(pool) ?? Promise.resolve()).then(() => call(request));
+    const previous = lastCalls.get(pool) ?? Promise.resolve();
+    const result =
+      request.operation === 'list'
+        ? listAfter(previous, request)
+        : previous.then(() => call(request, stopping.signal));
     calls.set(id, result);
-    lastCalls.set(pool, result);
+    // A `list` can fail before the previous call has ended.
+    lastCalls.set(
+      pool,
+      previous.then(() => result),
+    );
     // Expire the result after a while, because a controller that has failed never collects it.
     void result.then(() => stopping.signal.aborted || expire(id));
   }

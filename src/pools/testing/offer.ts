@@ -1,5 +1,6 @@
 /** A pool's offer for tests. */
 import type { PoolOffer } from '../model/definition.ts';
+import type { ProviderContext } from '../model/providers.ts';
 
 export const testOffer: PoolOffer = {
   provider: 'command',
@@ -14,4 +15,16 @@ export const testOffer: PoolOffer = {
   wall_time_ms: null,
   idle_timeout_ms: 300_000,
   join_timeout_ms: 600_000,
+};
+
+export const testProvider: ProviderContext = {
+  pool: 'p',
+  offer: testOffer,
+  args: ['provider'],
+  program: ['muster'],
+  env: {},
+  worker_env: {},
+  scope: '',
+  logDirectory: '',
+  muster: [],
 };
