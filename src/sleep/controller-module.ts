@@ -21,6 +21,8 @@ const waitingTasksMax = 1000;
  * sleeping node.
  */
 const sendersMax = 2;
+/** The shortest time between two decisions for one node. Each scans the queue and all nodes. */
+const decisionMsMin = 1000;
 
 interface Sleeper {
   readonly interfaces: readonly WakeInterface[];
@@ -42,6 +44,7 @@ export function sleepModule(
   const sleepers = new Collection<Sleeper>('sleeping_nodes');
   /** When the first packet was sent to each node that is needed, in monotonic ms. */
   let wakingSince = new Map<string, number>();
+  const lastDecisions = new WeakMap<object, { atMs: number; refusal: string | null }>();
   let loop: Repeater | null = null;
 
   const sourceOf = ({ id }: { readonly id: string }) =>
@@ -133,6 +136,9 @@ export function sleepModule(
         // Throw instead of returning a refusal, because an error makes the node register again.
         if (node === undefined || node.isAsleep)
           throw new MusterError('CONFLICT', 'the node is recorded as asleep');
+        const last = lastDecisions.get(node);
+        if (last !== undefined && clock.now() - last.atMs < decisionMsMin)
+          return { refusal: last.refusal ?? 'the node has only just resumed' };
         const withoutSender = interfaces.filter(
           (one) => sendersFor(node, one, queue.dispatcher.nodes(), sourceOf).length === 0,
         );
@@ -144,6 +150,7 @@ export function sleepModule(
           waiting: waitingTasks(),
           wallMs: clock.wallNow(),
         });
+        lastDecisions.set(node, { atMs: clock.now(), refusal });
         if (refusal !== null) return { refusal };
         queue.markAsleep(nodeId);
         wakingSince.delete(nodeId);

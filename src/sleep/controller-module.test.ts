@@ -1,0 +1,33 @@
+/** Tests the controller's handling of requests to sleep. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { ManualClock } from '../cluster/enrolment/testing/cluster.ts';
+import type { ControllerContext } from '../platform/controller/module.ts';
+import { TestCluster } from '../tasks/testing/cluster.ts';
+import { sleepModule } from './controller-module.ts';
+
+test('a node that floods requests to sleep causes one decision per second', async () => {
+  const cluster = new TestCluster();
+  cluster.join('a');
+  const clock = new ManualClock();
+  let decisions = 0;
+  const deps = {
+    queue: { dispatcher: cluster.dispatcher },
+    enrolment: { node: () => undefined },
+    runsProvider() {
+      decisions += 1;
+      return true;
+    },
+  };
+  // A refusal uses only the fields that these objects have.
+  const { linkHandlers } = sleepModule(
+    { clock } as unknown as ControllerContext,
+    deps as unknown as Parameters<typeof sleepModule>[1],
+  );
+  for (let count = 0; count < 20; count++) {
+    const response = await linkHandlers?.sleep_request?.({ interfaces: [] }, 'a');
+    assert.match(response?.refusal ?? '', /provider/);
+    clock.advance(100);
+  }
+  assert.equal(decisions, 2);
+});
