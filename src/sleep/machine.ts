@@ -6,7 +6,7 @@ import { networkInterfaces } from 'node:os';
 import { promisify } from 'node:util';
 import { MusterError } from '../lib/errors.ts';
 import { type WakeInterface, wakeInterfacesMax } from './model/link-messages.ts';
-import { broadcastAddress, magicPacket, wakePort } from './model/wake-on-lan.ts';
+import { broadcastAddress, magicPacket, wakeDestinations, wakePort } from './model/wake-on-lan.ts';
 
 /**
  * The timeout of the suspend command, during which the node has no control link. Time asleep does not
@@ -41,8 +41,11 @@ export function wakeInterfaces(): readonly WakeInterface[] {
 }
 
 export async function wake({ mac, cidr }: WakeInterface): Promise<void> {
-  const broadcast = broadcastAddress(cidr);
-  if (!wakeInterfaces().some((own) => broadcastAddress(own.cidr) === broadcast)) return;
+  const ownCidrs = wakeInterfaces().map((own) => own.cidr);
+  await Promise.all(wakeDestinations(cidr, ownCidrs).map((to) => sendMagicPacket(mac, to)));
+}
+
+async function sendMagicPacket(mac: number, broadcast: string): Promise<void> {
   const socket = createSocket('udp4').bind();
   try {
     await once(socket, 'listening');

@@ -5,7 +5,7 @@ import { unrestrictedLending } from '../../cluster/lending/model/rules.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { newRecord, registration, TestCluster } from '../../tasks/testing/cluster.ts';
 import { nodesToWake, sendersFor, sleepRefusal } from './decisions.ts';
-import { broadcastAddress, isNeighbour, magicPacket } from './wake-on-lan.ts';
+import { broadcastAddress, isNeighbour, magicPacket, wakeDestinations } from './wake-on-lan.ts';
 
 const idle = {
   isController: false,
@@ -72,6 +72,10 @@ test('a sleeping node gets no work until it registers again', () => {
   cluster.handle({ type: 'submit', tasks: [newRecord('t', { resources: { gpus: 1 } })] });
   cluster.commit();
   assert.equal(cluster.dispatcher.task('t')?.state, 'queued');
+  assert.equal(
+    cluster.dispatcher.explain(0, { command: ['true'], resources: { gpus: 1 } }).summary,
+    'name-gpu is asleep',
+  );
   cluster.register('gpu', { gpus: 1 });
   cluster.commit();
   assert.equal(cluster.dispatcher.task('t')?.nodeId, 'gpu');
@@ -89,6 +93,21 @@ test('packets go only to the broadcast address of a real subnet', () => {
     isNeighbour('10.1.2.3/20', address),
   );
   assert.deepEqual(neighbours, [true, false, false, false]);
+});
+
+test('a sender broadcasts only in its own subnets, also if the prefix lengths differ', () => {
+  const own = ['10.1.2.9/24', '172.17.0.1/16'];
+  for (const cidr of ['10.1.2.3/24', '10.1.2.3/16', '10.1.2.3/25'])
+    assert.deepEqual(wakeDestinations(cidr, own), ['10.1.2.255']);
+  for (const cidr of [
+    '8.8.8.8/24',
+    '0.0.0.0/0',
+    '10.1.2.3/32',
+    'example.org/8',
+    '172.17.0.1/16',
+    '',
+  ])
+    assert.deepEqual(wakeDestinations(cidr, own), []);
 });
 
 test('an outbound-only node is woken only by a permanent node at its own site', () => {

@@ -35,3 +35,15 @@ export function isNeighbour(cidr: string, address: string): boolean {
     broadcast === broadcastAddress(`${address}/${bits}`)
   );
 }
+
+/**
+ * Returns the broadcast addresses at which a sender reaches a sleeping machine. Their prefix lengths may
+ * differ, so this applies the test with which the controller has selected the sender.
+ */
+export function wakeDestinations(
+  sleeperCidr: string,
+  ownCidrs: readonly string[],
+): readonly string[] {
+  const shared = ownCidrs.filter((own) => isNeighbour(sleeperCidr, own.split('/')[0] ?? ''));
+  return [...new Set(shared.flatMap((own) => broadcastAddress(own) ?? []))];
+}

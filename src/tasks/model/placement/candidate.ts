@@ -20,6 +20,8 @@ export interface Candidate {
   readonly hasRegistered?: boolean;
   /** Whether the node is connected to the controller and its last heartbeat is recent. */
   readonly online: boolean;
+  /** Whether the node has suspended itself, and is woken when work is waiting. Default false. */
+  readonly isAsleep?: boolean;
   readonly draining: boolean;
   /** Whether an admin has marked the node as untrusted. Default false. */
   readonly isUntrusted?: boolean;

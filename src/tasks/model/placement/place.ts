@@ -211,7 +211,7 @@ export function blockersText(verdicts: readonly NodeVerdict[]): string {
   const blocked = Map.groupBy(verdicts, (verdict) => {
     const { rule = '', detail } = blockerOf(verdict) ?? {};
     // These rules cover several conditions, and each node can fail a different one.
-    return rule === 'node' || rule.startsWith('policy') ? detail : rule;
+    return rule === 'node' || rule === 'online' || rule.startsWith('policy') ? detail : rule;
   });
   return [...blocked.values()]
     .map(

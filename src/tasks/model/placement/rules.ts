@@ -284,7 +284,10 @@ export const rules: readonly Rule[] = [
     name: 'online',
     isPermanent: false,
     passes: (node) => node.online,
-    describe: (node) => (node.online ? 'the node is connected' : 'the node is not connected'),
+    describe: ({ online, isAsleep }) => {
+      if (isAsleep) return 'the node is asleep';
+      return online ? 'the node is connected' : 'the node is not connected';
+    },
   },
   {
     name: 'lending',

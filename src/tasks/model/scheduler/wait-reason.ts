@@ -124,9 +124,11 @@ function describeBlocker(
     case 'gpus':
       return `no GPU of ${names} is available: ${holders(nodes, context, demand, true)}`;
     case 'online':
-      return `${names} ${nodes.length === 1 ? 'is' : 'are'} offline`;
+      return [...Map.groupBy(nodes, ({ isAsleep }) => (isAsleep ? 'asleep' : 'offline'))]
+        .map(([state, group]) => `${listed(group.map(({ name }) => name))} ${be(group)} ${state}`)
+        .join('; ');
     case 'drain':
-      return `${names} ${nodes.length === 1 ? 'is' : 'are'} being drained`;
+      return `${names} ${be(nodes)} being drained`;
     case 'lending':
       return nodes.length === 1
         ? `${names} is not accepting tasks: ${nodes[0]?.closedReason}`
@@ -211,4 +213,5 @@ function nameOf({ id, record }: ActiveTask): string {
   return `${name ?? command[0]?.slice(0, 40) ?? id} (${record.owner})`;
 }
 
+const be = (nodes: readonly FleetNode[]) => (nodes.length === 1 ? 'is' : 'are');
 const have = (nodes: readonly FleetNode[]) => (nodes.length === 1 ? 'has' : 'have');
