@@ -213,13 +213,16 @@ interface DurationRange {
  * @param range If absent, the consumer of the value validates it.
  */
 export function durationOption(flags: string, description: string, range?: DurationRange): Option {
-  const parse = (text: string): number => {
-    const value = parseDuration(text);
-    if (range === undefined || (value >= range.minMs && value <= range.maxMs)) return value;
-    const details = `expected ${formatDuration(range.minMs)} to ${formatDuration(range.maxMs)}`;
-    throw invalidFlagValue(null, text, { details });
-  };
+  const parse = (text: string) => (range ? parseDurationWithin(text, range) : parseDuration(text));
   return new Option(flags, description).argParser(withFlagName(flags, parse));
+}
+
+/** Parses a duration within `range` to milliseconds. Throws INVALID_ARGUMENT. */
+export function parseDurationWithin(text: string, { minMs, maxMs }: DurationRange): number {
+  const value = parseDuration(text);
+  if (value >= minMs && value <= maxMs) return value;
+  const details = `expected ${formatDuration(minMs)} to ${formatDuration(maxMs)}`;
+  throw invalidFlagValue(null, text, { details });
 }
 
 /** A size flag such as `512m` or `1g`, parsed to bytes. */

@@ -1,16 +1,17 @@
 /** Command definitions for lending rules and shared directories. */
 import {
   group,
+  invalidFlagValue,
   type LeafOptions,
   leaf,
   type MusterCommand,
+  parseDurationWithin,
+  parseNumber,
   type Run,
 } from '../../../cli/command.ts';
-import { parseDuration } from '../../../lib/duration.ts';
-import { MusterError } from '../../../lib/errors.ts';
-import { parseSize } from '../../../lib/size.ts';
+import { formatSize, parseSize } from '../../../lib/size.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
-import { closeActions } from '../model/rules.ts';
+import { closeActions, lendable, ruleRanges } from '../model/rules.ts';
 
 const onOff = ['on', 'off'];
 const nodeFlag = [
@@ -114,26 +115,30 @@ function defineRules(lend: MusterCommand, run: Run): void {
     .option('--hours <times>', 'lend during these hours (local time), or "always"')
     .valueOrWord('--idle <duration>', 'lend after this much user inactivity, or "off"', {
       word: 'off',
-      parse: parseDuration,
+      parse: (text) => parseDurationWithin(text, ruleRanges.idle),
     })
     .valueOrWord(
       '--sleep-after <duration>',
       'suspend after this long without work or user activity, or "off"',
-      { word: 'off', parse: parseDuration },
+      { word: 'off', parse: (text) => parseDurationWithin(text, ruleRanges.sleepAfter) },
     )
     .choice('--mains <on|off>', 'lend only on mains power', onOff)
     .valueOrWord('--battery <percent>', 'minimum battery charge, or "off"', {
       word: 'off',
-      parse: numeric,
+      parse: (text) => parseNumber(text, ruleRanges.battery),
     })
     .valueOrWord('--temperature <degrees>', 'maximum CPU temperature in °C, or "off"', {
       word: 'off',
-      parse: numeric,
+      parse: (text) => parseNumber(text, ruleRanges.temperature),
     })
-    .valueOrWord('--cpus <n>', 'number of CPUs to lend, or "all"', { word: 'all', parse: numeric })
+    .valueOrWord('--cpus <n>', 'number of CPUs to lend, or "all"', {
+      word: 'all',
+      parse: (text) =>
+        parseNumber(text, { min: lendable.cpusMin, max: lendable.cpusMax, fractions: true }),
+    })
     .valueOrWord('--memory <size>', 'amount of memory to lend, or "all"', {
       word: 'all',
-      parse: parseSize,
+      parse: parseLentMemory,
     })
     .choice(
       '--when-closed <policy>',
@@ -150,8 +155,9 @@ function defineRules(lend: MusterCommand, run: Run): void {
     .action(run(async () => (await import('./actions.ts')).setLending));
 }
 
-/** Parses a number. The API server validates its range. */
-function numeric(text: string): number {
-  if (/^\d{1,9}(\.\d{1,3})?$/.test(text)) return Number(text);
-  throw new MusterError('INVALID_ARGUMENT', `'${text.slice(0, 64)}' is not a number`);
+function parseLentMemory(text: string): number {
+  const bytes = parseSize(text);
+  if (bytes >= lendable.memoryBytesMin) return bytes;
+  const details = `expected at least ${formatSize(lendable.memoryBytesMin)}`;
+  throw invalidFlagValue(null, text, { details });
 }

@@ -23,6 +23,14 @@ function orNull<Schema extends TSchema & { readonly type: string }>(schema: Sche
 /** Bounds on the resources that any machine can lend. */
 export const lendable = { cpusMin: 0.1, cpusMax: 65_536, memoryBytesMin: 1 << 20 } as const;
 
+/** The ranges of the numeric rules, which both the API and the CLI check. */
+export const ruleRanges = {
+  battery: { min: 1, max: 100 },
+  temperature: { min: 30, max: 120 },
+  idle: { minMs: 60_000, maxMs: 24 * 3_600_000 },
+  sleepAfter: { minMs: 10_000, maxMs: 24 * 3_600_000 },
+} as const;
+
 const HostPath = Type.String({
   minLength: 1,
   maxLength: taskLimits.pathLengthMax,
@@ -45,22 +53,30 @@ const fields = {
   ),
   mains_only: Type.Boolean({ description: 'lend only on mains power' }),
   battery_min: orNull(
-    Type.Integer({ minimum: 1, maximum: 100, description: 'minimum battery charge in percent' }),
+    Type.Integer({
+      minimum: ruleRanges.battery.min,
+      maximum: ruleRanges.battery.max,
+      description: 'minimum battery charge in percent',
+    }),
   ),
   temperature_max: orNull(
-    Type.Integer({ minimum: 30, maximum: 120, description: 'maximum CPU temperature in °C' }),
+    Type.Integer({
+      minimum: ruleRanges.temperature.min,
+      maximum: ruleRanges.temperature.max,
+      description: 'maximum CPU temperature in °C',
+    }),
   ),
   idle_ms: orNull(
     Type.Integer({
-      minimum: 60_000,
-      maximum: 24 * 3_600_000,
+      minimum: ruleRanges.idle.minMs,
+      maximum: ruleRanges.idle.maxMs,
       description: 'lend only after this long without user activity',
     }),
   ),
   sleep_after_ms: orNull(
     Type.Integer({
-      minimum: 10_000,
-      maximum: 24 * 3_600_000,
+      minimum: ruleRanges.sleepAfter.minMs,
+      maximum: ruleRanges.sleepAfter.maxMs,
       description: 'suspend the machine after this long without work or user activity; null: never',
     }),
   ),
