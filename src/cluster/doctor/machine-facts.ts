@@ -249,6 +249,9 @@ async function readText(path: string): Promise<string | undefined> {
 }
 
 const probeTimeoutMs = 2000;
+/** Timeout of the second probe of a port that did not respond. A busy machine can miss the first one. */
+const retryTimeoutMs = 6000;
+const noResponse = 'no response';
 /**
  * Correction for the `Date` header, which is truncated to whole seconds and so is on average this
  * far behind the server's clock.
@@ -273,19 +276,28 @@ export async function probePeerPorts(
 ): Promise<Readonly<Record<string, ServerFacts>>> {
   const { host, httpsPort, linkPort } = peer;
   const [gossip, https, link] = await Promise.all([
-    probeTcp({ host, port: peer.gossipPort }),
-    credentials && httpsPort !== null && probeHttps({ host, port: httpsPort }, credentials, clock),
-    credentials && linkPort !== null && probeLink({ host, port: linkPort }, credentials, clock),
+    withRetry((ms) => probeTcp({ host, port: peer.gossipPort }, ms)),
+    credentials &&
+      httpsPort !== null &&
+      withRetry((ms) => probeHttps({ host, port: httpsPort }, credentials, clock, ms)),
+    credentials &&
+      linkPort !== null &&
+      withRetry((ms) => probeLink({ host, port: linkPort }, credentials, clock, ms)),
   ]);
   return { gossip, ...(https && { https }), ...(link && { link }) };
 }
 
+async function withRetry(probe: (timeoutMs: number) => Promise<ServerFacts>): Promise<ServerFacts> {
+  const first = await probe(probeTimeoutMs);
+  return first.problem === noResponse ? await probe(retryTimeoutMs) : first;
+}
+
 /** Tests whether a TCP connection can be opened. Never rejects. */
-async function probeTcp(to: Endpoint): Promise<ServerFacts> {
+async function probeTcp(to: Endpoint, timeoutMs: number): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<string | null>();
-  const socket = connect({ host: to.host, port: to.port, timeout: probeTimeoutMs });
+  const socket = connect({ host: to.host, port: to.port, timeout: timeoutMs });
   socket.once('connect', () => resolve(null));
-  socket.once('timeout', () => resolve('no response'));
+  socket.once('timeout', () => resolve(noResponse));
   socket.once('error', (error) => resolve(toMusterError(error).message));
   const problem = await promise;
   socket.destroy();
@@ -300,9 +312,10 @@ async function probeLink(
   to: Endpoint,
   credentials: TlsCredentials,
   clock: Clock,
+  timeoutMs: number,
 ): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<string | null>();
-  const cancelDeadline = clock.after(probeTimeoutMs, () => resolve('no response'));
+  const cancelDeadline = clock.after(timeoutMs, () => resolve(noResponse));
   let cancelWait = () => {};
   const dialled = createTlsDialer(() => credentials)(
     { nodeId: null, ...to },
@@ -315,6 +328,7 @@ async function probeLink(
   );
   dialled
     .then(() => {
+      cancelDeadline();
       // Wait before reporting success: a controller rejects a client certificate only after the
       // connection has opened.
       cancelWait = clock.after(rejectionWaitMs, () => resolve(null));
@@ -335,6 +349,7 @@ async function probeHttps(
   to: Endpoint,
   { caPem }: TlsCredentials,
   clock: Clock,
+  timeoutMs: number,
 ): Promise<ServerFacts> {
   const { promise, resolve } = Promise.withResolvers<Omit<ServerFacts, 'port'>>();
   const healthRequest = request({
@@ -347,7 +362,7 @@ async function probeHttps(
     rejectUnauthorized: false,
     checkServerIdentity: () => undefined,
     agent: false,
-    timeout: probeTimeoutMs,
+    timeout: timeoutMs,
   });
   healthRequest.once('response', (response) => {
     const { socket, headers } = response;
@@ -360,7 +375,7 @@ async function probeHttps(
     resolve({ problem, clockAheadMs });
     response.destroy();
   });
-  healthRequest.once('timeout', () => resolve({ problem: 'no response', clockAheadMs: null }));
+  healthRequest.once('timeout', () => resolve({ problem: noResponse, clockAheadMs: null }));
   healthRequest.once('error', (error) =>
     resolve({ problem: toMusterError(error).message, clockAheadMs: null }),
   );

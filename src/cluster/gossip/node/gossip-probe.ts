@@ -24,10 +24,10 @@ import { decode, encodeMessage } from '../model/wire/struct.ts';
 
 /**
  * When to send the checks, in ms from the start of the probe. Checks without a response are sent
- * again at each of these times, to tolerate packet loss.
+ * again at each of these times, to tolerate packet loss and busy machines.
  */
-const sendDelaysMs = [0, 400, 1000];
-const timeoutMsDefault = 2500;
+const sendDelaysMs = [0, 400, 1000, 2500, 4000];
+const timeoutMsDefault = 6000;
 const nanosecondsPerMs = 1e6;
 /**
  * Size of the large test datagram. It equals the largest packet that the gossip protocol normally
