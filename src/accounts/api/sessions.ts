@@ -47,7 +47,7 @@ export type SigninLinkView = Wire<typeof SigninLink>;
 
 /** Sign-in and sign-out set cookies, so they are separate routes and are not declared here. */
 export const sessions = defineEndpoints('sessions', {
-  who: endpoint({
+  current: endpoint({
     route: 'GET /session',
     summary: 'Show the identity of the caller',
     role: 'authenticated',

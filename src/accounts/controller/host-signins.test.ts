@@ -33,7 +33,7 @@ function machine() {
     isClusterUser: (name) => taken.has(name),
     dependents: () => dependents,
   });
-  return { groups, closed, asked: attempts, accounts, clock, taken, dependents, signins };
+  return { groups, closed, attempts, accounts, clock, taken, dependents, signins };
 }
 
 /** Waits for the asynchronous work that a timer started. */
@@ -42,7 +42,7 @@ async function settled(): Promise<void> {
 }
 
 test('a listed account can sign in and then has its role', async () => {
-  const { signins, asked: attempts } = machine();
+  const { signins, attempts } = machine();
   assert.equal(signins.roleOf('alice@nas'), undefined);
   assert.deepEqual(await signins.verify('alice', 'right', '192.0.2.7'), {
     kind: 'good',
@@ -55,7 +55,7 @@ test('a listed account can sign in and then has its role', async () => {
 });
 
 test('the password of an unlisted account is never checked', async () => {
-  const { signins, asked: attempts, clock } = machine();
+  const { signins, attempts, clock } = machine();
   for (const name of ['bob', 'carol', 'nobody-known', '--help', 'alice@nas', 'ALICE']) {
     const refused = signins.verify(name, 'right', '192.0.2.7');
     clock.advance(3000);

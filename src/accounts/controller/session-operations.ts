@@ -53,7 +53,7 @@ export function sessionOperations({
     is_current: id === sessionIdOf(caller),
   });
   return {
-    who(_input, { caller }) {
+    current(_input, { caller }) {
       const { kind, actor, role } = caller.principal;
       const current = sessions.list().find(({ id }) => id === sessionIdOf(caller));
       const session = current === undefined ? null : viewOf(current, caller);
