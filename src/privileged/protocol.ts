@@ -35,6 +35,7 @@ import type { ConfigSources } from '../platform/config/model/config.ts';
 import { secretFileSettings } from '../platform/config/secret-file.ts';
 import type { Assignment } from '../tasks/model/assignment.ts';
 import type { OutputTail, Usage } from '../tasks/model/outcome.ts';
+import { ResultStatus } from '../tasks/model/outcome.ts';
 import type {
   Extracted,
   PackedEnvironment,
@@ -234,15 +235,7 @@ export const privilegedOperations = {
     fields({
       directory,
       ending: fields({
-        status: Type.Enum([
-          'completed',
-          'failed',
-          'cancelled',
-          'timeout',
-          'lost',
-          'returned',
-          'preempted',
-        ]),
+        status: ResultStatus,
         reason: Type.String({ maxLength: 4096 }),
       }),
     }),

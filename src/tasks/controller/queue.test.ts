@@ -10,32 +10,14 @@ import { createMemoryStore, type MemoryStore } from '../../platform/store/testin
 import { taskLimits } from '../limits.ts';
 import { checkQueueCapacity, queueCapacityFor } from '../model/scheduler/active-tasks.ts';
 import { isTerminal } from '../model/states.ts';
+import { registration as testRegistration } from '../testing/cluster.ts';
 import { Queue } from './queue.ts';
 
 const nodeId = 'a'.repeat(32);
 const spec = { command: ['true'] };
 
-const registration: DataOf<'register'> = {
-  device_info: {
-    hostname: 'h',
-    platform: 'linux',
-    architecture: 'x64',
-    role: 'worker',
-    version: '1',
-  },
-  hardware_specs: {
-    cpu_cores: 2,
-    memory_total: 2 ** 31,
-    disk_space: 2 ** 40,
-    network_interfaces: [],
-    gpus: [],
-  },
-  capabilities: ['fast'],
-  drivers: ['exec'],
-  isolation_levels: [0, 1, 2],
-  attempts: [],
-  heartbeat_ms: 5000,
-  addresses: [],
+const registration = {
+  ...testRegistration({ cpus: 2, memoryBytes: 2 ** 31, tags: ['fast'] }),
   https_port: 7443,
 };
 

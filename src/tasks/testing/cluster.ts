@@ -17,9 +17,9 @@ import type { Batch } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
+import { openVotes } from '../receipts/model/result.ts';
 
-/** Overrides for a test node's registration. */ import { openVotes } from '../receipts/model/result.ts';
-
+/** Overrides for a test node's registration. */
 export interface Registration {
   readonly session?: number;
   /** The daemon's boot id. By default it is omitted, so registrations do not look like restarts. */

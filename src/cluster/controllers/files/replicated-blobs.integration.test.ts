@@ -1,12 +1,11 @@
 /** Tests the copies of task files, with real directories and RPC channels between the controllers. */
 import assert from 'node:assert/strict';
-import { createHash, randomBytes } from 'node:crypto';
+import { randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
-import { buffer } from 'node:stream/consumers';
 import { type TestContext, test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -15,7 +14,7 @@ import { dispatchTo } from '../../../lib/rpc/operations.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { FileBlobs } from '../../../tasks/files/blob-store.ts';
-import type { Blobs } from '../../../tasks/ports/blobs.ts';
+import { newFile, read } from '../../../tasks/files/testing/blobs.ts';
 import { fileOperations } from '../peer-operations.ts';
 import { collectFiles } from './collect.ts';
 import { fileHandlers, PeerFiles } from './peer-files.ts';
@@ -23,21 +22,6 @@ import { ReplicatedBlobs, type ReplicatedBlobsDeps } from './replicated-blobs.ts
 
 const clock = createSystemClock();
 const log = { debug() {}, info() {}, warn() {}, error() {} };
-
-function newFile(sizeBytes = 1000) {
-  const bytes = randomBytes(sizeBytes);
-  const sha256 = createHash('sha256').update(bytes).digest('hex');
-  return {
-    bytes,
-    sha256,
-    putIn: (blobs: Blobs) => blobs.put(sha256, Readable.from([bytes]), sizeBytes),
-  };
-}
-
-async function read(blobs: Blobs, sha256: string): Promise<Buffer | undefined> {
-  const content = await blobs.get(sha256);
-  return content && (await buffer(content.stream));
-}
 
 async function controllers(
   context: TestContext,

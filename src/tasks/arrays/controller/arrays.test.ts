@@ -20,6 +20,7 @@ import { newTask, type TaskRecord } from '../../model/records.ts';
 import { QueueSlotBudget, queueCapacityFor } from '../../model/scheduler/active-tasks.ts';
 import { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import { Schedules } from '../../schedules/controller.ts';
+import { registration as testRegistration } from '../../testing/cluster.ts';
 import type { GroupRecord } from '../model/array.ts';
 import { Groups } from './arrays.ts';
 
@@ -80,29 +81,10 @@ class FakeNode {
 }
 
 const registration: DataOf<'register'> = {
-  device_info: {
-    hostname: 'h',
-    platform: 'linux',
-    architecture: 'x64',
-    role: 'worker',
-    version: '1',
-  },
-  hardware_specs: {
-    cpu_cores: 8,
-    memory_total: 2 ** 35,
-    disk_space: 2 ** 40,
-    network_interfaces: [],
-    gpus: [],
-  },
-  capabilities: [],
-  drivers: ['exec'],
-  isolation_levels: [0, 1, 2],
-  attempts: [],
+  ...testRegistration({ cpus: 8, memoryBytes: 2 ** 35 }),
   // This node sends no heartbeats. A long interval keeps it from being marked lost on a slow
   // machine.
   heartbeat_ms: 3_600_000,
-  addresses: [],
-  https_port: 7443,
 };
 
 async function newStore(): Promise<MemoryStore> {

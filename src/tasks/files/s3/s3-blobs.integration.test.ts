@@ -1,11 +1,10 @@
 /** Tests the blob store in S3 against Garage. */
 import assert from 'node:assert/strict';
-import { createHash, randomBytes, randomUUID } from 'node:crypto';
+import { randomBytes, randomUUID } from 'node:crypto';
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { buffer } from 'node:stream/consumers';
 import { after, before, describe, type TestContext, test } from 'node:test';
 import {
   garageSkipReason,
@@ -15,28 +14,13 @@ import {
 import { until } from '../../../../tests/support/until.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { loadConfig } from '../../../platform/config/model/config.ts';
-import type { Blobs } from '../../ports/blobs.ts';
 import { FileBlobs } from '../blob-store.ts';
+import { newFile, read } from '../testing/blobs.ts';
 import { Bucket, type BucketOptions, bucketOptions } from './bucket.ts';
 import { S3Blobs, type S3BlobsDeps } from './s3-blobs.ts';
 
 const clock = createSystemClock();
 const log = { debug() {}, info() {}, warn() {}, error() {} };
-
-function newFile(sizeBytes = 1000) {
-  const bytes = randomBytes(sizeBytes);
-  const sha256 = createHash('sha256').update(bytes).digest('hex');
-  return {
-    bytes,
-    sha256,
-    putIn: (blobs: Blobs) => blobs.put(sha256, Readable.from([bytes]), sizeBytes),
-  };
-}
-
-async function read(blobs: Blobs, sha256: string): Promise<Buffer | undefined> {
-  const content = await blobs.get(sha256);
-  return content && (await buffer(content.stream));
-}
 
 test('the S3 settings are validated, and errors do not show credentials', () => {
   const load = (env: Record<string, string>) => loadConfig({ flags: {}, env, file: null });
