@@ -56,6 +56,8 @@ function setup() {
     /** The controller that accepts connections. The hosts of others are named after their ids. */
     leaderId: 'c',
     otherIds: [] as string[],
+    /** How long a dial takes to succeed or fail, by controller. */
+    dialMs: new Map<string | null, number>(),
     closings: 0,
     registrations: 0,
     /** The client's handlers for each connection, oldest first. */
@@ -79,7 +81,10 @@ function setup() {
   const client = new LinkClient({
     dial: async ({ host, nodeId }, handlers) => {
       controller.dials.push(host);
-      if (!controller.answers || nodeId !== controller.leaderId) throw new Error('nobody is there');
+      const accepts = controller.answers && nodeId === controller.leaderId;
+      const dialMs = controller.dialMs.get(nodeId);
+      if (dialMs) await new Promise<void>((resolve) => clock.after(dialMs, resolve));
+      if (!accepts) throw new Error('connection refused');
       controller.connections.push(handlers);
       return {
         peerNodeId: nodeId,
@@ -271,6 +276,56 @@ test('an unacknowledged heartbeat makes the client find the new leader', async (
   const { clock, controller, client } = await connectedToOneOfThree();
   controller.leaderId = 'd';
   await clock.advance(7000);
+  assert.equal(controller.registrations, 2);
+  client.stop();
+});
+
+for (const [situation, silentIds] of [
+  ['the former leader', ['c']],
+  ['every controller', ['c', 'd', 'e']],
+] as const) {
+  test(`a new leader is found within 2 s while a dial to ${situation} hangs`, async () => {
+    const { clock, controller, client } = await connectedToOneOfThree();
+    controller.leaderId = '';
+    for (const id of silentIds) controller.dialMs.set(id, 10_000);
+    client.disconnect();
+    await clock.advance(3000);
+    controller.leaderId = 'd';
+    controller.dialMs.delete('d');
+    await clock.advance(2000);
+    assert.equal(controller.registrations, 2);
+    controller.dials = [];
+    await clock.advance(60_000);
+    assert.deepEqual(controller.dials, []);
+    client.stop();
+  });
+}
+
+test('a slow dial to the leader succeeds, and the repeated dials are closed', async () => {
+  const { clock, controller, client } = await connectedToOneOfThree();
+  controller.dialMs.set('c', 9000);
+  client.disconnect();
+  await clock.advance(60_000);
+  assert.equal(client.isConnected, true);
+  assert.equal(controller.connections.length - controller.closings, 1);
+  client.stop();
+});
+
+test('a stopped client does not repeat a hanging dial', async () => {
+  const { clock, controller, client } = await connectedToOneOfThree();
+  controller.dialMs.set('d', 10_000);
+  client.findLeader();
+  client.stop();
+  await clock.advance(60_000);
+  assert.deepEqual(controller.dials, ['d', 'e']);
+});
+
+test('the search for a new leader is repeated before the next heartbeat', async () => {
+  const { clock, controller, client } = await connectedToOneOfThree();
+  controller.leaderId = '';
+  await clock.advance(7000);
+  controller.leaderId = 'd';
+  await clock.advance(2000);
   assert.equal(controller.registrations, 2);
   client.stop();
 });

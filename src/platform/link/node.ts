@@ -91,6 +91,12 @@ interface LinkClientDeps {
   readonly handlers: LinkClientHandlers;
 }
 
+interface OpenedLink {
+  readonly connection: LineConnection;
+  /** The number of the dial that opened the connection. */
+  readonly generation: number;
+}
+
 /** Keeps a control link to a controller open, and reconnects after any failure. */
 export class LinkClient {
   readonly #deps: LinkClientDeps;
@@ -125,6 +131,7 @@ export class LinkClient {
   /** Counts rounds of dials. Only the latest round may open a connection. */
   #rounds = 0;
   #cancelSuspicion: () => void = () => {};
+  #cancelRedial: () => void = () => {};
   #cancelSearch: (() => void) | null = null;
   /** The number of the dial that opened the current connection, or 0 if there is no connection. */
   #generation = 0;
@@ -180,6 +187,7 @@ export class LinkClient {
     this.#isStopped = true;
     this.#cancelTimer();
     this.#cancelSuspicion();
+    this.#cancelRedial();
     this.#cancelSearch?.();
     this.#cancelSearch = null;
     if (!this.#connection) return;
@@ -298,11 +306,44 @@ export class LinkClient {
     if (isOutdated) this.renew();
   }
 
+  /**
+   * Resolves with the first connection that a controller accepts, or with null when the first dial to
+   * every controller has failed. A dial to a dead address takes seconds to fail, and another controller
+   * may become the leader in that time, so the dials are repeated while the earlier ones continue.
+   */
+  async #connectToAny(exceptId: string | undefined): Promise<OpenedLink | null> {
+    const { clock, hasSeveralControllers } = this.#deps;
+    const result = Promise.withResolvers<OpenedLink | null>();
+    const offer = async (opened: OpenedLink | null) => {
+      result.resolve(opened);
+      if (opened !== (await result.promise)) opened?.connection.close();
+    };
+    let failures = this.#failures;
+    let cancel = () => {};
+    const repeatLater = () => {
+      cancel = clock.after(Math.max(failoverBackOffMaxMs, this.#spreadMs), () => {
+        repeatLater();
+        this.#dialEach(++failures, this.#connection ? exceptId : undefined).then(
+          (opened) => opened && offer(opened),
+          (error: unknown) => this.#logFailure(undefined, error),
+        );
+      });
+    };
+    this.#cancelRedial();
+    this.#cancelRedial = () => cancel();
+    if (hasSeveralControllers?.()) repeatLater();
+    this.#dialEach(failures, exceptId).then(offer, (error: unknown) => {
+      this.#logFailure(undefined, error);
+      result.resolve(null);
+    });
+    return await result.promise.finally(() => cancel());
+  }
+
   /** Dials one address of each controller at once. Resolves with null if none accepts. */
-  async #connectToAny(exceptId: string | undefined) {
-    const byController = Map.groupBy(this.#deps.targets(this.#failures), ({ nodeId }) => nodeId);
+  async #dialEach(failures: number, exceptId: string | undefined): Promise<OpenedLink | null> {
+    const byController = Map.groupBy(this.#deps.targets(failures), ({ nodeId }) => nodeId);
     const targets = [...byController.values()]
-      .flatMap((addresses) => addresses[this.#failures % addresses.length] ?? [])
+      .flatMap((addresses) => addresses[failures % addresses.length] ?? [])
       .filter(({ nodeId }) => nodeId !== exceptId);
     const attempts = targets.map(async (target) => {
       const generation = ++this.#dials;
@@ -368,7 +409,10 @@ export class LinkClient {
   #watchForAcknowledgement(): void {
     this.#cancelSuspicion();
     this.#cancelSuspicion = this.#deps.clock.after(suspectLeaderMs, () => {
-      if (this.#connection && this.#unacked.size > 0) this.findLeader();
+      if (!this.#connection || this.#unacked.size === 0) return;
+      // A round in progress repeats its own dials.
+      if (!this.#isDialing) this.findLeader();
+      if (this.#spreadMs === 0) this.#watchForAcknowledgement();
     });
   }
 
