@@ -4,6 +4,7 @@ import { test } from 'node:test';
 import { loadConfig } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { ManualClock, testIdentity } from '../enrolment/testing/cluster.ts';
+import { lanNames } from './model/certificates.ts';
 import { NodeCertificate } from './node.ts';
 import { testAuthority } from './testing/certificates.ts';
 import { createCertificateRequest } from './x509/certificate-request.ts';
@@ -12,7 +13,8 @@ const raise = (problem: string): never => {
   throw new Error(problem);
 };
 
-test('no second renewal is requested for names that a pending renewal covers', async () => {
+/** Returns the certificate of the node `nas`, which still has its former name. */
+async function setup(role: 'leader' | 'follower') {
   const { files, authority } = await testAuthority();
   const identity = testIdentity();
   const { nodeId } = identity;
@@ -21,7 +23,8 @@ test('no second renewal is requested for names that a pending renewal covers', a
   let membership = {
     ca_pem: files.certificatePem,
     certificate_pem: first.pem,
-    node: { id: nodeId, name: 'nas', roles: ['worker'] },
+    node: { id: nodeId, name: 'nas', roles: ['controller'] },
+    controllers: [],
     cluster: { id: '1', name: 'home', domain: authority.domain },
   };
   const context = {
@@ -29,7 +32,7 @@ test('no second renewal is requested for names that a pending renewal covers', a
     clock: new ManualClock(),
     config: loadConfig({ flags: {}, env: {}, file: null }),
     log: { debug() {}, info() {}, warn: raise, error: raise },
-    localAddresses: { hostName: 'nas', domain: () => null, certifiable: () => ['192.168.1.5'] },
+    localAddresses: { hostName: 'host', domain: () => null, certifiable: () => ['192.168.1.5'] },
     makeRequest: createCertificateRequest,
     ports: { https: 1, link: 2, gossip: 3 },
     membership: () => membership,
@@ -39,24 +42,42 @@ test('no second renewal is requested for names that a pending renewal covers', a
     },
   };
   let renewals = 0;
-  const changed = Promise.withResolvers<void>();
+  async function certify(
+    { csr_pem: request }: { csr_pem: string },
+    addresses: readonly string[],
+    names: readonly string[],
+  ) {
+    renewals += 1;
+    return (await authority.issue(request, { nodeId, name: 'nas', addresses, names })).pem;
+  }
   // The fake has only the parts of the context that `NodeCertificate` uses.
   const certificate = new NodeCertificate(context as unknown as NodeContext, {
-    controller: () => ({
-      async certify({ csr_pem: request }, addresses, names) {
-        renewals += 1;
-        const subject = { nodeId, name: 'nas', addresses: [...addresses], names: [...names] };
-        return (await authority.issue(request, subject)).pem;
-      },
+    controller: () => (role === 'leader' ? { certify } : null),
+    link: () => ({
+      isConnected: true,
+      renew: (request) => certify(request, request.addresses ?? [], lanNames('nas', null)),
     }),
-    link: () => null,
     controllers: () => [],
-    changed: () => changed.resolve(),
+    changed() {},
   });
+  return { certificate, renewals: () => renewals };
+}
+
+test('no second renewal is requested for names that a pending renewal covers', async () => {
+  const { certificate, renewals } = await setup('leader');
   const renewed = certificate.renamed();
   certificate.start();
   await renewed;
   await certificate.renamed();
   certificate.stop();
-  assert.equal(renewals, 1);
+  assert.equal(renewals(), 1);
+});
+
+test('a follower does not renew for its host name, which the leader never grants', async () => {
+  const { certificate, renewals } = await setup('follower');
+  await certificate.renamed();
+  certificate.start();
+  await certificate.renamed();
+  certificate.stop();
+  assert.equal(renewals(), 1);
 });

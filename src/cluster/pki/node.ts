@@ -115,7 +115,7 @@ export class NodeCertificate {
     }
     const addressKey = [
       ...this.#context.localAddresses.certifiable(),
-      ...expectedNamesOf(this.#context),
+      ...this.#expectedNames(),
     ].join();
     this.#checkCount = addressKey === this.#addressKey ? this.#checkCount + 1 : 1;
     this.#addressKey = addressKey;
@@ -141,10 +141,11 @@ export class NodeCertificate {
   #coversAllNames(): boolean {
     const { localAddresses, membership } = this.#context;
     const addresses = localAddresses.certifiable();
-    return (
-      addresses.length === 0 ||
-      coversAllNames(membership(), addresses, expectedNamesOf(this.#context))
-    );
+    return addresses.length === 0 || coversAllNames(membership(), addresses, this.#expectedNames());
+  }
+
+  #expectedNames(): readonly string[] {
+    return expectedNamesOf(this.#context, this.#callbacks.controller() !== null);
   }
 
   /**
@@ -218,7 +219,8 @@ export class NodeCertificate {
     const { localAddresses, ports, membership, clock } = this.#context;
     const controller = this.#callbacks.controller();
     const addresses = localAddresses.certifiable();
-    if (controller) return await controller.certify(request, addresses, namesOf(this.#context));
+    if (controller)
+      return await controller.certify(request, addresses, namesOf(this.#context, true));
     // A control link requires a valid certificate, so renew over HTTPS if this one is not valid.
     if (!isValidAt(validityOf(membership().certificate_pem), clock.wallNow())) {
       return await this.#certifyAtServer(request);
@@ -287,25 +289,25 @@ export class NodeCertificate {
 }
 
 /** Returns the node's DNS names on the local network. */
-function namesOf({ localAddresses, membership }: NodeContext): readonly string[] {
+function namesOf(
+  { localAddresses, membership }: NodeContext,
+  isLeader: boolean,
+): readonly string[] {
   const { node } = membership();
-  // Only a controller may add its host name. Other members get only their cluster-assigned name.
-  const mayUseHostName = node.roles.includes('controller');
-  const names = new Set([
-    node.name,
-    ...(mayUseHostName ? [cleanNodeName(localAddresses.hostName)] : []),
-  ]);
+  // Only the leader, which certifies itself, can add its host name. It grants other members only their
+  // cluster-assigned name.
+  const names = new Set([node.name, ...(isLeader ? [cleanNodeName(localAddresses.hostName)] : [])]);
   const domain = localAddresses.domain();
   return [...names].flatMap((name) => lanNames(name, domain));
 }
 
 /** Like `namesOf`, plus the name that the leader adds to the certificates of all controllers. */
-function expectedNamesOf(context: NodeContext): readonly string[] {
+function expectedNamesOf(context: NodeContext, isLeader: boolean): readonly string[] {
   const membership = context.membership();
   const shared =
     membership.node.roles.includes('controller') &&
     stableNameOf(membership.cluster.name, membership);
-  return [...namesOf(context), ...(shared ? [`${shared}.local`] : [])];
+  return [...namesOf(context, isLeader), ...(shared ? [`${shared}.local`] : [])];
 }
 
 /** Returns true if the certificate lists all these addresses and names, and no stale address. */
