@@ -1,5 +1,6 @@
 /** Seccomp filters that a Muster process applies to itself before it handles untrusted data. */
 import { ptr } from 'bun:ffi';
+import { portableSystem } from '../operating-system.ts';
 import { openCLibrary } from '../system/libc.ts';
 
 /** System call numbers from the kernel's tables, and `AUDIT_ARCH_*` from linux/audit.h. */
@@ -54,7 +55,7 @@ type Instruction = readonly [code: number, ifTrue: number, ifFalse: number, oper
  * Returns a function that installs the seccomp filter, and that can still be called after
  * chroot(2). With the filter, no thread of this process can start a program or a process, trace
  * another process or leave the root directory, so killing the process ends all its activity. The
- * function has no effect on a kernel without seccomp.
+ * function has no effect on a kernel without seccomp, which includes Windows and macOS.
  */
 export function prepareSyscallFilter({
   allowsSockets,
@@ -104,6 +105,7 @@ function prepareFilter(
   architecture: keyof typeof architectures,
   rules: readonly Instruction[],
 ): () => void {
+  if (portableSystem !== null) return () => {};
   const { audit, seccomp } = architectures[architecture];
   // The operands of `load` are offsets in struct seccomp_data.
   const program: readonly Instruction[] = [
