@@ -157,6 +157,15 @@ test('a client does not write an output whose name leads elsewhere on Windows', 
   assert.equal(existsSync(join(drive, 'escaped')), false);
 });
 
+test('the doctor and discovery work before the machine has joined', async () => {
+  const settings = { MUSTER_NTP_SERVERS: '', MUSTER_BIND: '127.76.1.2' };
+  const text = await windows(['doctor'], settings);
+  assert.match(text, /not in a cluster/);
+  assert.doesNotMatch(text, /muster up/);
+  const search = ['C:\\muster.exe', 'join', '--yes', '--beacon-port', '47162'];
+  assert.match((await run('wine', search, settings)).text, /no cluster found/);
+});
+
 test('Windows cannot create a cluster, and joins one as an outbound-only worker without a sandbox', async () => {
   assert.match(
     (await run('wine', ['C:\\muster.exe', 'up', '--detach'])).text,
@@ -174,6 +183,7 @@ test('Windows cannot create a cluster, and joins one as an outbound-only worker 
 test('the doctor reports no problem that applies only to Linux', async () => {
   const text = await windows(['doctor'], { MUSTER_NTP_SERVERS: '' });
   assert.match(text, /the node is running.*no sandbox on Windows.*No blockers found/s);
+  assert.match(text, /outbound-only because it runs on Windows/);
   assert.doesNotMatch(text, /warning|apt-get|microVM/);
 });
 
@@ -200,7 +210,9 @@ test('exit codes are reported, including those above 255', async () => {
   assert.equal((await exit('cmd', '/c', 'echo "a b" && exit 3')).exit_code, 3);
   const large = await exit('cmd', '/c', 'exit 256');
   assert.deepEqual([large.exit_code, large.reason], [255, 'exit code 256 (0x100)']);
-  assert.equal((await exit('no-such-program')).exit_code, 127);
+  const missing = await exit('echo');
+  assert.equal(missing.exit_code, 127);
+  assert.match(missing.reason, /need cmd \/c/);
 });
 
 test('work that needs Linux is rejected with the reason', async () => {

@@ -1,5 +1,6 @@
 /** Diagnoses why a task's command could not be executed. */
 import { posix } from 'node:path';
+import { isWindows } from '../../lib/operating-system.ts';
 import type { FailedStart } from '../ports/attempt-directories.ts';
 
 /** The maximum length of a shebang line that the kernel reads. */
@@ -54,6 +55,8 @@ export async function explainStartFailure(
   if (interpreter !== undefined)
     return `${program} needs the interpreter ${interpreter}, which was not found`;
   if (program.includes('/')) return `${program} does not exist; upload it with --input`;
+  if (isWindows)
+    return `command not found: ${program}; built-in commands, batch files and command lines need cmd /c`;
   if (/\s/.test(program))
     return `command not found: '${program}'; to run a command line, use a shell: sh -c '…'`;
   return `command not found: ${program}; programs in home directories are not available`;

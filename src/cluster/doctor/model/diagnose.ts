@@ -31,8 +31,10 @@ export function diagnose({
   outbound,
 }: Facts): DoctorReport {
   const isOtherUser = machine.identityProblem?.isForbidden === true;
+  // On Windows and macOS, `muster up` fails until the machine has joined a cluster.
+  const irrelevant = outbound ? 'firewall' : machine.portableSystem && 'daemon';
   const findings = [
-    ...diagnoseMachine(machine).filter(({ check }) => !outbound || check !== 'firewall'),
+    ...diagnoseMachine(machine).filter(({ check }) => check !== irrelevant),
     ...diagnoseClock(clock),
     ...diagnoseReach(outbound, machine, network),
     ...(controllers ? diagnoseControllers(controllers) : []),
@@ -46,7 +48,9 @@ function diagnoseReach(
   { portableSystem, identityProblem }: MachineFacts,
   network: NetworkFacts,
 ): readonly Finding[] {
-  if (outbound) return diagnoseOutbound(outbound, network);
+  if (outbound && portableSystem)
+    return diagnoseOutbound(`it runs on ${portableSystems[portableSystem]}`, network);
+  if (outbound) return diagnoseOutbound(outboundCauseTexts[outbound], network);
   if (!portableSystem) return diagnoseNetwork(network);
   // Every member on Windows or macOS is outbound-only, so this machine has no readable membership.
   const fix = 'run muster nodes invite on the cluster, and paste the command that it prints';
@@ -56,10 +60,10 @@ function diagnoseReach(
 }
 
 /** Gossip, beacons and inbound ports do not matter to an outbound-only node. */
-function diagnoseOutbound(cause: OutboundCause, { duplicateAddress }: NetworkFacts): Finding[] {
+function diagnoseOutbound(reason: string, { duplicateAddress }: NetworkFacts): Finding[] {
   const details = ['it needs only a connection to the HTTPS port of a controller'];
   return [
-    ok('reach', `this node is outbound-only because ${outboundCauseTexts[cause]}`, details),
+    ok('reach', `this node is outbound-only because ${reason}`, details),
     ...(duplicateAddress === null ? [] : [duplicateFinding(duplicateAddress)]),
   ];
 }
