@@ -5,14 +5,20 @@ import { copyFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
+import type { ControllerStateView } from '../../src/cluster/controllers/api.ts';
 import { observe } from '../support/pools.ts';
+import { startPostgres } from '../support/postgres.ts';
 import { until } from '../support/until.ts';
 import { address, privateNetwork } from './support/private-network.ts';
 
 const network = await privateNetwork((at) => ({ KUBECONFIG: join(at, 'kubeconfig') }));
 const { directory, run, muster } = network;
 const { json, pool, submit, running, nodeNames } = observe(network);
-after(() => network.stop());
+const postgres = await startPostgres({ host: address, wrapper: network.wrapper });
+after(async () => {
+  await network.stop();
+  await postgres.stop();
+});
 const write = (name: string, content: string | Buffer) => writeFile(join(directory, name), content);
 const words = (text: string) => text.split(/\s+/);
 
@@ -47,6 +53,12 @@ test('Kubernetes and Muster start', async () => {
       --kubelet-preferred-address-types=InternalIP
       --disable-admission-plugins=TaintNodesByCondition`),
   );
+  await run('mkdir', 'hosts');
+  network.serve(
+    'dns',
+    ...words(`dnsmasq --no-daemon --conf-file=/dev/null --no-resolv --no-hosts --local=/#/
+      --hostsdir=${directory}/hosts --bind-interfaces --listen-address=${address}`),
+  );
   const unshare = 'unshare --mount --pid --fork --kill-child --mount-proc sh node.sh';
   network.serve('node', ...words(unshare), address);
   await muster('up', '--detach', '--name', 'main', '--bind', address);
@@ -57,7 +69,7 @@ test('Kubernetes and Muster start', async () => {
     'manager',
     ...words(`kube-controller-manager --kubeconfig=kubeconfig --leader-elect=false --secure-port=0
       --root-ca-file=certs/apiserver.crt --flex-volume-plugin-dir=volumes
-      --controllers=statefulset,serviceaccount,root-ca-cert-publisher,persistentvolume-binder`),
+      --controllers=statefulset,serviceaccount,root-ca-cert-publisher,persistentvolume-binder,endpointslice,garbagecollector`),
   );
   await network.ready('manager', async () => /default/.test(await run('kubectl', 'get', 'sa')));
   await network.ready('node', async () => / Ready /.test(await run('kubectl', 'get', 'nodes')));
@@ -94,38 +106,36 @@ test('workers run as pods, and the deletion of a pod costs its task no retry', a
 const chart = fileURLToPath(new URL('../../deploy/helm/muster', import.meta.url));
 const kubectl = (text: string) => run('kubectl', ...words(text));
 
-/** Installs the chart with a volume. This cluster has no pod network, so the pods use the host's. */
-async function install(name: string, values: object): Promise<void> {
+/** Creates an empty volume for the claim of a pod. */
+async function createVolume(name: string): Promise<void> {
   const path = join(directory, `volume-${name}`);
   await run('install', '-d', '-o', '1000', path);
   const spec = {
     ...{ capacity: { storage: '10Gi' }, accessModes: ['ReadWriteOnce'], hostPath: { path } },
-    claimRef: { namespace: 'default', name: `data-${name}-0` },
+    claimRef: { namespace: 'default', name: `data-${name}` },
   };
   const volume = { apiVersion: 'v1', kind: 'PersistentVolume', metadata: { name }, spec };
   await write('volume.json', JSON.stringify(volume));
   await kubectl('create -f volume.json');
-  const podSpec = { hostNetwork: true };
-  const env = {
-    ...{ KUBERNETES_SERVICE_HOST: address, KUBERNETES_SERVICE_PORT: 6443 },
-    ...('join' in values && { MUSTER_BIND: '127.0.0.1', MUSTER_HTTP_PORT: '0' }),
-    ...('controller' in values && { MUSTER_BIND: address }),
-    MUSTER_GATEWAY_PORT: '0',
-  };
-  const common = {
-    image: 'localhost/muster:1',
-    node: { env, podSpec },
-    pool: { max: 1, memory: '1g', podSpec, podSecurity: 'privileged' },
-  };
+}
+
+/** Installs the chart, and publishes the names of its Services as the cluster's DNS server would. */
+async function install(name: string, values: object, pods = [`${name}-0`]): Promise<void> {
+  for (const pod of pods) await createVolume(pod);
+  const common = { image: 'localhost/muster:1', pool: { max: 1, memory: '1g' } };
   await write('values.json', JSON.stringify({ ...common, ...values }));
   await run('helm', 'lint', '--strict', chart, '--values=values.json');
   await run('helm', 'install', name, chart, '--values=values.json');
+  const hosts =
+    '{range .items[*]}{.spec.clusterIP} {.metadata.name}.default.svc.cluster.local{"\\n"}{end}';
+  await write(`hosts/${name}`, await run('kubectl', 'get', 'services', `-o=jsonpath=${hosts}`));
 }
 
-/** Like `until`, but a failure includes the log of the release's pod. */
-async function untilInPod(name: string, what: string, check: () => Promise<unknown>) {
-  await until(what, check).catch(async (cause: unknown) => {
-    throw new Error(await kubectl(`logs --tail=30 ${name}-0`), { cause });
+/** Like `until`, but a failure includes the logs of the release's pods. */
+function untilInPod<T>(name: string, what: string, check: () => Promise<T | false | undefined>) {
+  return until(what, check).catch(async (cause: unknown) => {
+    const logs = await kubectl(`logs --tail=30 --prefix -l app.kubernetes.io/instance=${name}`);
+    throw new Error(logs, { cause });
   });
 }
 
@@ -134,6 +144,12 @@ test('the chart rejects incomplete and unknown values', async () => {
   await assert.rejects(template('controller.enabled=true'), /image is not set/);
   await assert.rejects(template('image=a'), /exactly one of/);
   await assert.rejects(template('image=a,controller.enabled=true,pool.maximum=1'), /maximum/);
+  const several = 'image=a,controller.enabled=true,controller.replicas=2';
+  await assert.rejects(template(several), /need PostgreSQL/);
+  await assert.rejects(
+    template(`${several},controller.postgresSecret=a,controller.advertise={a.example.org}`),
+    /its own address/,
+  );
   for (const field of ['node.podSpec.securityContext', 'pool.podSpec.restartPolicy'])
     await assert.rejects(template(`image=a,controller.enabled=true,${field}=x`), /cannot set/);
 });
@@ -163,5 +179,97 @@ test('the chart creates a cluster whose pool runs a task', async () => {
   const id = (await inPod('run --detach --quiet --no-stdin -- true')).trim();
   const show = async () => JSON.parse(await inPod(`tasks show ${id} --format json`));
   await untilInPod('own', 'the task ends', async () => (await show()).state === 'completed');
-  assert.match((await show()).node, /^own-/);
+  assert.match((await show()).node, /^own-(?!0$)/);
+  await inPod('pools remove own');
+  await run('helm', 'uninstall', 'own');
+});
+
+const controllerPods = ['ha-0', 'ha-1', 'ha-2'];
+const musterIn = (pod: string, text: string) => kubectl(`exec ${pod} -- muster ${text}`);
+const jsonIn = async (pod: string, text: string) =>
+  JSON.parse(await musterIn(pod, `${text} --format json`));
+let taskId = '';
+
+/** Resolves with the leader's name once the pods are healthy controllers at their current addresses. */
+function healthyLeader(pods = controllerPods): Promise<string> {
+  return untilInPod('ha', 'all controllers are healthy', async () => {
+    const controllers: ControllerStateView[] = await jsonIn('ha-1', 'controllers list');
+    const addresses = await kubectl(`get pods ${pods.join(' ')} -o=jsonpath={..status.podIP}`);
+    assert.deepEqual(
+      controllers.map(({ name, https, problem }) => `${name} ${problem ?? https}`).toSorted(),
+      words(addresses).map((ip, at) => `${pods[at]} ${ip}:7443`),
+    );
+    assert.equal((await jsonIn('ha-1', 'status')).controllers.survives_failure, true);
+    return controllers.find(({ leader }) => leader)?.name;
+  });
+}
+
+/** Waits for new output of the task, which proves that its worker is connected to the leader. */
+async function assertTaskContinues(pod: string): Promise<void> {
+  const logs = () => musterIn(pod, `logs ${taskId}`);
+  const before = await untilInPod('ha', 'the log is readable', logs);
+  await untilInPod('ha', 'the log grows', async () => (await logs()).length > before.length);
+  const { state, attempt } = await jsonIn(pod, `tasks show ${taskId}`);
+  assert.deepEqual([state, attempt], ['running', 1]);
+}
+
+test('the chart runs three controllers on PostgreSQL', async () => {
+  const url = new URL(postgres.url(await postgres.createDatabase()));
+  url.password = postgres.password;
+  await kubectl(`create secret generic postgres --from-literal=url=${url.href}`);
+  const controller = { enabled: true, replicas: 3, postgresSecret: 'postgres' };
+  const node = { env: { MUSTER_CONTROLLERS_LEASE: '10s' } };
+  await install('ha', { controller, node }, controllerPods);
+  await healthyLeader();
+  await untilInPod('ha', 'the pool is added', () => musterIn('ha-1', 'pools show ha'));
+  taskId = (await musterIn('ha-1', 'run --detach --quiet --no-stdin -- watch -n1 date')).trim();
+  await assertTaskContinues('ha-1');
+  const account = '--as=system:serviceaccount:default:ha';
+  await assert.rejects(kubectl(`get secret postgres ${account}`), /Forbidden/);
+  await assert.rejects(kubectl(`auth can-i create pods/other --subresource=exec ${account}`), {
+    stdout: 'no\n',
+  });
+});
+
+test('another controller takes over when the pod of the leader is deleted', async () => {
+  const leader = await healthyLeader();
+  // The cordon keeps the pod from returning before another controller has taken over.
+  await kubectl('cordon node');
+  await kubectl(`delete pod ${leader}`);
+  await assertTaskContinues(leader === 'ha-1' ? 'ha-2' : 'ha-1');
+  await kubectl('uncordon node');
+  await healthyLeader();
+});
+
+test('controllers and workers reconnect after all controllers get new addresses at once', async () => {
+  await kubectl(`delete pod --grace-period=1 ${controllerPods.join(' ')}`);
+  await assertTaskContinues(await healthyLeader());
+});
+
+test('the first pod joins the existing cluster after it has lost its volume', async () => {
+  await musterIn('ha-1', 'pools remove ha');
+  await kubectl('cordon node');
+  await kubectl('delete pod ha-0');
+  await untilInPod('ha', 'there is a leader', () => musterIn('ha-1', 'controllers list'));
+  await musterIn('ha-1', 'controllers remove ha-0');
+  await musterIn('ha-1', 'nodes remove --yes ha-0');
+  await run('find', 'volume-ha-0', '-mindepth', '1', '-delete');
+  await kubectl('uncordon node');
+  await healthyLeader();
+  await untilInPod('ha', 'the pool is added', () => musterIn('ha-1', 'pools show ha'));
+});
+
+test('upgrades lower and raise the number of controllers', async () => {
+  await musterIn('ha-1', 'controllers transfer ha-1');
+  await until('ha-1 is the leader', async () => (await healthyLeader()) === 'ha-1');
+  await musterIn('ha-1', 'controllers remove ha-2');
+  await run('helm', 'upgrade', 'ha', chart, '--reuse-values', '--set=controller.replicas=2');
+  await kubectl('rollout status statefulset/ha --timeout=5m');
+  await healthyLeader(['ha-0', 'ha-1']);
+  await musterIn('ha-1', 'nodes remove --yes ha-2');
+
+  await run('find', 'volume-ha-2', '-mindepth', '1', '-delete');
+  await run('helm', 'upgrade', 'ha', chart, '--reuse-values', '--set=controller.replicas=3');
+  await kubectl('rollout status statefulset/ha --timeout=5m');
+  await healthyLeader();
 });

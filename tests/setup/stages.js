@@ -273,11 +273,15 @@ export const stages = [
       // For kubernetes.test.ts.
       'busybox',
       'containerd',
+      'containernetworking-plugins',
+      'dnsmasq-base',
+      'iptables',
       'etcd-server',
       'kubernetes-client',
       'kubernetes-helm',
       'kubernetes-node',
       'kubernetes-server',
+      'postgresql',
       'runc',
       // For mlflow.test.ts.
       'mlflow',

@@ -9,7 +9,7 @@ import {
   renameSync,
   rmSync,
 } from 'node:fs';
-import { basename, delimiter, join } from 'node:path';
+import { basename, delimiter, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { run } from './run.js';
 
@@ -30,7 +30,9 @@ export const systemPackages = /** @type {const} */ ({
   chromium: 'chromium',
   'chromium-headless-shell': 'chromium-headless-shell',
   containerd: 'containerd',
+  'containernetworking-plugins': '/usr/lib/cni/ptp',
   cosign: 'cosign',
+  'dnsmasq-base': 'dnsmasq',
   'docker-compose': 'docker-compose',
   'docker.io': 'dockerd',
   e2fsprogs: 'mkfs.ext4',
@@ -44,6 +46,7 @@ export const systemPackages = /** @type {const} */ ({
   grpcurl: 'grpcurl',
   haproxy: 'haproxy',
   iproute2: 'ip',
+  iptables: 'iptables',
   jupyterlab: 'jupyter-lab',
   'kubernetes-client': 'kubectl',
   'kubernetes-helm': 'helm',
@@ -271,7 +274,7 @@ function isOnPath(program) {
     .split(delimiter)
     .some((directory) => {
       try {
-        accessSync(join(directory, program), constants.X_OK);
+        accessSync(resolve(directory, program), constants.X_OK);
         return true;
       } catch {
         return false;

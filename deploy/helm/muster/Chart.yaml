@@ -1,5 +1,5 @@
 apiVersion: v2
 name: muster
-description: Runs a pool of Muster workers, and optionally a controller, in Kubernetes
+description: Runs a pool of Muster workers, and optionally controllers, in Kubernetes
 type: application
 version: 0.1.0

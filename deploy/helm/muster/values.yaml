@@ -10,13 +10,16 @@ join:
 controller:
   # Creates a new cluster instead of joining one.
   enabled: false
+  # The number of controllers. More than one needs postgresSecret.
+  replicas: 1
   # A Secret whose key `url` holds postgres://USER:PASSWORD@HOST/DATABASE. Default: SQLite on the volume.
   postgresSecret: ""
   serviceType: ClusterIP
-  # Further names or addresses at which machines outside Kubernetes reach the controller.
+  # Further names or addresses at which machines outside Kubernetes reach the controller. With several
+  # controllers, each entry must contain $(POD_NAME), as in $(POD_NAME).example.org.
   advertise: []
 
-# The permanent node, which runs the pool's provider. It has the name of the release.
+# The permanent nodes: the controllers, or the node that joins a cluster. The first one runs the pool's provider.
 node:
   storage: 10Gi
   # Default: the default storage class.

@@ -1,5 +1,5 @@
 #!/bin/sh
-# Runs containerd and a kubelet as the first process of new mount and pid namespaces, in the test's directory.
+# Runs containerd, kube-proxy and a kubelet as the first process of new mount and pid namespaces, in the test's directory.
 set -eu
 here=$PWD
 # The kubelet changes these kernel settings, so it gets copies of them.
@@ -11,7 +11,11 @@ done
 for path in /run /var/log /var/lib; do mount -t tmpfs none "$path"; done
 
 mkdir -p cni root/bin root/tmp root/usr root/etc
-echo '{"cniVersion":"0.3.1","name":"none","plugins":[{"type":"loopback"}]}' >cni/0.conflist
+# Each new pod gets the next address of this subnet.
+cat >cni/0.conflist <<END
+{"cniVersion":"0.3.1","name":"pods","plugins":[{"type":"ptp",
+ "ipam":{"type":"host-local","subnet":"10.27.4.0/24","routes":[{"dst":"0.0.0.0/0"}]}}]}
+END
 cat >containerd.toml <<END
 version = 2
 root = "$here/containerd"
@@ -22,12 +26,16 @@ path = "$here/opt"
 sandbox_image = "localhost/muster:1"
 restrict_oom_score_adj = true
 [plugins."io.containerd.grpc.v1.cri".cni]
+bin_dir = "/usr/lib/cni"
 conf_dir = "$here/cni"
 END
 cat >kubelet.yaml <<END
 apiVersion: kubelet.config.k8s.io/v1beta1
 kind: KubeletConfiguration
 containerRuntimeEndpoint: unix:///run/containerd/containerd.sock
+clusterDNS: [$1]
+clusterDomain: cluster.local
+resolvConf: ""
 failSwapOn: false
 failCgroupV1: false
 cgroupDriver: cgroupfs
@@ -60,5 +68,8 @@ END
 echo '[{"Config":"config.json","RepoTags":["localhost/muster:1"],"Layers":["layer.tar"]}]' >manifest.json
 until ctr --timeout 1s version >/dev/null 2>&1; do sleep 0.5; done
 tar -cf - config.json manifest.json layer.tar | ctr -n k8s.io images import -
+# The zeros keep kube-proxy from changing kernel settings.
+kube-proxy --kubeconfig "$KUBECONFIG" --hostname-override node --conntrack-max-per-core 0 --oom-score-adj 0 \
+  --conntrack-tcp-timeout-established 0 --conntrack-tcp-timeout-close-wait 0 >proxy.log 2>&1 &
 kubelet --config kubelet.yaml --kubeconfig "$KUBECONFIG" --root-dir "$here/kubelet" --cert-dir "$here/kubelet-certs" \
   --hostname-override node --node-ip "$1"

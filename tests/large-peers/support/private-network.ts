@@ -28,6 +28,8 @@ export async function privateNetwork(variables: (directory: string) => Record<st
     run(...asNobody, join(directory, 'bin/muster'), ...args);
   return {
     directory,
+    /** The command that runs its arguments in the namespace. */
+    wrapper: ['nsenter', ...enter],
     run,
     muster,
     /** Starts a server that logs to NAME.log. */

@@ -1,6 +1,11 @@
-{{/* Labels of all objects, which also select the node's pod. */}}
+{{/* Labels of all objects, which also select the nodes' pods. */}}
 {{- define "muster.labels" -}}
 { app.kubernetes.io/name: muster, app.kubernetes.io/instance: {{ .Release.Name | quote }} }
+{{- end }}
+
+{{/* The names of the controllers' pods, separated by spaces. */}}
+{{- define "muster.controllerPods" -}}
+{{- range until (int .Values.controller.replicas) }}{{ if . }} {{ end }}{{ $.Release.Name }}-{{ . }}{{ end }}
 {{- end }}
 
 {{/* Rejects combinations of values that the schema does not cover. */}}
@@ -12,8 +17,18 @@
 {{- fail "set exactly one of join.existingSecret (join a cluster) and controller.enabled (create one)" }}
 {{- end }}
 {{- with .Values.controller }}
-{{- if and (not .enabled) (or .postgresSecret .advertise (ne .serviceType "ClusterIP")) }}
+{{- if and (not .enabled) (or .postgresSecret .advertise (gt (int .replicas) 1) (ne .serviceType "ClusterIP")) }}
 {{- fail "the values under controller need controller.enabled=true" }}
+{{- end }}
+{{- if gt (int .replicas) 1 }}
+{{- if not .postgresSecret }}
+{{- fail "several controllers need PostgreSQL; set controller.postgresSecret" }}
+{{- end }}
+{{- range .advertise }}
+{{- if not (contains "$(POD_NAME)" .) }}
+{{- fail (printf "each controller needs its own address, but all would advertise %s; use $(POD_NAME) in controller.advertise" .) }}
+{{- end }}
+{{- end }}
 {{- end }}
 {{- end }}
 {{- range list "serviceAccountName" "enableServiceLinks" "shareProcessNamespace" "terminationGracePeriodSeconds" "securityContext" "containers" "volumes" }}

@@ -5,7 +5,14 @@
 {{- $_ := set $env "MUSTER_WORKER_ISOLATION_MIN" "sandbox" }}
 {{- $_ = set $env "POOL_POD_SPEC" (toJson .Values.pool.podSpec) }}
 {{- if .Values.controller.enabled }}
-{{- $_ = set $env "MUSTER_ADVERTISE" (prepend .Values.controller.advertise (printf "%s.%s.svc" $name .Release.Namespace) | join ",") }}
+{{- $_ = set $env "MUSTER_ADVERTISE" (prepend .Values.controller.advertise (printf "$(POD_NAME).%s.svc" .Release.Namespace) | join ",") }}
+{{- $_ = set $env "MUSTER_NAME" "$(POD_NAME)" }}
+{{- $_ = set $env "MUSTER_REACH" "direct" }}
+{{- $_ = set $env "CONTROLLER_PODS" (include "muster.controllerPods" .) }}
+{{- if gt (int .Values.controller.replicas) 1 }}
+{{- /* Followers would keep requesting POD.NAMESPACE.svc.cluster.local. The leader does not certify that name, because it resolves to a Service. */}}
+{{- $_ = set $env "MUSTER_DOMAIN" "local" }}
+{{- end }}
 {{- else }}
 {{- $_ = set $env "MUSTER_REACH" "outbound" }}
 {{- end }}
@@ -15,7 +22,11 @@ metadata:
   name: {{ $name | quote }}
   labels: {{ include "muster.labels" . }}
 spec:
-  replicas: 1
+  replicas: {{ .Values.controller.replicas }}
+  # A pod that cannot start must not keep the others from being recreated.
+  podManagementPolicy: Parallel
+  # During a rolling update, a controller has this long to catch up before the next one stops.
+  minReadySeconds: 15
   serviceName: {{ $name | quote }}
   selector:
     matchLabels: {{ include "muster.labels" . }}
@@ -25,6 +36,16 @@ spec:
     spec:
       {{- with .Values.node.podSpec }}
       {{- toYaml . | nindent 6 }}
+      {{- end }}
+      {{- if not (hasKey .Values.node.podSpec "affinity") }}
+      affinity:
+        podAntiAffinity:
+          preferredDuringSchedulingIgnoredDuringExecution:
+            - weight: 100
+              podAffinityTerm:
+                topologyKey: kubernetes.io/hostname
+                labelSelector:
+                  matchLabels: {{ include "muster.labels" . }}
       {{- end }}
       serviceAccountName: {{ $name | quote }}
       # The variables of a Service named `muster` would be read as settings.
@@ -47,13 +68,7 @@ spec:
             - sh
             - -c
             - |
-              command -v kubectl >/dev/null || { echo 'the image lacks kubectl; see docs/guides/kubernetes.md' >&2; exit 1; }
-              printf %s "$POOL_POD_SPEC" >/tmp/pod.json
-              (
-                until muster pools list >/dev/null 2>&1; do sleep 2; done
-                for delay in 5 30 0; do muster pools add "$@" && break; sleep "$delay"; done
-              ) &
-              exec muster __daemon
+              {{- .Files.Get "start-node.sh" | trim | nindent 14 }}
             - sh
           args:
             - {{ $name | quote }}
@@ -69,6 +84,8 @@ spec:
             - --
             - --namespace={{ $name }}-workers
           env:
+            - name: POD_NAME
+              valueFrom: { fieldRef: { fieldPath: metadata.name } }
             {{- range $key, $value := mergeOverwrite $env .Values.node.env }}
             - { name: {{ quote $key }}, value: {{ quote $value }} }
             {{- end }}
