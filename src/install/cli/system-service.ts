@@ -86,6 +86,7 @@ export async function serviceRemovals(cli: Cli): Promise<readonly Removal[]> {
 /** Restarts the node's systemd service if it is active. Resolves with whether it was. */
 export async function restartService(cli: Cli): Promise<boolean> {
   const place = unitLocation(cli, scopeOf({}));
+  if (!(await place.systemctl.isRunning())) return false;
   const { state } = await inspectUnit(place);
   if (state?.activeState !== 'active') return false;
   await place.systemctl.restart();

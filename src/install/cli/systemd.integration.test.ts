@@ -1,7 +1,17 @@
 /** Tests rendering and installation of the systemd unit, with a fake systemctl. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { chmod, chown, mkdir, mkdtemp, readdir, readFile, rm, writeFile } from 'node:fs/promises';
+import {
+  chmod,
+  chown,
+  mkdir,
+  mkdtemp,
+  readdir,
+  readFile,
+  rm,
+  symlink,
+  writeFile,
+} from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
@@ -109,6 +119,17 @@ test('without systemd, installation fails and writes nothing', async (t) => {
   const expected = { code: 'UNAVAILABLE', message: 'systemd is not running on this machine' };
   await assert.rejects(installUnit(place, unit('/a')), expected);
   await assert.rejects(readdir(place.directory), { code: 'ENOENT' });
+});
+
+test('without systemd, uninstalling removes the unit and the link that enables it', async (t) => {
+  const { place, path, changes } = await setup(t, { isBooted: false });
+  const wants = join(place.directory, 'default.target.wants');
+  await mkdir(wants, { recursive: true });
+  await writeFile(path, unit('/a'));
+  await symlink(path, join(wants, unitName));
+  assert.equal(await uninstallUnit(place), true);
+  assert.deepEqual(await readdir(place.directory, { recursive: true }), ['default.target.wants']);
+  assert.deepEqual(await changes(), []);
 });
 
 test('systemctl errors are included in the error details', async (t) => {

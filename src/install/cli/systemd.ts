@@ -1,9 +1,9 @@
 /** Renders, installs and removes the node's systemd unit, and wraps systemctl. */
 import { execFile } from 'node:child_process';
-import { mkdir, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
+import { mkdir, readdir, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, succeeds } from '../../lib/errors.ts';
 import { longRunningEnvironment } from '../../lib/subprocess.ts';
 
 /** A unit directory and the systemd instance that manages it. */
@@ -82,7 +82,8 @@ function homeLine(text: string): string {
 }
 
 /**
- * Stops the node and removes the unit. Tasks keep running.
+ * Stops the node and removes the unit. Tasks keep running. If systemd is not running, as in a
+ * container or a chroot, only the files are removed.
  *
  * @returns False if the unit was not installed.
  * @throws CONFLICT if the unit was not written by Muster.
@@ -92,9 +93,16 @@ export async function uninstallUnit({ directory, systemctl }: UnitLocation): Pro
   const text = await readUnit(path);
   if (text === undefined) return false;
   if (!isOurUnit(text)) throw foreignUnitError(path);
-  await systemctl.disableAndStop();
-  await rm(path, { force: true });
-  await systemctl.reload();
+  if (await systemctl.isRunning()) {
+    await systemctl.disableAndStop();
+    await rm(path, { force: true });
+    await systemctl.reload();
+  } else {
+    // Delete the links that `systemctl enable` creates.
+    for (const name of await readdir(directory))
+      if (name.endsWith('.wants')) await rm(join(directory, name, unitName), { force: true });
+    await rm(path, { force: true });
+  }
   return true;
 }
 
@@ -145,8 +153,10 @@ interface UnitState {
   readonly restarts: number;
 }
 
-/** The systemctl(1) operations that Muster uses. All reject with UNAVAILABLE without systemd. */
+/** The systemctl(1) operations that Muster uses. */
 interface Systemctl {
+  /** Whether systemd is running. If it is not, the other operations reject with UNAVAILABLE. */
+  isRunning(): Promise<boolean>;
   reload(): Promise<void>;
   /** Starts the unit now and at every boot. */
   enableAndStart(): Promise<void>;
@@ -174,6 +184,7 @@ export function createSystemctl(
     return run(program, [`--${scope}`, '--no-pager', ...args], scope);
   };
   return {
+    isRunning: () => succeeds(stat(bootedMark)),
     reload: async () => void (await call('daemon-reload')),
     enableAndStart: async () => void (await call('enable', '--now', unitName)),
     restart: async () => void (await call('restart', unitName)),
