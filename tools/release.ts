@@ -4,11 +4,13 @@
  *     npm run release                                           # everything, into release/
  *     npm run release -- --platform linux-x64 --artefact deb    # both options can be repeated
  *     npm run release -- --output DIRECTORY --base-image IMAGE
+ *     npm run release -- --unsigned --artefact wheel            # no key, and no SHA256SUMS
+ *     npm run release -- --include DIRECTORY --artefact deb     # also sign files that were built elsewhere
  *
  * MUSTER_SIGNING_KEY_FILE must be the path of an Ed25519 private key in PEM format.
  */
 import { createPublicKey, sign } from 'node:crypto';
-import { mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
+import { constants, copyFile, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
@@ -34,6 +36,8 @@ async function release(): Promise<void> {
       artefact: { type: 'string', multiple: true },
       output: { type: 'string', default: join(root, 'release') },
       'base-image': { type: 'string' },
+      unsigned: { type: 'boolean' },
+      include: { type: 'string' },
     },
   });
   const targets = select('platform', platforms, values.platform);
@@ -45,13 +49,15 @@ async function release(): Promise<void> {
       `the artefact "${name}" needs one of these platforms: ${supported.join(', ')}; add it with --platform, or select other artefacts with --artefact`,
     );
   }
+  // tools/build.ts would sign the executables if it inherited the variable.
+  if (values.unsigned) delete process.env['MUSTER_SIGNING_KEY_FILE'];
   const keyFile = process.env['MUSTER_SIGNING_KEY_FILE'];
-  if (!keyFile) {
+  if (!keyFile && !values.unsigned) {
     throw new Error(
       'MUSTER_SIGNING_KEY_FILE is not set; set it to the path of the release key (see "Releases" in CONTRIBUTING.md)',
     );
   }
-  const key = await readSigningKey(keyFile);
+  const key = keyFile ? await readSigningKey(keyFile) : undefined;
   const output = resolve(values.output);
   await mkdir(output, { recursive: true });
   if ((await readdir(output)).length > 0)
@@ -81,6 +87,13 @@ async function release(): Promise<void> {
       await rm(scratch, { recursive: true, force: true });
     }
   }
+
+  if (values.include !== undefined) {
+    // An included file must never replace one that was built here.
+    for (const name of await readdir(values.include))
+      await copyFile(join(values.include, name), join(output, name), constants.COPYFILE_EXCL);
+  }
+  if (key === undefined) return console.log(`wrote ${output}, unsigned`);
 
   let sums = '';
   for (const name of (await readdir(output)).sort())

@@ -8,11 +8,30 @@ permissions:
 jobs:
   test:
     uses: ./.github/workflows/nightly.yml
-  build:
+  # pip downloads and runs the latest setuptools, so this job has no access to the signing key.
+  packages:
     needs: test
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: npm ci --include=dev --ignore-scripts
+      - run: npm run release -- --unsigned --artefact wheel --artefact chart
+      - uses: actions/upload-artifact@v4
+        with:
+          name: packages
+          path: release/
+  # This job has the signing key. It installs only signed Debian packages and the npm packages whose
+  # hashes are in package-lock.json, and it runs no npm install scripts.
+  build:
+    needs: packages
     runs-on: ubuntu-24.04
     timeout-minutes: 45
     environment: release
+    env:
+      npm_config_ignore_scripts: 'true'
     container:
       image: node:24-bookworm
       # Podman builds the image. Container storage cannot be on an overlay.
@@ -21,13 +40,18 @@ jobs:
       - uses: actions/checkout@v5
         with:
           persist-credentials: false
-      - uses: ./.github/actions/setup
+      - name: Install the build tools
+        run: |
+          git config --global --add safe.directory "$GITHUB_WORKSPACE"
+          apt-get update
+          apt-get install -y --no-install-recommends podman runc
+          npm ci --include=dev
       - name: Check that the tag matches the version
         run: test "$GITHUB_REF_NAME" = "v$(node -p 'require("./package.json").version')"
-      - name: Install Helm
-        run: |
-          micromamba create --yes --prefix /opt/helm --channel conda-forge kubernetes-helm
-          ln -s /opt/helm/bin/helm /usr/local/bin/helm
+      - uses: actions/download-artifact@v5
+        with:
+          name: packages
+          path: /tmp/packages
       - name: Build and sign
         env:
           KEY: ${{ secrets.MUSTER_SIGNING_KEY }}
@@ -35,7 +59,8 @@ jobs:
         run: |
           (umask 077 && printenv KEY >"$MUSTER_SIGNING_KEY_FILE")
           trap 'rm "$MUSTER_SIGNING_KEY_FILE"' EXIT
-          env -u KEY npm run release
+          env -u KEY npm run release -- --include /tmp/packages \
+            --artefact archive --artefact deb --artefact image --artefact npm --artefact sbom
       - uses: actions/upload-artifact@v4
         with:
           name: release

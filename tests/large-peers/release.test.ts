@@ -56,9 +56,11 @@ before(async () => {
     rm base.tar`);
   if (process.env['MUSTER_TEST_RELEASE'] === undefined) {
     await shell(`openssl genpkey -algorithm ed25519 -out key.pem
-      export MUSTER_SIGNING_KEY_FILE="$PWD/key.pem"
+      packages="$PWD/packages" key="$PWD/key.pem"
       cd "$ROOT"
-      npm run release -- --output "$RELEASE" --base-image ${base}`);
+      npm run release -- --unsigned --output "$packages" --artefact wheel --artefact chart
+      MUSTER_SIGNING_KEY_FILE="$key" npm run release -- --output "$RELEASE" --base-image ${base} \
+        --include "$packages" --artefact archive --artefact deb --artefact image --artefact npm --artefact sbom`);
   }
 }, slow);
 
@@ -146,6 +148,8 @@ test('the Debian package installs, upgrades, and is purged without its data', sl
     muster down
     ${runTask}
     MUSTER_HOME=/var/lib/muster muster uninstall --yes --force 2>&1
+    test ! -e /etc/systemd/system/muster.service
+    muster daemon install --print >/etc/systemd/system/muster.service
     muster signing-key pin ed25519:${'A'.repeat(43)}
     apt-get purge -y muster
     ls -d /usr/bin/muster* /usr/share/doc/muster /etc/systemd/system/muster.service \

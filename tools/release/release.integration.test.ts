@@ -9,6 +9,7 @@ import manifest from '../../package.json' with { type: 'json' };
 import { version } from '../../src/lib/version.ts';
 import { missingPackages, systemPath } from '../../tests/setup/system-packages.js';
 import { buildPackages } from '../launch/install.js';
+import { artefacts } from './artefacts.ts';
 import { goModuleFiles, readRepositoryUrl, setRepositoryUrl } from './repository.ts';
 import { root } from './run.ts';
 import { generateSbom } from './sbom.ts';
@@ -24,6 +25,15 @@ test('the GitHub workflows pass actionlint', { skip }, () => {
   const files = readdirSync(join(root, '.github/workflows')).map((it) => `.github/workflows/${it}`);
   const { status, stdout, stderr } = spawnSync('actionlint', files, options);
   assert.equal(status, 0, stdout + stderr);
+});
+
+test('the release workflow builds every artefact, and runs no unverified tool next to the key', () => {
+  const workflow = readFileSync(join(root, '.github/workflows/release.yml'), 'utf8');
+  const built = workflow.match(/(?<=--artefact )\w+/g);
+  assert.deepEqual(built?.toSorted(), Object.keys(artefacts).toSorted());
+  const signing = workflow.split(/^ {2}\w+:$/m).find((job) => job.includes('secrets.')) ?? '';
+  assert.match(signing, /npm_config_ignore_scripts: 'true'/);
+  assert.doesNotMatch(signing, /actions\/setup|curl|micromamba|--artefact (wheel|chart)/);
 });
 
 test('the client libraries have the version of the program', () => {

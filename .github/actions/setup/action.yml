@@ -1,4 +1,4 @@
-# Installs the tools that the test runner and the release need in a Debian container.
+# Installs the tools that the tests need in a Debian container. Do not use it in a job that has secrets.
 name: Set up
 description: Install micromamba, the packaging tools and the npm dependencies
 runs:
