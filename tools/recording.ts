@@ -52,7 +52,8 @@ try {
   const code = run('nas', 'muster nodes invite --quiet').trim();
   run('laptop', `muster join ${code} --name laptop --bind 127.45.0.2 ${flags}`);
   for (const command of commands) {
-    show('\u001b[1;32m$\u001b[0m ', pauseSeconds.line);
+    // The template renders bold green as dark grey, so the prompt is not bold.
+    show('\u001b[32m$\u001b[0m ', pauseSeconds.line);
     // Typing two characters at a time halves the number of frames.
     for (const keys of command.match(/..?/g) ?? []) show(keys, pauseSeconds.key * 2);
     show('\r\n', pauseSeconds.line);
