@@ -342,6 +342,17 @@ test('Ctrl-C cancels the task as well as the command', async () => {
   assert.match((await muster('status')).stdout, /^TASKS .*\b\d+ cancelled$/m);
 });
 
+test('attach ends when its piped input ends, even without a final newline', async (t) => {
+  const id = (await muster('run --detach --quiet -- sleep 600')).stdout.trim();
+  t.after(() => muster(`tasks cancel ${id}`));
+  await until('the task is running', async () =>
+    /^STATE +running/m.test((await muster(`tasks show ${id}`)).stdout),
+  );
+  const { code, stdout } = await runCli(['attach', id, 'tr', 'a-z', 'A-Z'], { home, stdin: 'hi' });
+  assert.equal(code, 0);
+  assert.match(stdout, /HI/);
+});
+
 test('an unsatisfiable task is rejected with the reason', async () => {
   const { code, stderr } = await muster('run --on nobody -- true');
   assert.equal(code, 1);

@@ -11,6 +11,11 @@ const reconnectDelayMs = 1000;
 
 /** Ctrl-D, which signals end of input on a terminal. */
 const endOfInput = Uint8Array.of(4);
+/**
+ * Ctrl-D is delayed and repeated, because a single one may not end the input. After an incomplete line it
+ * only sends that line, and it is lost if a container runtime has not yet put the terminal in raw mode.
+ */
+const endOfInputRepeat = { intervalMs: 1000, countMax: 30 };
 
 /** Opens a terminal in a task's running attempt. Returns the exit code of its command. */
 export async function attach(
@@ -122,10 +127,19 @@ function captureKeyboard(terminal: RemoteTerminal): () => void {
     stdin.pause();
     void terminal.type(bytes).then(() => stdin.resume());
   };
-  const ended = () => void terminal.type(endOfInput);
+  let timer: NodeJS.Timeout | undefined;
+  const ended = () => {
+    let count = 0;
+    timer = setInterval(() => {
+      void terminal.type(endOfInput);
+      count += 1;
+      if (count === endOfInputRepeat.countMax) clearInterval(timer);
+    }, endOfInputRepeat.intervalMs);
+  };
   stdin.on('data', typed);
   stdin.once('end', ended);
   return () => {
+    clearInterval(timer);
     stdin.off('data', typed);
     stdin.off('end', ended);
     stdin.pause();
