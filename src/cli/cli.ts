@@ -144,7 +144,14 @@ export class Cli {
     if (this.format !== 'table') return this.out.write(await this.#render(view, [row], row));
     const { renderFields } = await import('./render/table.ts');
     const { paint } = this;
-    await this.out.write(renderFields(view.columns, row, { paint, width: this.out.columns }));
+    const columns = view.columns.filter((it) => !view.omitsEmptyFields || it.value(row) !== null);
+    await this.out.write(renderFields(columns, row, { paint, width: this.out.columns }));
+  }
+
+  /** Confirms a removal. Scripts get the removed item, but a table would suggest that it still exists. */
+  async showRemoved<Row>(kind: string, view: View<Row>, row: Row): Promise<void> {
+    if (this.quiet || this.format !== 'table') return this.showOne(view, row);
+    await this.note(`removed the ${kind} ${view.id(row)}`);
   }
 
   /** Prints a message to stderr, unless `--quiet` is set. */

@@ -353,6 +353,19 @@ test('attach ends when its piped input ends, even without a final newline', asyn
   assert.match(stdout, /HI/);
 });
 
+test('an interrupted deployment continues, and its table has no empty rows', async () => {
+  const child = startCli('deploy slow --health cmd:false -- sleep 600'.split(' '), { home });
+  let stderr = '';
+  child.stderr?.on('data', (text) => (stderr += String(text)));
+  await until('the command is waiting', () => stderr.includes('0 of 1 ready'));
+  child.kill('SIGINT');
+  await once(child, 'close');
+  assert.match(stderr, /the change continues; see muster services show slow/);
+  assert.doesNotMatch((await muster('services show slow')).stdout, /^[A-Z ]+ -$/m);
+  assert.match((await muster('services show slow --format csv')).stdout, /,domains,/);
+  assert.equal((await muster('services remove slow')).stderr, 'removed the service slow\n');
+});
+
 test('an unsatisfiable task is rejected with the reason', async () => {
   const { code, stderr } = await muster('run --on nobody -- true');
   assert.equal(code, 1);

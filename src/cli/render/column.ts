@@ -29,6 +29,8 @@ export interface View<Row> {
   readonly columns: readonly Column<Row>[];
   /** The text that `--quiet` prints for each row. */
   readonly id: (row: Row) => string;
+  /** The table of a single item omits fields without a value. Other formats keep them. */
+  readonly omitsEmptyFields?: boolean;
 }
 
 /** Overrides for a field's column, which by default shows the field's name and value. */
@@ -58,6 +60,11 @@ export type Fields<Row> = { readonly [Key in keyof Row]-?: FieldSpec<Row, Row[Ke
  */
 export function viewOf<Row extends object>(id: keyof Row, fields: Fields<Row>): View<Row> {
   return { id: (row) => String(row[id]), columns: columnsOf<Row>(fields) };
+}
+
+/** Like `viewOf`, for items in which most optional fields are usually empty. */
+export function sparseViewOf<Row extends object>(id: keyof Row, fields: Fields<Row>): View<Row> {
+  return { ...viewOf(id, fields), omitsEmptyFields: true };
 }
 
 /** Builds columns for the given fields. */

@@ -4,7 +4,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { invalidFlagValue } from '../../cli/command.ts';
 import { confirm } from '../../cli/prompt.ts';
-import { ago, columnsOf, viewOf } from '../../cli/render/column.ts';
+import { ago, columnsOf, sparseViewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { deleteService } from '../../client/services.ts';
 import { describeAccess } from '../../gateway/model/access-text.ts';
@@ -27,7 +27,7 @@ import {
 } from '../compose/cli/commands.ts';
 import { withPublishedPorts } from '../model/publish-option.ts';
 import { commandColumn, ready, serviceListView, state } from './columns.ts';
-import { replicaCountFields, untilReady } from './deployment.ts';
+import { replicaCountFields, untilReady, withInterruptNote } from './deployment.ts';
 import { type GatewayFlags, gatewayFields } from './gateway-flags.ts';
 import { logSourcesOf, printReplicaLogs, type ReplicaLogOptions } from './replica-logs.ts';
 
@@ -160,7 +160,11 @@ function healthOf(options: DeployOptions) {
 
 /** Waits for the rollout to finish, prints the service, and returns 1 if it failed. */
 async function showUntilReady(cli: Cli, client: MusterClient, first: ServiceView): Promise<number> {
-  const { service, problem } = await untilReady(cli, client, first);
+  const { service, problem } = await withInterruptNote(
+    cli,
+    `muster: stopped waiting, but the change continues; see muster services show ${first.name}`,
+    () => untilReady(cli, client, first),
+  );
   await cli.showOne(serviceView, service);
   if (problem !== null) await cli.note(`muster: ${problem}`);
   return problem === null ? 0 : 1;
@@ -226,7 +230,7 @@ export async function removeService(
   const { name } = await cli.request('GET /services/:id', { id });
   const question = `Permanently remove the service ${name}?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
-  await cli.showOne(serviceListView, await deleteService(await cli.client(), id));
+  await cli.showRemoved('service', serviceListView, await deleteService(await cli.client(), id));
   return 0;
 }
 
@@ -294,7 +298,7 @@ export const listServices = listing(
   "no services; try: muster deploy web --port http -- python3 -m http.server '$PORT'",
 );
 
-const serviceView = viewOf<ServiceView>('name', {
+const serviceView = sparseViewOf<ServiceView>('name', {
   name: {},
   state,
   reason: {},

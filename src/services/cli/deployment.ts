@@ -1,7 +1,9 @@
 /** Helpers shared by the commands that deploy single services and Compose projects. */
 
+import { once } from 'node:events';
 import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
+import { withInterruptCleanup } from '../../cli/environment.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { untilStopped } from '../../client/services.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
@@ -59,4 +61,15 @@ export async function withAddress(client: MusterClient, found: ServiceView): Pro
     service = await client.request('GET /services/:id', { id: found.name });
   }
   return { ...found, url: service.url };
+}
+
+/** Waits for an operation that Ctrl-C does not cancel. On Ctrl-C, prints the note and exits. */
+export function withInterruptNote<T>(cli: Cli, note: string, wait: () => Promise<T>): Promise<T> {
+  return withInterruptCleanup(cli.remoteCaller, (signal) => {
+    const interrupted = once(signal, 'abort').then(async () => {
+      await cli.note(note);
+      throw new Error('interrupted');
+    });
+    return Promise.race([wait(), interrupted]);
+  });
 }

@@ -10,7 +10,7 @@ import type { Cli } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import type { SnapshotView, VolumeOperationView } from '../volumes/api.ts';
-import { untilReady } from './deployment.ts';
+import { untilReady, withInterruptNote } from './deployment.ts';
 
 type Arguments = readonly string[];
 
@@ -57,10 +57,13 @@ function repositoryFields(flags: RepositoryFlags) {
 /** Waits for an operation, which continues on the controller if this command is interrupted. */
 async function follow(cli: Cli, started: VolumeOperationView, stop = false): Promise<void> {
   let operation = started;
-  while (operation.state === 'running') {
-    await delay(pollMs);
-    operation = await cli.request('GET /volume-operations/:id', { id: operation.id });
-  }
+  const note = `muster: stopped waiting, but the ${started.kind} continues; see muster volumes list`;
+  await withInterruptNote(cli, note, async () => {
+    while (operation.state === 'running') {
+      await delay(pollMs);
+      operation = await cli.request('GET /volume-operations/:id', { id: operation.id });
+    }
+  });
   const { kind, volume, error } = operation;
   if (error !== null)
     throw new MusterError('CONFLICT', `the ${kind} of volume ${volume} failed`, { details: error });
@@ -76,7 +79,9 @@ async function untilServicesReady(cli: Cli, volume: string): Promise<void> {
   for (const service of await client.all('GET /services')) {
     if (!users.includes(service.name) || service.state !== 'starting') continue;
     const { problem } = await untilReady(cli, client, service);
-    if (problem !== null) await cli.note(`muster: ${service.name}: ${problem}`);
+    await cli.note(
+      problem === null ? `${service.name}: ready` : `muster: ${service.name}: ${problem}`,
+    );
   }
 }
 

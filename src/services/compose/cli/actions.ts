@@ -1,16 +1,15 @@
 /** Handlers for `muster projects`. */
 import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, listing } from '../../../cli/cli.ts';
-import { withInterruptCleanup } from '../../../cli/environment.ts';
 import { confirm } from '../../../cli/prompt.ts';
-import { ago, columnsOf, columnsWithin, viewOf } from '../../../cli/render/column.ts';
+import { ago, columnsOf, columnsWithin, sparseViewOf } from '../../../cli/render/column.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { deleteProject, stopProjectAndWait } from '../../../client/projects.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { ServiceView } from '../../api.ts';
 import { ready, state, stateTones } from '../../cli/columns.ts';
-import { withAddress } from '../../cli/deployment.ts';
+import { withAddress, withInterruptNote } from '../../cli/deployment.ts';
 import { logSourcesOf, printReplicaLogs, type ReplicaLogOptions } from '../../cli/replica-logs.ts';
 import type { ProjectView } from '../api.ts';
 import { blockedPrefix, toleratedRestarts } from '../model/coordination.ts';
@@ -33,7 +32,7 @@ const fields = {
   deployed_at: { title: 'deployed', as: ago },
 };
 
-const projectView = viewOf<ProjectView>('name', {
+const projectView = sparseViewOf<ProjectView>('name', {
   ...fields,
   volumes: { value: (it) => listed(it.volumes.map(({ name }) => name)) },
   secrets: { value: (it) => listed(it.secrets) },
@@ -90,16 +89,11 @@ export function showUntilReady(
   first: ProjectView,
   keys = first.services.map(({ key }) => key),
 ): Promise<number> {
-  return withInterruptCleanup(cli.remoteCaller, async (signal) => {
-    try {
-      return await pollUntilReady(cli, client, first, keys, signal);
-    } finally {
-      if (signal.aborted)
-        await cli.note(
-          `muster: stopped waiting, but the services are still starting; see muster projects show ${first.name}`,
-        );
-    }
-  });
+  return withInterruptNote(
+    cli,
+    `muster: stopped waiting, but the services are still starting; see muster projects show ${first.name}`,
+    () => pollUntilReady(cli, client, first, keys),
+  );
 }
 
 async function pollUntilReady(
@@ -107,7 +101,6 @@ async function pollUntilReady(
   client: MusterClient,
   first: ProjectView,
   keys: readonly string[],
-  signal: AbortSignal,
 ): Promise<number> {
   const versions = new Map(first.services.map(({ key, service }) => [key, service.version]));
   const printed = new Map<string, string>();
@@ -142,7 +135,7 @@ async function pollUntilReady(
       if (problems.length > 0) await cli.note(`muster: see muster projects logs ${project.name}`);
       return problems.length === 0 ? 0 : 1;
     }
-    await delay(pollMs, undefined, { signal });
+    await delay(pollMs);
   }
 }
 
@@ -179,7 +172,7 @@ export async function removeProject(
   const deletion = withData && data !== null ? `, and delete the data in ${data}` : '';
   const question = `Permanently remove the project ${id} and its ${services.length} services${deletion}?`;
   if (!yes && !(await confirm(cli, question, true))) return 1;
-  await cli.showOne(projectView, await deleteProject(client, id, withData));
+  await cli.showRemoved('project', projectView, await deleteProject(client, id, withData));
   if (!withData && data !== null)
     await cli.note('muster: the volumes remain; to delete one, run: muster volumes remove NAME');
   return 0;
