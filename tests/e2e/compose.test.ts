@@ -146,6 +146,13 @@ describe('Compose projects', () => {
     await untilLogged('shop', /hello changed config edited schema/);
   });
 
+  test('a rejected --on is explained for the node that it names', async () => {
+    const on = async (node: string) =>
+      (await deploy('shop', shop, ['--on', node], shopFiles)).stderr;
+    assert.match(await on('wroker'), /no online node matches wroker; did you mean worker\?/);
+    assert.match(await on('worker'), /worker: volume \S+ is on another node/);
+  });
+
   test('two projects have services and volumes of the same names', async () => {
     const db = { command: idle('echo "found [$(ls /data)]"'), volumes: ['data:/data'] };
     await deployed('wiki', { services: { db }, volumes: { data: null } }, ['--on', 'controller']);

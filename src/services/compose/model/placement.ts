@@ -2,6 +2,7 @@
 import { hostPathOf, isInside, missingShare } from '../../../cluster/lending/model/shares.ts';
 import { consentCommand } from '../../../drivers/container/model/privileges.ts';
 import { shellWords } from '../../../lib/command-text.ts';
+import { suggestionFor } from '../../../lib/suggestions.ts';
 import type { Candidate } from '../../../tasks/model/placement/candidate.ts';
 import type { Demand } from '../../../tasks/model/placement/demand.ts';
 import { freeMemory, rules } from '../../../tasks/model/placement/rules.ts';
@@ -72,6 +73,7 @@ function evaluate(
   const reserved = { milliCpus: 0, memoryBytes: 0, gpus: 0 };
   let preference = 0;
   let isHeld = false;
+  let isSelected = true;
   const services = drafts.map((draft) => {
     const completed = completeSpec(draft, scope, { ...cluster.surroundings, sharedAs });
     const adjusted = cluster.adjust(completed.spec);
@@ -90,6 +92,7 @@ function evaluate(
         command,
       });
     for (const rule of permanentRules.filter((one) => !one.passes(node, demand))) {
+      if (rule.name === 'node') isSelected = false;
       if (rule.name === 'mounts') {
         for (const { source, writable = false } of hostMountsOf(spec)) {
           if (missingShare(shares, { source, writable }) === undefined) continue;
@@ -134,6 +137,8 @@ function evaluate(
   const directMounts = services.reduce((sum, { spec }) => sum + hostMountsOf(spec).length, 0);
   // In order of importance; lower is better.
   const costs = [
+    // Report the obstacles on the node that the user chose, even if another node has fewer.
+    Number(!isSelected),
     obstacles.length,
     Number(node.draining || node.closedReason !== null),
     Number(node.id !== cluster.currentNodeId),
@@ -143,7 +148,7 @@ function evaluate(
     -directMounts,
     -freeMemory(node),
   ];
-  return { node, services, permissions, obstacles, warnings, costs };
+  return { node, services, permissions, obstacles, warnings, costs, isSelected };
 }
 
 function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector?: string) {
@@ -154,6 +159,16 @@ function best(drafts: readonly Draft[], scope: Scope, cluster: Cluster, selector
     scope.project.root.problem(
       `${cluster.isTied ? 'the node with the project’s data is offline' : 'no worker is online'}: see muster nodes list`,
     );
+  if (
+    chosen?.isSelected === false &&
+    selector &&
+    drafts.every((it) => it.constraints.length === 0)
+  ) {
+    const names = cluster.nodes.map(({ name }) => name);
+    const hint = suggestionFor(selector, names, 'see muster nodes list');
+    scope.project.root.problem(`no online node matches ${selector}; ${hint}`);
+    return chosen;
+  }
   for (const { draft, text } of chosen?.obstacles ?? []) {
     draft.at.problem(
       `no node can run the service. On the closest match, ${chosen?.node.name}: ${text}`,

@@ -59,8 +59,10 @@ export const rules: readonly Rule[] = [
     passes: (node, { where }) => where?.missing(node, node.hasRegistered) === undefined,
     describe: (node, { where }) => {
       const missing = where?.missing(node, node.hasRegistered);
-      return missing === undefined
-        ? 'the task may run on this node'
+      if (missing === undefined) return 'the task may run on this node';
+      // Muster itself selects nodes by id, for example for a project. Users would not recognise the id.
+      return /^[\da-f]{32}$/.test(missing)
+        ? 'the task is pinned to another node'
         : `the node does not match ${missing}`;
     },
   },
