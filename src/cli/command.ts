@@ -72,6 +72,12 @@ export function findCommand(parent: Command, word: string): Command | undefined 
   return parent.commands.find((child) => child.name() === word || child.aliases().includes(word));
 }
 
+/** Docker's short verbs, which every command group accepts as hidden aliases. */
+const dockerVerbs = new Map([
+  ['list', 'ls'],
+  ['remove', 'rm'],
+]);
+
 export interface LeafOptions {
   /** The command runs when its group is given without a subcommand. Defaults to true for `list`. */
   readonly isDefault?: boolean;
@@ -91,6 +97,8 @@ export function leaf(
   { isDefault = usage === 'list', isHidden = false }: LeafOptions = {},
 ): MusterCommand {
   const command = parent.command(usage, { isDefault, hidden: isHidden }).description(summary);
+  const alias = dockerVerbs.get(command.name());
+  if (alias !== undefined) command.alias(alias);
   const width = Math.max(...examples.map(([line]) => line.length));
   const lines = examples.map(([line, meaning]) => `  ${line.padEnd(width)}  # ${meaning}`);
   return command.addHelpText('after', `\nExamples:\n${lines.join('\n')}`);
@@ -174,9 +182,25 @@ export class MusterCommand extends Command {
     return this.addOption(sizeOption(...of));
   }
 
+  /** A size of memory or disk space for a workload. */
+  resourceSize(flags: string, description: string): this {
+    return this.addOption(
+      new Option(flags, description).argParser(withFlagName(flags, parseResourceSize)),
+    );
+  }
+
   valueOrWord(...of: Parameters<typeof valueOrWordOption>): this {
     return this.addOption(valueOrWordOption(...of));
   }
+}
+
+/** Rejects a small number without a unit, which means bytes here but megabytes in Slurm. */
+function parseResourceSize(text: string): number {
+  const bytes = parseSize(text);
+  if (!/^\d+$/.test(text) || bytes === 0 || bytes >= 1 << 20) return bytes;
+  throw new MusterError('INVALID_ARGUMENT', `'${text}' has no unit, so it would mean bytes`, {
+    suggestion: `write ${text}m for MiB, or ${text}g for GiB`,
+  });
 }
 
 function givenTwice({ flags }: Option, ...values: readonly string[]): MusterError {

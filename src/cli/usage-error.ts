@@ -71,6 +71,26 @@ function submittedCommand(argv: readonly string[]): MusterError | undefined {
   });
 }
 
+/** Explains extra arguments that are a habit from other tools. It never repeats them: one may be a secret. */
+function mistakenArgument(path: string): MusterError | undefined {
+  if (path === 'muster secrets set') {
+    return new MusterError('INVALID_ARGUMENT', 'the value of a secret cannot be an argument', {
+      details: 'arguments are visible to other users and stay in the shell history',
+      suggestion:
+        'run muster secrets set NAME and type the value, or pipe the value to that command',
+    });
+  }
+  const verb = { 'muster up': 'start', 'muster down': 'stop', 'muster restart': 'restart' }[path];
+  if (verb === undefined) return undefined;
+  return new MusterError(
+    'INVALID_ARGUMENT',
+    `${path} ${verb}s the local node, and takes no arguments`,
+    {
+      suggestion: `did you mean muster services ${verb} NAME, or muster projects ${verb} NAME?`,
+    },
+  );
+}
+
 /** Extracts the word from a message such as "unknown command 'devices'". */
 function unknownWord(message: string): string {
   return /'(.*)'/.exec(message)?.[1] ?? '';
@@ -92,7 +112,10 @@ export function usageError(
 ): MusterError {
   if (error.code === 'commander.help') return missingCommand(program, argv);
   if (error.code === 'commander.excessArguments') {
-    const unknown = unknownCommand(program, argv) ?? submittedCommand(argv);
+    const unknown =
+      unknownCommand(program, argv) ??
+      mistakenArgument(resolveCommand(program, argv).path) ??
+      submittedCommand(argv);
     if (unknown) return unknown;
   }
   const [first = '', ...rest] = error.message.replace(/^error: /, '').split('\n');
@@ -105,7 +128,9 @@ export function usageError(
         qualifySubcommand(program, word));
   const suggested = replacement ?? /Did you mean (.*)\?/.exec(rest.join(' '))?.[1];
   const [message = '', ...details] = first.split(/(?<=\.) (?=[A-Z])/);
-  const help = `see: ${helpCommand(program, argv)}`;
+  // The words after an unknown command are not Muster's commands, such as `up` in `compose up`.
+  const known = word === '' ? argv : argv.slice(0, argv.indexOf(word));
+  const help = `see: ${helpCommand(program, known)}`;
   return new MusterError('INVALID_ARGUMENT', message.replace(/\.$/, ''), {
     ...(details.length > 0 ? { details: details.join(' ') } : {}),
     suggestion: suggested ? `did you mean ${suggested}? ${help}` : help,

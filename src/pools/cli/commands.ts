@@ -28,10 +28,10 @@ export function define(program: MusterCommand, run: Run): void {
     .number('--max <n>', 'maximum number of workers', { min: 1, max: poolWorkersMax })
     .option('--untrusted', 'run only tasks that allow untrusted nodes')
     .number('--cpus <n>', 'CPUs of a worker (default: 1)', { min: 1, max: 4096 })
-    .size('--memory <size>', 'memory of a worker (default: 2g per CPU)')
-    .size('--disk <size>', 'free disk space of a worker, for tasks with --disk')
+    .resourceSize('--memory <size>', 'memory of a worker (default: 2g per CPU)')
+    .resourceSize('--disk <size>', 'free disk space of a worker, for tasks with --disk')
     .number('--gpus <n>', 'GPUs of a worker (default: 0)', { min: 0, max: 64 })
-    .size('--gpu-memory <size>', 'memory of each GPU, for tasks that request a part of one')
+    .resourceSize('--gpu-memory <size>', 'memory of each GPU, for tasks that request a part of one')
     .choice('--arch <name>', 'CPU architecture of a worker (default: that of this machine)', [
       'x64',
       'arm64',

@@ -311,10 +311,10 @@ export function defineResources(command: MusterCommand): void {
     .option('--image <image>', 'container image: a reference or a file such as ./site.tar')
     .option('--entrypoint <program>', 'override the image’s entrypoint; an empty string removes it')
     .number('--cpus <n>', 'CPU reservation and limit', { min: 0.01, max: 4096, fractions: true })
-    .size('--memory <size>', 'memory reservation and limit, e.g. 1g')
-    .size('--disk <size>', 'disk space that must be free; also limits disk usage, e.g. 10g')
+    .resourceSize('--memory <size>', 'memory reservation and limit, e.g. 1g')
+    .resourceSize('--disk <size>', 'disk space that must be free; also limits disk usage, e.g. 10g')
     .number('--gpus <n>', 'number of dedicated GPUs', { min: 0, max: 64 })
-    .size('--gpu-memory <size>', 'GPU memory to reserve on a shared GPU')
+    .resourceSize('--gpu-memory <size>', 'GPU memory to reserve on a shared GPU')
     .number('--gpu-capability <n>', 'minimum CUDA compute capability, e.g. 8.6', {
       min: 1,
       max: 99,
