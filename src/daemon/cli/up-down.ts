@@ -98,8 +98,8 @@ export async function startNode(
     if ('request' in report) printJoinRequest(cli, report.request);
     if ('ready' in report) ({ created, node, warning } = report);
   };
-  const welcome = (stop: string): Promise<void> =>
-    showWelcome(cli, {
+  const welcome = async (stop: string): Promise<void> => {
+    await showWelcome(cli, {
       node,
       invite: options.welcome === true || created,
       isCreated: created,
@@ -109,6 +109,14 @@ export async function startNode(
       stop,
       warning,
     });
+    // Without this note, a later `muster up` would unexpectedly listen on all addresses.
+    const unsaved = args.filter((word) => /^--(bind|advertise|[a-z]+-port)$/.test(word));
+    if (unsaved.length > 0) {
+      await cli.note(
+        `not saved for the next start: ${unsaved.join(', ')}; permanent settings belong in ${joinPath(cli.home, 'muster.toml')}`,
+      );
+    }
+  };
 
   if (options.detach) {
     const { home } = cli;
