@@ -14,9 +14,10 @@ describe('the tutorials', () => {
     await followTutorial(await bed.machine('laptop'), 'first-cluster');
   });
 
-  test('a parameter sweep resumes from its checkpoints', async () => {
+  test('a parameter sweep resumes from its checkpoints, and curl runs a task', async () => {
     const [{ machine, home }] = await bed.cluster(['server']);
     await followTutorial(machine, 'parameter-sweep', { home });
+    await followTutorial(machine, 'rest-api', { home });
   });
 
   test('a tutorial runs every command in the index of the examples', async () => {

@@ -56,7 +56,7 @@ class TaskOptions(TypedDict, total=False):
     #: A shell command that builds an environment, which each node caches.
     setup: str
     allow_untrusted: bool
-    #: Further fields of the API's task specification. See ``TaskSpec`` at ``https://NODE:7443/docs``.
+    #: Further fields of the API's task specification. See ``TaskSpec`` at ``https://NODE:7443/docs/api/``.
     spec: Mapping[str, Any]
 
 

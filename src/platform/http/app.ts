@@ -198,7 +198,7 @@ function rejectUnknownRoute(request: FastifyRequest, reply: FastifyReply): void 
   }
   const error = new MusterError('NOT_FOUND', 'no endpoint exists at this path', {
     details: path.slice(0, 200),
-    suggestion: replacementForLegacyPath(path) ?? 'see the API: /docs',
+    suggestion: replacementForLegacyPath(path) ?? 'see the API reference at /docs/api/',
   });
   if (request.headers.accept?.includes('text/html') !== true) throw error;
   reply.code(404).headers(pageHeaders).send(errorPage(error));

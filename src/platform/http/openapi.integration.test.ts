@@ -92,6 +92,7 @@ test('every operation has a summary, a required role, error responses and its pa
       .map(({ name, required }) => (required ? name : `optional ${name}`))
       .toSorted();
     assert.deepEqual(given, named, label);
+    for (const name of given) assert.match(name, /^\w+$/, label);
   }
 });
 

@@ -41,6 +41,9 @@ const tags = [
   { name: 'health', description: 'Liveness and readiness checks' },
 ];
 
+/** Replaces Fastify's parameter name `*`, which client generators cannot use as an identifier. */
+const wildcardName = 'path';
+
 const info = {
   title: 'Muster',
   description:
@@ -73,7 +76,7 @@ function documentOf(routes: readonly Route[], version: string): object {
     if (route.hide || route.tags?.includes('internal')) continue;
     // HEAD is implied by GET.
     const named = methods.filter((method) => method !== 'HEAD');
-    const path = url.replaceAll(/:(\w+)|\*/g, (part, name = part) => `{${name}}`);
+    const path = url.replaceAll(/:(\w+)|\*/g, (_, name = wildcardName) => `{${name}}`);
     for (const method of named) {
       const operation = { operationId: operationIdOf(method, url), ...operationOf(route) };
       paths[path] = { ...paths[path], [method.toLowerCase()]: operation };
@@ -141,7 +144,7 @@ function parametersOf(
     return {
       schema: toOpenApiSchema(type),
       in: where,
-      name,
+      name: name === '*' ? wildcardName : name,
       required: where === 'path' || required.includes(name),
       ...(description !== undefined && { description }),
     };
