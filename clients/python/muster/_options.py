@@ -56,6 +56,8 @@ class TaskOptions(TypedDict, total=False):
     #: A shell command that builds an environment, which each node caches.
     setup: str
     allow_untrusted: bool
+    #: Tasks and job arrays that must complete first, as objects or ids. A mapping gives the required outcome of each.
+    after: Union[Iterable[Any], Mapping[Any, Literal["ok", "any", "failed"]]]
     #: Further fields of the API's task specification. See ``TaskSpec`` at ``https://NODE:7443/docs/api/``.
     spec: Mapping[str, Any]
 
@@ -73,6 +75,16 @@ _NESTED = {
     "node": ("requirements", "node", None),
 }
 
+#: The options whose names differ from the flags of ``muster run``.
+_OPTION_FOR_FLAG = {
+    "gpus": "gpu_count",
+    "gpu_memory": "gpu_memory_mb",
+    "grace": "grace_seconds",
+    "memory": "memory_mb",
+    "on": "node",
+    "timeout": "timeout_seconds",
+}
+
 
 def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
     """Returns a task specification without its command, after uploading the inputs.
@@ -83,6 +95,8 @@ def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
     for name, value in options.items():
         if value is None or name == "spec":
             continue
+        if name in _OPTION_FOR_FLAG:
+            raise MusterError("INVALID_ARGUMENT", f"unknown option {name}", None, f"use {_OPTION_FOR_FLAG[name]}")
         if name in _NESTED:
             parent, field, scale = _NESTED[name]
             spec[parent] = {**spec.get(parent, {}), field: value if scale is None else int(value * scale)}
@@ -99,6 +113,9 @@ def spec_of(api: Api, options: Mapping[str, Any]) -> dict[str, Any]:
         elif name == "sync" and not isinstance(value, Mapping):
             suggestion = "upload up to 1,000 files with inputs=[...], or use: muster run --sync"
             raise MusterError("INVALID_ARGUMENT", "the Python client cannot sync a directory", None, suggestion)
+        elif name == "after":
+            pairs = value.items() if isinstance(value, Mapping) else [(each, "ok") for each in list_of(name, value)]
+            spec[name] = {getattr(each, "id", each): outcome for each, outcome in pairs}
         elif name == "retries":
             spec["max_retries"] = value
         else:

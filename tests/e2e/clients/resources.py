@@ -61,9 +61,14 @@ class Tasks(unittest.TestCase):
         submit = cluster.tasks.submit
         self.assertRaises(FileNotFoundError, submit, ["true"], inputs=["missing"])
         self.assertRaisesRegex(muster.MusterError, "must be a list", submit, ["true"], outputs="out")
-        self.assertRaisesRegex(muster.MusterError, "gpus", submit, ["true"], gpus=1)
+        self.assertRaisesRegex(muster.MusterError, "use gpu_count", submit, ["true"], gpus=1)
         self.assertRaisesRegex(muster.MusterError, "muster run --sync", submit, ["true"], sync=True)
         self.assertRaisesRegex(muster.MusterError, "missing", submit(["true"], outputs=["out"]).download)
+
+    def test_dependencies_are_given_as_objects(self):
+        failed = cluster.tasks.submit(["false"])
+        self.assertRaisesRegex(muster.MusterError, "not satisfied", cluster.tasks.submit(["true"], after=[failed]).wait)
+        self.assertEqual(cluster.tasks.submit(["true"], after={failed: "any"}).wait(), 0)
 
     def test_only_a_completed_task_has_exit_code_0(self):
         self.assertEqual(cluster.tasks.submit(["true"], outputs=["out"]).wait(), 1)
