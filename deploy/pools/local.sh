@@ -3,7 +3,11 @@
 # starting point for your own provider:
 #
 #   muster pools add local --provider command --max 2 -- ./local.sh ~/local-pool
+#
+# On a node that was started as root, the provider runs as the daemon's unprivileged user. That user must be
+# able to read this script and to write to the state directory.
 set -eu
+[ $# -ge 2 ] || { echo 'the state directory is missing; use: -- ./local.sh DIRECTORY' >&2; exit 2; }
 umask 077
 state=$1 operation=$2 worker=${3:-}
 mkdir -p "$state"

@@ -77,7 +77,8 @@ export const taskLimits = {
   /** Archives in a task's `sync` field. For a large directory, the client makes each archive larger. */
   syncArchivesMax: 256,
   /**
-   * Files and directories that `--sync` sends, and that a setup command creates. With more, the task fails.
+   * Maximum number of files and directories that `--sync` sends or a setup command creates. A task that
+   * exceeds it fails.
    */
   syncEntriesMax: 1_000_000,
   /** Time after its last use at which a node deletes the environment that a setup command has built. */

@@ -83,7 +83,7 @@ function example(all: readonly Setting[]): readonly string[] {
 }
 
 function toml(kind: SettingKind, value: string): string {
-  if (kind === 'port') return value;
+  if (kind === 'port' || kind === 'command') return value;
   if (kind === 'accounts') return JSON.stringify(value.split(',').filter(Boolean));
   if (kind === 'list' || kind === 'emails') return JSON.stringify(value.split(',').filter(Boolean));
   return JSON.stringify(value);

@@ -37,7 +37,7 @@ export function policyFieldsPage(): string {
     ...table('user', userFields),
     '## node',
     '',
-    'Work that fails a rule only because of a field that changes waits instead of being rejected. The controller pings',
+    'If work fails a rule only because of a value that can change, such as latency, the work waits and is not rejected. The controller pings',
     'each node every 30 seconds, or every 5 seconds while a rule reads latency, jitter or loss. Observations are reset',
     'when the controller restarts.',
     '',

@@ -41,7 +41,11 @@ export function define(program: MusterCommand, run: Run): void {
     .option('--user <name>', 'create a personal key, whose work belongs to this user')
     .choices('--scope <scope>', 'restrict the key to this API scope (default: all)', [...scopes])
     .duration('--expires <duration>', 'time until the key expires (default: never)')
-    .valueOrWord('--rate-limit <n>', 'maximum requests per minute (default: all)', rateLimit)
+    .valueOrWord(
+      '--rate-limit <n>',
+      'maximum requests per minute, or "all" for no limit (the default)',
+      rateLimit,
+    )
     .remoteAction(run(async () => (await actions()).createKey));
 
   leaf(keys, 'limit <key>', "set an API key's request rate limit", [

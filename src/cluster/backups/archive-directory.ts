@@ -151,6 +151,6 @@ function damagedInTransit(): MusterError {
 function tooLarge(bytes: number, bytesMax: number): MusterError {
   return new MusterError('STORAGE_FULL', 'the backup is larger than backups.keep_max', {
     details: `it has ${formatSize(bytes)}, and the limit is ${formatSize(bytesMax)}`,
-    suggestion: 'raise the setting on the machine that keeps the backups',
+    suggestion: 'raise backups.keep_max on the machine that keeps the backups',
   });
 }

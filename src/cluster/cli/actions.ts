@@ -192,7 +192,7 @@ export const listMembers = listing(
 function nodesText({ nodes }: StatusView): string {
   const notOnline = (['joining', 'suspect', 'offline', 'left'] as const)
     .filter((state) => nodes[state] > 0)
-    .map((state) => `, ${nodes[state]} ${state}`);
+    .map((state) => `, ${nodes[state]} ${state === 'left' ? 'stopped or asleep' : state}`);
   return `${nodes.online} of ${nodes.total} online${notOnline.join('')}`;
 }
 

@@ -25,7 +25,7 @@ export function openNetworkAccess(home: string, role: SocketClientRole): Network
 class RootlessNetworks implements NetworkAccess {
   readonly #home: string;
   readonly #records: AttemptNetworks;
-  /** By the path of the helper's socket. */
+  /** One client for each network helper, keyed by the path of its socket. */
   readonly #clients = new Map<string, NetworkSocketClient>();
   #isWatching = false;
 

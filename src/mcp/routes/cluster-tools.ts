@@ -104,7 +104,11 @@ const nodeMetrics = readOnlyTool({
     {
       node: nodeField,
       minutes: Type.Optional(
-        Type.Integer({ minimum: 1, maximum: 15, description: `default ${minutesDefault}` }),
+        Type.Integer({
+          minimum: 1,
+          maximum: 15,
+          description: `minutes of history to return (default: ${minutesDefault})`,
+        }),
       ),
     },
     closed,

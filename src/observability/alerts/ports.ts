@@ -1,4 +1,4 @@
-/** The interfaces of a notification channel, and of the watcher's adapters. */
+/** Interfaces for notification channels, and for the watcher, which reports controller outages. */
 
 import type { AlertMessage } from './model/alert.ts';
 import type { ChannelSettings } from './model/link-messages.ts';

@@ -116,7 +116,8 @@ export function poolOperations(
       if (state === 'failed') {
         throw new MusterError('UNAVAILABLE', 'the provider cannot list its workers', {
           details: output,
-          suggestion: 'check the provider’s program and its credentials on that node',
+          suggestion:
+            'check the provider’s program and its credentials on that node; a provider never runs as root',
         });
       }
       const pool = { ...added, ...checkAdd(added), offer };

@@ -47,7 +47,7 @@ export async function explainStartFailure(
   }
   if (!neverRan) return undefined;
   if (exitCode === notExecutable && head)
-    return `${program} is not executable; run chmod +x ${program}, or use an interpreter: sh ${program}`;
+    return `${program} is not executable; run chmod +x ${program}, or use an interpreter: ${program.endsWith('.py') ? 'python3' : 'sh'} ${program}`;
   if (exitCode !== notFound) return undefined;
   if (machine !== undefined)
     return `${program} is built for a different C library (glibc or musl) than this node has`;

@@ -819,8 +819,8 @@ export type ExecutorInput =
       /** Whether a previous daemon paused the process. */
       readonly isPaused?: boolean;
       /**
-       * Whether the process is a setup command that must get no requests and no terminal. The timeout, the
-       * lease and the owner's rules apply from now on, but only the next `started` is reported.
+       * Whether the process is a setup command. The timeout, the lease and the lending rules apply to it.
+       * Its start is not reported to the controller, so that no request or terminal reaches it.
        */
       readonly isConcealed?: boolean;
     }

@@ -25,7 +25,7 @@ export interface PlannedBind {
 export interface MountPlan {
   /** The host id of root in the container. */
   readonly rootId: number;
-  /** The path of the container's user namespace. Absent: it has the host's. */
+  /** The path of the container's user namespace. Absent if the container uses the host's namespace. */
   readonly userNamespace?: string;
   readonly binds: readonly PlannedBind[];
   /**

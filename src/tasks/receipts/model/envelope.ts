@@ -18,7 +18,10 @@ export function signedBytes(payload: Uint8Array): Buffer {
   return preAuthEncoding(payloadType, payload);
 }
 
-/** @param keyHint Identifies the public key. cosign requires it, but takes the key from `--key`. */
+/**
+ * Wraps a signed envelope in a Sigstore bundle.
+ * @param keyHint Identifies the public key. cosign requires the hint, but reads the key from `--key`.
+ */
 export function sigstoreBundle(envelope: Envelope, keyHint: string): object {
   return {
     mediaType: 'application/vnd.dev.sigstore.bundle.v0.3+json',

@@ -31,7 +31,10 @@ export function reserve(
   const number = name === 'cpus' ? value.number() : value.bytes();
   if (!number) return;
   if (spec.limits?.[name] !== undefined) spec.resources = { ...spec.resources, [name]: number };
-  else value.note('not reserved: in Muster, a reservation without a limit would become the limit');
+  else
+    value.note(
+      'not reserved, because Muster would also enforce the reservation as a limit; set a limit to reserve it',
+    );
 }
 
 export function requestGpus({ spec }: Draft, request: Value): void {
