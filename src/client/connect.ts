@@ -60,7 +60,8 @@ export function serverOrigin(server: string): string {
   return url.origin;
 }
 
-function keyFingerprint(apiKey: string): Uint8Array {
+/** A JavaScript caller may pass an unset environment variable, which is rejected like an empty key. */
+function keyFingerprint(apiKey = ''): Uint8Array {
   const parsed = parseApiKey(apiKey);
   if (parsed.ok) return parsed.value.caFingerprint;
   throw new MusterError('UNAUTHENTICATED', 'invalid API key format', {

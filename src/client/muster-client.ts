@@ -14,6 +14,7 @@ import { failoverMsMax } from '../platform/http/model/failover.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import type { GroupView } from '../tasks/arrays/api.ts';
 import type { TaskSpec } from '../tasks/model/spec.ts';
+import { isTerminal } from '../tasks/model/states.ts';
 import {
   type FollowedEvent,
   type FollowOptions,
@@ -239,9 +240,14 @@ export class MusterClient {
 
   /**
    * Returns the task when it reaches a terminal state, or its current state after `timeoutMs` (at
-   * most 60 s).
+   * most 60 s). Without `timeoutMs`, there is no time limit.
    */
-  async waitTask(id: string, timeoutMs: number, signal?: AbortSignal): Promise<TaskView> {
+  async waitTask(id: string, timeoutMs?: number, signal?: AbortSignal): Promise<TaskView> {
+    if (timeoutMs === undefined) {
+      let task = await this.waitTask(id, waitMsMax, signal);
+      while (!isTerminal(task.state)) task = await this.waitTask(task.id, waitMsMax, signal);
+      return task;
+    }
     const ms = Math.max(0, Math.min(Math.ceil(timeoutMs), waitMsMax));
     const result = await this.#transport.json<TaskView>({
       path: apiPath('tasks', id, 'wait'),

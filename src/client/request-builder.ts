@@ -38,6 +38,8 @@ export function buildApiRequest(route: Route, input: object = {}): BuiltApiReque
   const [method, pattern = ''] = route.split(' ');
   const remaining = new Map(Object.entries(input).filter(([, value]) => value !== undefined));
   const path = pattern.replace(/:(\w+)/g, (_, name: string) => {
+    if (!remaining.has(name))
+      throw new MusterError('INVALID_ARGUMENT', `${route} requires the parameter ${name}`);
     const value = textOf(remaining.get(name));
     remaining.delete(name);
     // URL parsers remove dot segments, even encoded ones, so the request would reach another endpoint.
