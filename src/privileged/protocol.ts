@@ -35,7 +35,6 @@ import type { ConfigSources } from '../platform/config/model/config.ts';
 import { secretFileSettings } from '../platform/config/secret-file.ts';
 import type { Assignment } from '../tasks/model/assignment.ts';
 import type { OutputTail, Usage } from '../tasks/model/outcome.ts';
-import { ResultStatus } from '../tasks/model/outcome.ts';
 import type {
   Extracted,
   PackedEnvironment,
@@ -235,7 +234,15 @@ export const privilegedOperations = {
     fields({
       directory,
       ending: fields({
-        status: ResultStatus,
+        status: Type.Enum([
+          'completed',
+          'failed',
+          'cancelled',
+          'timeout',
+          'lost',
+          'returned',
+          'preempted',
+        ]),
         reason: Type.String({ maxLength: 4096 }),
       }),
     }),

@@ -14,7 +14,7 @@ import {
 import { CheckpointContent } from '../checkpoints/model/checkpoint.ts';
 import { taskLimits } from '../limits.ts';
 import { Rendezvous } from './multi-node.ts';
-import { AttemptOutcome, Readiness, ResultStatus, RetainedFileList } from './outcome.ts';
+import { AttemptOutcome, Readiness, RetainedFileList } from './outcome.ts';
 import { Sha256, VolumeName } from './spec.ts';
 
 /**
@@ -115,7 +115,15 @@ export const taskMessages = defineMessages({
        * supervisor process was killed, the lease expired or the machine restarted. `returned` means
        * that the machine's owner stopped lending it to the cluster. `preempted` follows `task_preempt`.
        */
-      status: ResultStatus,
+      status: Type.Enum([
+        'completed',
+        'failed',
+        'cancelled',
+        'timeout',
+        'lost',
+        'returned',
+        'preempted',
+      ]),
       execution_time: Type.Number({ minimum: 0 }),
       result: AttemptOutcome,
     },

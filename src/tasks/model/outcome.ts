@@ -9,17 +9,6 @@ import type { AttemptState } from './states.ts';
 
 const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
 
-/** How an attempt ended on its node. See the `task_result` message. */
-export const ResultStatus = Type.Enum([
-  'completed',
-  'failed',
-  'cancelled',
-  'timeout',
-  'lost',
-  'returned',
-  'preempted',
-]);
-
 /** Resource usage of an attempt. A field is absent if the node did not measure it. */
 export const Usage = Type.Object({
   cpu_ms: Type.Optional(Type.Number({ minimum: 0 })),
