@@ -356,7 +356,7 @@ test('attach ends when its piped input ends, even without a final newline', asyn
 test('an interrupted deployment continues, and its table has no empty rows', async () => {
   const child = startCli('deploy slow --health cmd:false -- sleep 600'.split(' '), { home });
   let stderr = '';
-  child.stderr?.on('data', (text) => (stderr += String(text)));
+  child.stderr?.on('data', (chunk) => (stderr += String(chunk)));
   await until('the command is waiting', () => stderr.includes('0 of 1 ready'));
   child.kill('SIGINT');
   await once(child, 'close');

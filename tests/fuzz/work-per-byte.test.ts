@@ -25,7 +25,8 @@ for (const name of networkTargets) {
     const target = targets.find((each) => each.name === name);
     assert.ok(target);
     const sample = Buffer.from(target.samples[0] ?? '');
-    // Only messages above 32 KiB get a check of their nesting depth, so the small inputs must be that long too.
+    // Only messages above 32 KiB get a check of their nesting depth, so the small inputs must be
+    // that long too.
     const runBytes = name === 'control link messages' ? 1 << 20 : 32 << 10;
     for (const at of [0, sample.length >> 1, sample.length]) {
       for (const byte of '\0 ,1a[\\\xff') {

@@ -13,7 +13,8 @@ request_code() {
   done
 }
 
-# This file exists from the join until the node is a controller, so a controller that an admin removed stays removed.
+# This file exists from the join until the node is a controller, so a controller that an admin
+# removed stays removed.
 joining=$MUSTER_HOME.joining
 if [ -n "$CONTROLLER_PODS" ] && [ ! -e "$MUSTER_HOME/identity/membership.json" ]; then
   # Without a code, the first pod creates the cluster. That fails if the database already contains one.

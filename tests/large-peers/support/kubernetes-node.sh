@@ -1,5 +1,6 @@
 #!/bin/sh
-# Runs containerd, kube-proxy and a kubelet as the first process of new mount and pid namespaces, in the test's directory.
+# Runs containerd, kube-proxy and a kubelet as the first process of new mount and pid namespaces, in
+# the test's directory.
 set -eu
 here=$PWD
 # The kubelet changes these kernel settings, so it gets copies of them.
