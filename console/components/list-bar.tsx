@@ -35,26 +35,11 @@ export function ListBar<Row>({
 }) {
   return (
     <div class="list-bar">
-      <div class="filter">
-        <input
-          id="filter"
-          type="search"
-          value={view.filter}
-          placeholder={example}
-          aria-label={`Filter, for example ${example}`}
-          aria-invalid={problem !== null}
-          aria-describedby="filter-problem"
-          spellcheck={false}
-          autocomplete="off"
-          onInput={(event) => view.setFilter(event.currentTarget.value)}
-          onKeyDown={(event) => {
-            if (event.key === 'Escape' || event.key === 'Enter') event.currentTarget.blur();
-          }}
-        />
-        <span id="filter-problem" class="warning" role="status">
-          {problem ?? ''}
-        </span>
-      </div>
+      <FilterBox
+        text={view.filter}
+        onInput={(text) => view.setFilter(text)}
+        {...{ example, problem }}
+      />
       {children}
       <ViewsMenu key={name} list={name} view={view} />
       <ColumnMenu view={view} columns={columns} />
@@ -66,6 +51,42 @@ export function ListBar<Row>({
       >
         CSV
       </button>
+    </div>
+  );
+}
+
+/** The filter input of a list, which the `/` key focuses. */
+export function FilterBox({
+  text,
+  example,
+  problem,
+  onInput,
+}: {
+  readonly text: string;
+  readonly example: string;
+  readonly problem: string | null;
+  readonly onInput: (text: string) => void;
+}) {
+  return (
+    <div class="filter">
+      <input
+        id="filter"
+        type="search"
+        value={text}
+        placeholder={example}
+        aria-label={`Filter, for example ${example}`}
+        aria-invalid={problem !== null}
+        aria-describedby="filter-problem"
+        spellcheck={false}
+        autocomplete="off"
+        onInput={(event) => onInput(event.currentTarget.value)}
+        onKeyDown={(event) => {
+          if (event.key === 'Escape' || event.key === 'Enter') event.currentTarget.blur();
+        }}
+      />
+      <span id="filter-problem" class="warning" role="status">
+        {problem ?? ''}
+      </span>
     </div>
   );
 }

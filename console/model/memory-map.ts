@@ -18,7 +18,7 @@ export interface Allocation {
   readonly endsInSeconds: number | null;
 }
 
-/** Maximum number of labelled segments in a node's usage bar. More would be unreadable. */
+/** Maximum number of labelled allocations per node, which keeps its bar and the table readable. */
 const allocationsMax = 12;
 
 /**

@@ -1,43 +1,144 @@
 /** The Memory page. */
-import { useSignal } from '@preact/signals';
+import { type Signal, useSignal } from '@preact/signals';
 import type { NodeMemoryView } from '../../src/client/client.ts';
 import { useEndpoint } from '../api/live.ts';
+import { query, setQuery } from '../api/location.ts';
 import { Empty, LoadingOrError } from '../components/feedback.tsx';
+import { FilterBox } from '../components/list-bar.tsx';
+import { currentPage, Pages, pageSize } from '../components/pages.tsx';
+import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
+import { useLatest } from '../components/view-state.ts';
 import { duration, ownerName, plural, sanitise, size } from '../model/format.ts';
 import { type Allocation, allocationsOf, ownersOf } from '../model/memory-map.ts';
 
-/** Remote memory usage by node and owner. */
+/** An owner. Null means local processes; undefined means no selection. */
+type Selection = string | null | undefined;
+
+/** Remote memory usage by node and owner, for one page of nodes. */
 export function Memory() {
-  const { data, error } = useEndpoint('GET /memory');
-  /** The highlighted owner. Null means local processes; undefined means no selection. */
-  const selected = useSignal<string | null | undefined>(undefined);
-  const nodes = data.value;
-  if (nodes === null) return <LoadingOrError error={error.value} />;
-  const used = nodes.reduce((sum, node) => sum + node.used_bytes, 0);
-  const lent = nodes.reduce((sum, node) => sum + node.lent_bytes, 0);
-  const nodeCount = new Set(nodes.map(({ node }) => node)).size;
+  const filter = query.value.get('q') ?? '';
+  const input = { node: filter.trim(), page: currentPage(), page_size: pageSize };
+  const { data, error } = useEndpoint('GET /memory/search', input);
+  const page = useLatest(data.value);
+  const selected = useSignal<Selection>(undefined);
+  if (page === null) return <LoadingOrError error={error.value} />;
+  const memories = page.items.flatMap((item) => item.memories);
+  const used = memories.reduce((sum, memory) => sum + memory.used_bytes, 0);
+  const lent = memories.reduce((sum, memory) => sum + memory.lent_bytes, 0);
+  const total = page.total;
+  const isPartial = page.items.length < total;
+  const isWholeCluster = !isPartial && filter === '';
   return (
-    <main>
+    <main class="stacked">
       <div class="title">
         <h1>Memory</h1>
         <span class="muted">
-          {size(used)} of {size(lent)} allocated on {plural(nodeCount, 'node')}
+          {size(used)} of {size(lent)} allocated on {plural(page.items.length, 'node')}
+          {isPartial ? ' on this page' : ''}
         </span>
       </div>
-      {nodes.length === 0 ? (
+      <div class="list-bar">
+        <FilterBox
+          text={filter}
+          example="node name"
+          problem={null}
+          onInput={(text) => setQuery({ q: text, page: null })}
+        />
+      </div>
+      {total === 0 && filter !== '' ? <Empty title="No nodes match the filter" /> : null}
+      {lent === 0 && isWholeCluster ? (
         <Empty title="No nodes provide remote memory">
           <p>
             Enable it in a node’s <code>muster.toml</code>: <code>[memory] lend = "8g"</code>
           </p>
         </Empty>
       ) : null}
-      {nodes.length > 0 && used === 0 ? (
+      {lent > 0 && used === 0 ? (
         <p>
-          No regions allocated. To allocate one, run <code>muster mem alloc 64m --lease 1h</code>
+          No regions allocated{isWholeCluster ? '' : ' on these nodes'}. To allocate one, run{' '}
+          <code>muster mem alloc 64m --lease 1h</code>
         </p>
       ) : null}
+      <ul class="plain tiles" aria-label="Nodes">
+        {page.items.map((item) => (
+          <NodeTile key={item.node} {...item} selected={selected.value} />
+        ))}
+      </ul>
+      <Pages total={total} />
+      {used === 0 ? null : <Allocations {...{ memories, selected }} />}
+    </main>
+  );
+}
+
+/** One bar for each kind of memory that a node lends, with one segment per allocation. */
+function NodeTile({
+  node,
+  memories,
+  selected,
+}: {
+  readonly node: string;
+  readonly memories: readonly NodeMemoryView[];
+  readonly selected: Selection;
+}) {
+  return (
+    <li class="card">
+      <b>{sanitise(node)}</b>
+      {memories.length === 0 ? <div class="muted">Lends no memory, or did not respond</div> : null}
+      {memories.map(({ is_gpu: isGpu, lent_bytes: lent, used_bytes: used, regions }) => (
+        <div key={isGpu}>
+          <div class="line-of muted">
+            <span>{isGpu ? 'VRAM' : 'RAM'}</span>
+            <span>
+              {size(used)} of {size(lent)}
+            </span>
+          </div>
+          <div class="segments" aria-hidden="true">
+            {allocationsOf({ regions }).map(({ owner, label, bytes }) => (
+              <span
+                key={`${owner} ${label}`}
+                class={owner === selected ? 'chosen' : ''}
+                style={{ width: `${(100 * bytes) / Math.max(lent, used)}%` }}
+                title={`${nameOf(owner)}: ${sanitise(label)} ${size(bytes)}`}
+              />
+            ))}
+          </div>
+        </div>
+      ))}
+    </li>
+  );
+}
+
+const columns: readonly PlainColumn<Allocation & { readonly location: string }>[] = [
+  { title: 'Label', isLong: true, cell: ({ label }) => sanitise(label) || '(other regions)' },
+  { title: 'Node', cell: ({ location }) => location },
+  { title: 'Owner', cell: ({ owner }) => nameOf(owner) },
+  { title: 'Size', cell: ({ bytes }) => size(bytes) },
+  {
+    title: 'Expires',
+    cell: ({ endsInSeconds: seconds }) =>
+      seconds === null ? '–' : `in ${duration(seconds * 1000)}`,
+  },
+  { title: 'Regions', isLong: true, cell: regionsText },
+];
+
+/** The table of allocations, with buttons that select an owner. */
+function Allocations({
+  memories,
+  selected,
+}: {
+  readonly memories: readonly NodeMemoryView[];
+  readonly selected: Signal<Selection>;
+}) {
+  const all = memories.flatMap((memory) => {
+    const location = `${sanitise(memory.node)}${memory.is_gpu ? ' (VRAM)' : ''}`;
+    return allocationsOf(memory).map((allocation) => ({ ...allocation, location }));
+  });
+  const owned = all.filter(({ owner }) => owner === selected.value);
+  return (
+    <section class="second">
+      <h2>Allocations</h2>
       <div class="buttons" role="group" aria-label="Owners">
-        {ownersOf(nodes).map(({ owner, bytes }) => (
+        {ownersOf(memories).map(({ owner, bytes }) => (
           <button
             key={owner}
             type="button"
@@ -50,97 +151,22 @@ export function Memory() {
           </button>
         ))}
       </div>
-      {selected.value === undefined ? null : (
-        <OwnerAllocations owner={selected.value} nodes={nodes} />
-      )}
-      <ul class="map" aria-label="Nodes">
-        {nodes.map((node) => (
-          <NodeMemory key={`${node.node} ${node.is_gpu}`} node={node} chosen={selected.value} />
-        ))}
-      </ul>
-    </main>
+      <PlainTable
+        label="Allocations"
+        columns={columns}
+        rows={owned.length > 0 ? owned : all}
+        keyOf={({ location, owner, label }) => `${location} ${owner} ${label}`}
+      />
+    </section>
   );
 }
 
-/**
- * Lists the selected owner's allocations as text, because bar segments may be too short for a
- * label.
- */
-function OwnerAllocations({
-  owner,
-  nodes,
-}: {
-  readonly owner: string | null;
-  readonly nodes: readonly NodeMemoryView[];
-}) {
-  return (
-    <ul class="box plain" aria-label={`Memory allocated by ${nameOf(owner)}`}>
-      {nodes.flatMap((node) =>
-        allocationsOf(node)
-          .filter((allocation) => allocation.owner === owner)
-          .map((allocation) => (
-            <li key={`${node.node} ${node.is_gpu} ${allocation.label}`}>
-              <b>{locationOf(node)}</b> {describe(allocation)}
-            </li>
-          )),
-      )}
-    </ul>
-  );
-}
-
-/** A bar that represents a node's lent memory, with one segment per allocation. */
-function NodeMemory({
-  node,
-  chosen: selected,
-}: {
-  readonly node: NodeMemoryView;
-  readonly chosen: string | null | undefined;
-}) {
-  const { lent_bytes: lent, used_bytes: used } = node;
-  return (
-    <li>
-      <b>{locationOf(node)}</b>
-      <span class="muted">
-        {size(used)} of {size(lent)}
-      </span>
-      <ul>
-        {allocationsOf(node).map((allocation) => (
-          <li
-            key={`${allocation.owner} ${allocation.label}`}
-            class={allocation.owner === selected ? 'chosen' : ''}
-            style={{ width: `${(100 * allocation.bytes) / Math.max(lent, used)}%` }}
-            title={textOf(allocation)}
-          >
-            {textOf(allocation)}
-          </li>
-        ))}
-      </ul>
-    </li>
-  );
-}
-
-function locationOf({ node, is_gpu: isGpu }: NodeMemoryView): string {
-  return `${sanitise(node)}${isGpu ? ', GPU' : ''}`;
-}
-
-function textOf(allocation: Allocation): string {
-  return `${nameOf(allocation.owner)}: ${describe(allocation)}`;
-}
-
-/** Describes an allocation, such as `model weights, 6.4 GiB, 3 regions, expires in 50m`. */
-function describe(allocation: Allocation): string {
-  const { label, bytes, regions, persistent, replicated, degraded, endsInSeconds } = allocation;
-  const countPrefix = (count: number) => (count === regions ? '' : `${count} `);
-  const details = [
-    ...(label === '' ? [] : [sanitise(label)]),
-    size(bytes),
-    ...(regions === 1 ? [] : [plural(regions, 'region')]),
-    ...(persistent === 0 ? [] : [`${countPrefix(persistent)}persistent`]),
-    ...(replicated === 0 ? [] : [`${countPrefix(replicated)}replicated`]),
-    ...(degraded === 0 ? [] : [`${countPrefix(degraded)}degraded`]),
-    ...(endsInSeconds === null ? [] : [`expires in ${duration(endsInSeconds * 1000)}`]),
-  ];
-  return details.join(', ');
+/** Describes the regions of an allocation, such as `3 (2 replicated, 1 degraded)`. */
+function regionsText({ regions, persistent, replicated, degraded }: Allocation): string {
+  const notes = Object.entries({ persistent, replicated, degraded })
+    .filter(([, count]) => count > 0)
+    .map(([word, count]) => (count === regions ? word : `${count} ${word}`));
+  return notes.length === 0 ? String(regions) : `${regions} (${notes.join(', ')})`;
 }
 
 function nameOf(owner: string | null): string {

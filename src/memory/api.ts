@@ -1,7 +1,13 @@
 /** API schemas and endpoints for remote memory. */
 
 import { Count, nullable, optional, Type, type Wire } from '../lib/schema.ts';
-import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
+import {
+  defineEndpoints,
+  endpoint,
+  listEndpoint,
+  namedObject,
+  refTo,
+} from '../platform/http/api/endpoint.ts';
 import { memoryLimits } from './limits.ts';
 import { memoryAccessFields } from './model/link-messages.ts';
 
@@ -69,6 +75,21 @@ export const memory = defineEndpoints('memory', {
     summary: 'List the nodes that lend memory, and their regions',
     role: 'viewer',
     output: Type.Array(refTo(NodeMemory)),
+  }),
+  search: listEndpoint({
+    route: 'GET /memory/search',
+    summary: 'List one page of the online nodes that can lend memory, and their regions',
+    description: 'The controller queries only the nodes on the page, which are ordered by name.',
+    role: 'viewer',
+    input: optional({
+      node: Type.String({ maxLength: 128, description: 'text that the node name contains' }),
+    }),
+    output: Type.Object({
+      node: Type.String({ description: 'name' }),
+      memories: Type.Array(refTo(NodeMemory), {
+        description: 'main memory and GPU memory; empty if the node lends none or did not respond',
+      }),
+    }),
   }),
   nodes: endpoint({
     route: 'GET /memory/nodes',

@@ -175,17 +175,13 @@ test('the memory map shows allocations by node and owner', async () => {
   await page.goto(`${muster.origin}/memory`);
   await page.getByText('No regions allocated').waitFor();
   await muster.muster('mem', 'alloc', '3m', '--lease', '1h', '--label', '<img src=x>\u202e');
-  const machine = page.getByRole('list', { name: 'Nodes' });
-  const held = machine.getByText(/: <img src=x.*, 3 MiB, expires in \d+m/);
+  const held = page.getByRole('row', { name: /^<img src=x.* 3 MiB in \d+[mh]/ });
   await held.waitFor();
   assert.doesNotMatch((await held.textContent()) ?? '', /\u202e/);
-  const ownerButton = page.getByRole('group', { name: 'Owners' }).getByRole('button');
-  await ownerButton.click();
-  assert.match((await held.getAttribute('class')) ?? '', /chosen/);
-  await page
-    .getByRole('list', { name: /^Memory allocated by / })
-    .getByText(/3 MiB, expires in/)
-    .waitFor();
+  await page.getByRole('group', { name: 'Owners' }).getByRole('button').click();
+  await page.getByRole('list', { name: 'Nodes' }).locator('.chosen').waitFor();
+  await page.getByLabel(/^Filter/).fill('no-such-node');
+  await page.getByText('No nodes match the filter').waitFor();
 });
 
 test('the Events page shows new events live', async () => {

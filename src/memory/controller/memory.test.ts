@@ -35,6 +35,30 @@ test('an error from one node does not hide the memory of other nodes', async () 
   );
 });
 
+test('a page of the memory list queries only the nodes on that page', async () => {
+  const nodes = Array.from({ length: 200 }, (_, index) => ({
+    ...{ id: `n${index}`, name: `node-${index}`, state: 'online', gpus: [] },
+    roles: index === 0 ? ['worker'] : ['memory'],
+  }));
+  const queried: string[] = [];
+  const send = async (nodeId: string) => {
+    queried.push(nodeId);
+    if (nodeId === 'n4') throw new MusterError('UNAVAILABLE', 'the link is closed');
+    return { lent_bytes: 5, used_bytes: 0, regions: [] };
+  };
+  // The test uses no other dependency.
+  const deps = { queue: { nodes: () => nodes }, links: { request: send } } as unknown as MemoryDeps;
+  const { search } = new Memory(deps).operations();
+  const call = {} as Parameters<MemoryList>[1];
+  const { items, total } = await search({ page: 2, page_size: 2 }, call);
+  assert.deepEqual([total, queried], [199, ['n3', 'n4']]);
+  assert.deepEqual(
+    items.map(({ memories }) => memories.length),
+    [1, 0],
+  );
+  assert.equal((await search({ node: 'Node-19' }, call)).total, 11);
+});
+
 test('an unresponsive node does not cause its regions to be reported as missing', async () => {
   const cases = [
     ['online', 'UNAVAILABLE', 'UNAVAILABLE'],

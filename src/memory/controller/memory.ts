@@ -15,7 +15,7 @@ import { outboundOnlyError } from '../../lib/reach.ts';
 import { formatSize } from '../../lib/size.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
-import type { Operations } from '../../platform/http/api/endpoint.ts';
+import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf, LinkResponse } from '../../platform/link/model/messages.ts';
 import { requiresTrust } from '../../platform/link/model/untrusted.ts';
@@ -24,7 +24,7 @@ import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { parseNodeSelector } from '../../tasks/model/placement/selector.ts';
 import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
-import type { memory as endpoints, MemoryAccessView } from '../api.ts';
+import type { memory as endpoints, MemoryAccessView, NodeMemoryView } from '../api.ts';
 import { memoryLimits } from '../limits.ts';
 import { gpuKeyMin, parseHandle } from '../model/frames.ts';
 import { type ReplicaClaim, replicaPrefix } from '../model/replica-record.ts';
@@ -453,38 +453,59 @@ export class Memory {
     }
   }
 
+  #onlineByName(): readonly NodeStatus[] {
+    return this.#deps.queue
+      .nodes()
+      .filter(({ state }) => state === 'online')
+      .toSorted((a, b) => compareNames(a.name, b.name));
+  }
+
+  /** Requests the regions in the main memory and the GPU memory that a node lends. Never rejects. */
+  async #memoriesOf(
+    { id, name, gpus }: NodeStatus,
+    caller: AuthenticatedCaller,
+  ): Promise<NodeMemoryView[]> {
+    const defaults = { is_persistent: false, replicas: 1, replicas_in_sync: 1, is_backup: false };
+    const responses = (gpus.some(isNvidia) ? [false, true] : [false]).map(async (isGpu) => {
+      try {
+        const filter = isGpu ? { is_gpu: true } : {};
+        const { regions, ...use } = await this.#deps.links.request(
+          id,
+          'region_list_request',
+          filter,
+        );
+        const visible = regions.map((region) => ({
+          ...defaults,
+          ...region,
+          handle: maySee(caller, region.owner) ? region.handle : null,
+        }));
+        return [{ node: name, is_gpu: isGpu, ...use, regions: visible }];
+      } catch {
+        // An error from one node must not hide the other nodes.
+        return [];
+      }
+    });
+    return (await Promise.all(responses)).flat().filter((each) => each.lent_bytes > 0);
+  }
+
   operations(): Operations<typeof endpoints, Call> {
-    const { queue, links } = this.#deps;
     return {
       list: async (_input, { caller }) => {
-        const nodes = queue
-          .nodes()
-          .filter(({ state }) => state === 'online')
-          .toSorted((a, b) => compareNames(a.name, b.name));
-        const memories = nodes.flatMap(({ id, name, gpus }) =>
-          [false, ...(gpus.some(isNvidia) ? [true] : [])].map((isGpu) => ({ id, name, isGpu })),
+        const responses = this.#onlineByName().map((node) => this.#memoriesOf(node, caller));
+        return (await Promise.all(responses)).flat();
+      },
+      search: async (input, { caller }) => {
+        const text = input.node?.toLowerCase() ?? '';
+        const matching = this.#onlineByName().filter(
+          ({ name, roles, isOutbound }) =>
+            roles.includes('memory') && !isOutbound && name.toLowerCase().includes(text),
         );
-        const responses = memories.map(async ({ id, name, isGpu }) => {
-          try {
-            const filter = isGpu ? { is_gpu: true } : {};
-            const { regions, ...use } = await links.request(id, 'region_list_request', filter);
-            const visible = regions.map((region) => {
-              const isVisible = maySee(caller, region.owner);
-              const defaults = {
-                is_persistent: false,
-                replicas: 1,
-                replicas_in_sync: 1,
-                is_backup: false,
-              };
-              return { ...defaults, ...region, handle: isVisible ? region.handle : null };
-            });
-            return [{ node: name, is_gpu: isGpu, ...use, regions: visible }];
-          } catch {
-            // An error from one node must not hide the other nodes.
-            return [];
-          }
-        });
-        return (await Promise.all(responses)).flat().filter((each) => each.lent_bytes > 0);
+        const { items, total } = pageOf(matching, input);
+        const responses = items.map(async (node) => ({
+          node: node.name,
+          memories: await this.#memoriesOf(node, caller),
+        }));
+        return { items: await Promise.all(responses), total };
       },
       nodes: async () => {
         const reports = await memoryReports(this.#deps, { includesGpus: false });

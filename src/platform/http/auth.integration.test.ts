@@ -153,6 +153,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/secrets', 'submitter', { name: 'x', value: 'x' }],
   ['DELETE', '/api/v1/secrets/none', 'submitter'],
   ['GET', '/api/v1/memory', 'viewer'],
+  ['GET', '/api/v1/memory/search', 'viewer'],
   ['GET', '/api/v1/memory/nodes', 'viewer'],
   ['POST', '/api/v1/memory/access', 'submitter'],
   ['GET', '/api/v1/volumes', 'viewer'],
