@@ -17,11 +17,9 @@ function goToPage(page: number): void {
 /** Renders nothing if the list has only one page. */
 export function Pages({
   total,
-  labels: [previous, next] = ['Previous', 'Next'],
 }: {
   /** The number of items on all pages. */
   readonly total: number;
-  readonly labels?: readonly [previous: string, next: string];
 }) {
   const page = currentPage();
   const last = Math.max(1, Math.ceil(total / pageSize));
@@ -34,13 +32,13 @@ export function Pages({
   return (
     <nav class="pages" aria-label="Pages">
       <button type="button" disabled={page === 1} onClick={() => goToPage(page - 1)}>
-        {previous}
+        Previous
       </button>
       <span>
         Page {page} of {last}
       </span>
       <button type="button" disabled={page >= last} onClick={() => goToPage(page + 1)}>
-        {next}
+        Next
       </button>
     </nav>
   );

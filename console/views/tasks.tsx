@@ -55,7 +55,7 @@ const tabs: readonly Tab[] = [
   },
 ];
 
-/** A paginated list of tasks, newest first, with recent job arrays above it. */
+/** A paginated list of tasks, running ones first, with recent job arrays above it. */
 export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   const view = viewState('tasks', taskColumns);
   const parsed = taskQuery(view.filter);
@@ -110,9 +110,7 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
           pagination={data?.pagination}
           {...{ error, view, taskId, checkedKeys }}
         />
-        {data === null ? null : (
-          <Pages total={data.pagination.total_items} labels={['Newer', 'Older']} />
-        )}
+        {data === null ? null : <Pages total={data.pagination.total_items} />}
       </main>
       {taskId === 'new' ? <SubmitPanel /> : null}
       {taskId === undefined || taskId === 'new' ? null : <TaskPanel key={taskId} taskId={taskId} />}

@@ -10,6 +10,7 @@ import { SharedFeeds } from '../../platform/http/controller/shared-feeds.ts';
 import { LiveTable } from '../../platform/http/model/live-table.ts';
 import type { Page, Paged, TaskFilter } from '../../platform/store/ports.ts';
 import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
+import { endedStates, type TaskState } from '../model/states.ts';
 
 export interface LiveTaskOperationsDeps {
   readonly clock: Clock;
@@ -93,7 +94,7 @@ class TaskList {
   async #read(): Promise<readonly LiveTaskView[]> {
     const { last } = this.#deps.events;
     if (last === this.#lastEvent) return this.#rows;
-    const { items, total } = await this.#deps.read(this.#filter, this.#page);
+    const { items, total } = await readRunningFirst(this.#deps, this.#filter, this.#page);
     this.#lastEvent = last;
     this.#total = total;
     this.#rows = items.map((task, position) => ({
@@ -103,6 +104,35 @@ class TaskList {
     }));
     return this.#rows;
   }
+}
+
+/** The sections of the list, in order. Within a section, the newest task comes first. */
+const sections: readonly (readonly TaskState[])[] = [
+  ['assigned', 'running'],
+  ['pending', 'queued'],
+  endedStates,
+];
+
+/** Reads one page of the list. Each section has its own query, so that the store need not sort. */
+async function readRunningFirst(
+  deps: LiveTaskOperationsDeps,
+  filter: TaskFilter,
+  { offset, limit }: Page,
+): Promise<Paged<TaskView>> {
+  // A task that changes state between two queries is returned twice or not at all. The event of that
+  // change causes another read.
+  const tasks = new Map<string, TaskView>();
+  const { states: wanted = [] } = filter;
+  let total = 0;
+  for (const section of sections) {
+    const states = section.filter((state) => wanted.length === 0 || wanted.includes(state));
+    if (states.length === 0) continue;
+    const rest = { offset: Math.max(0, offset - total), limit: limit - tasks.size };
+    const found = await deps.read({ ...filter, states }, rest);
+    for (const task of found.items) tasks.set(task.id, task);
+    total += found.total;
+  }
+  return { items: [...tasks.values()], total };
 }
 
 /** Truncates a command for display in a list. A full command can be 512 KiB long. */

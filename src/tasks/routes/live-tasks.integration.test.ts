@@ -68,6 +68,36 @@ test('a streamed page reflects new tasks and their state changes', async () => {
   close();
 });
 
+test('running tasks come before waiting and finished tasks, across pages', async () => {
+  const worker = new TestWorker(cluster, await cluster.join('rig'), { heartbeat_ms: 600_000 });
+  const submitTo = async (node: string): Promise<string> => {
+    const json = {
+      command: ['x'],
+      name: 'ordered',
+      requirements: { node },
+      queue_if_unsatisfiable: true,
+    };
+    const task: TaskView = (await client.call('POST', '/api/v1/tasks', { key, json })).json.data;
+    return task.id;
+  };
+  const running = await submitTo('rig');
+  await worker.run();
+  const older = await submitTo('nowhere');
+  const newer = await submitTo('nowhere');
+  const cancelled = await submitTo('nowhere');
+  await client.call('POST', `/api/v1/tasks/${cancelled}/cancel`, { key, json: {} });
+  const read = async (query: string) => {
+    const { next, close } = await open(`?name=ordered&page_size=2&${query}`);
+    const { rows, total } = await next();
+    close();
+    return [total, ...rows.map(({ id }) => id)];
+  };
+  assert.deepEqual(await read('page=1'), [4, running, newer]);
+  assert.deepEqual(await read('page=2'), [4, older, cancelled]);
+  assert.deepEqual(await read('state=cancelled'), [1, cancelled]);
+  await worker.http.close();
+});
+
 test('the stream takes the same filters as the list, and rejects invalid ones', async () => {
   const { next, close } = await open('?name=two');
   assert.equal((await next()).total, 1);

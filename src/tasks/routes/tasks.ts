@@ -112,7 +112,7 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
       schema: {
         ...routeMetadata(
           'tasks',
-          'Stream one page of the task list, newest first',
+          'Stream one page of the task list, running tasks first',
           'viewer',
           'Server-sent events as in `/stream/nodes`: one `snapshot` of the `tasks` and `totals` ' +
             'tables, then `task_update`. For the events of all tasks, use `/stream/events`.',
