@@ -1,7 +1,7 @@
 /** A log viewer with ANSI colours, search and auto-scroll. */
 
 import { type Signal, useSignal } from '@preact/signals';
-import { ArrowDown, ArrowUp, TriangleAlert } from 'lucide-preact';
+import { ArrowDown, ArrowUp, Pause, TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren, VNode } from 'preact';
 import { useEffect, useLayoutEffect, useRef } from 'preact/hooks';
 import type { Style } from '../model/ansi.ts';
@@ -98,7 +98,7 @@ function Follow({
         if (isOn.value) scrollToEnd();
       }}
     >
-      {isOn.value ? 'Following' : '❚❚ Paused'}
+      {isOn.value ? null : <Pause aria-hidden="true" />} {isOn.value ? 'Following' : 'Paused'}
     </button>
   );
 }

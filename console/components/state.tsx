@@ -13,6 +13,7 @@ import {
   TriangleAlert,
   Undo2,
 } from 'lucide-preact';
+import type { ComponentChildren } from 'preact';
 import type { NodeView } from '../../src/client/client.ts';
 import { asleepCause } from '../../src/cluster/nodes/model/liveness.ts';
 import { sanitise } from '../model/format.ts';
@@ -77,6 +78,29 @@ export function State({ state, note }: { readonly state: string; readonly note?:
     <span class={`state ${level}`}>
       <Icon aria-hidden="true" /> {sanitise(state)}
       {note === undefined ? null : <span class="muted"> {note}</span>}
+    </span>
+  );
+}
+
+const levelIcons: Readonly<Record<Level, LucideIcon>> = {
+  ok: CircleCheck,
+  warning: TriangleAlert,
+  danger: CircleX,
+  off: CircleDashed,
+};
+
+/** Text with the colour and the icon of a level. */
+export function Verdict({
+  level,
+  children,
+}: {
+  readonly level: Level;
+  readonly children: ComponentChildren;
+}) {
+  const Icon = levelIcons[level];
+  return (
+    <span class={level}>
+      <Icon aria-hidden="true" /> {children}
     </span>
   );
 }

@@ -7,6 +7,7 @@ import { Confirm, ConfirmButton, DialogButton } from '../components/dialog.tsx';
 import { SelectField, TextField } from '../components/form.tsx';
 import { type PlainColumn, PlainTable } from '../components/plain-table.tsx';
 import { State } from '../components/state.tsx';
+import { Summary } from '../components/summary.tsx';
 import { durationOf, timeUnits, withUnit } from '../model/amounts.ts';
 import { duration } from '../model/format.ts';
 
@@ -36,7 +37,7 @@ export function AlertRules() {
   const { data, refresh } = useAlertRules();
   return (
     <details class="box">
-      <summary>Alert rules</summary>
+      <Summary>Alert rules</Summary>
       <PlainTable
         label="Rules"
         columns={columns}

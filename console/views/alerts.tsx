@@ -14,6 +14,7 @@ import { Confirm, DialogButton } from '../components/dialog.tsx';
 import { Empty, ErrorMessage, Loading } from '../components/feedback.tsx';
 import { SelectField, TextField } from '../components/form.tsx';
 import { State } from '../components/state.tsx';
+import { Summary } from '../components/summary.tsx';
 import { ago, sanitise } from '../model/format.ts';
 import { AlertRules, useAlertRules } from './alert-rules.tsx';
 
@@ -152,7 +153,7 @@ function AlertChannels() {
   const isFailing = all.some(({ state }) => state === 'failing');
   return (
     <details class={isFailing ? 'box danger-edge' : 'box'} open={isFailing}>
-      <summary>Notification channels{isFailing ? ': delivery failing' : ''}</summary>
+      <Summary>Notification channels{isFailing ? ': delivery failing' : ''}</Summary>
       {all.length === 0 ? (
         <p>
           No channels configured. Set <code>webhook</code>, <code>email_to</code> or{' '}

@@ -9,7 +9,7 @@ import {
 import type { FleetRow } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';
-import { NodeState } from '../components/state.tsx';
+import { NodeState, Verdict } from '../components/state.tsx';
 import type { Column, ServerColumn } from '../components/table.tsx';
 import { ago, duration, gibibytes, kilobits, linkSpeed, sanitise } from '../model/format.ts';
 import {
@@ -293,9 +293,9 @@ function integer(value: number | null | undefined): string {
   return value === null || value === undefined ? '–' : value.toFixed(0);
 }
 
-function drift(seconds: number | null | undefined): string {
+function drift(seconds: number | null | undefined) {
   if (seconds === null || seconds === undefined) return '–';
-  return `${driftLevel(seconds) === 'ok' ? '✓' : '✗'} ${seconds.toFixed(1)}`;
+  return <Verdict level={driftLevel(seconds) ?? 'off'}>{seconds.toFixed(1)}</Verdict>;
 }
 
 /** Columns that are hidden when the cluster has no GPUs. */

@@ -12,6 +12,7 @@ import { search } from '../api/location.ts';
 import { useAction } from '../api/use-action.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { State } from '../components/state.tsx';
+import { Summary } from '../components/summary.tsx';
 import { count, duration, escapeInvisible, plural, sanitise } from '../model/format.ts';
 import { FileList } from './task-files.tsx';
 
@@ -194,7 +195,7 @@ function GroupResults({
         isOpen.value = currentTarget.open;
       }}
     >
-      <summary>Results</summary>
+      <Summary>Results</Summary>
       <p>
         <a download="" href={`/api/v1/groups/${id}/archive`}>
           <Download aria-hidden="true" /> Download all

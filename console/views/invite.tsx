@@ -8,6 +8,7 @@ import { useAction } from '../api/use-action.ts';
 import { Dialog, DialogButton } from '../components/dialog.tsx';
 import { ErrorMessage, Loading } from '../components/feedback.tsx';
 import { CopyText } from '../components/share.tsx';
+import { Summary } from '../components/summary.tsx';
 import { TrustField, trustedAdmission } from './node-trust.tsx';
 
 /** A button that shows the command to run on a new machine. */
@@ -63,7 +64,7 @@ export function JoinCommands({ code }: { readonly code: JoinCodeView }) {
       <p>Run this command on the new machine to install Muster and join the cluster:</p>
       <CopyText text={code.install_command} />
       <details>
-        <summary>On Windows, in PowerShell</summary>
+        <Summary>On Windows, in PowerShell</Summary>
         <CopyText text={code.powershell_command} />
       </details>
       <p>If Muster is already installed:</p>

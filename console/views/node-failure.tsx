@@ -2,6 +2,7 @@
 import { useSignal } from '@preact/signals';
 import { useEndpoint } from '../api/live.ts';
 import { LoadingOrError } from '../components/feedback.tsx';
+import { Summary } from '../components/summary.tsx';
 import { sanitise } from '../model/format.ts';
 
 const tones = { moves: 'ok', waits: 'warning', stops: 'danger' } as const;
@@ -16,7 +17,7 @@ export function NodeFailure({ nodeId }: { readonly nodeId: string }) {
         isOpen.value = currentTarget.open;
       }}
     >
-      <summary>If this node fails</summary>
+      <Summary>If this node fails</Summary>
       {isOpen.value ? <FailurePlan nodeId={nodeId} /> : null}
     </details>
   );

@@ -4,6 +4,7 @@ import type { LendingChange, LendingView, NodeView } from '../../src/client/clie
 import { request, unwrapForm } from '../api/api.ts';
 import { Confirm, ConfirmButton, DialogButton } from '../components/dialog.tsx';
 import { bindField, Checkbox, SelectField, TextField } from '../components/form.tsx';
+import { Verdict } from '../components/state.tsx';
 import { sanitise, until } from '../model/format.ts';
 import { lendingChangeOf, lendingFormOf, lendingSummary } from '../model/lending-form.ts';
 
@@ -68,9 +69,7 @@ function LendingLine({ lending }: { readonly lending: LendingView }) {
   const timeLeft = next === null ? '' : until(next, Date.now());
   return (
     <p>
-      <span class={`state ${isOpen ? 'ok' : 'warning'}`}>
-        <span aria-hidden="true">{isOpen ? '●' : '▲'}</span> {isOpen ? 'Lending' : 'Not lending'}
-      </span>
+      <Verdict level={isOpen ? 'ok' : 'warning'}>{isOpen ? 'Lending' : 'Not lending'}</Verdict>
       {isOpen ? null : `: ${sanitise(reasons.join('; '))}`}
       {timeLeft === '' ? null : (
         <span class="muted"> {isOpen ? `(ends ${timeLeft})` : `(resumes ${timeLeft})`}</span>

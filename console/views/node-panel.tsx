@@ -11,7 +11,7 @@ import { Confirm, ConfirmButton, DialogButton } from '../components/dialog.tsx';
 import { LoadingOrError } from '../components/feedback.tsx';
 import { TextField } from '../components/form.tsx';
 import { Panel, PropertyList } from '../components/panel.tsx';
-import { State } from '../components/state.tsx';
+import { State, Verdict } from '../components/state.tsx';
 import {
   ago,
   celsius,
@@ -217,7 +217,11 @@ function NodeGpus({
               ? ''
               : ` (limited by ${sanitise(gpu.pcie.limited_by)})`}
           </span>
-          {gpu.problem === undefined ? null : <div class="danger">✗ {sanitise(gpu.problem)}</div>}
+          {gpu.problem === undefined ? null : (
+            <div>
+              <Verdict level="danger">{sanitise(gpu.problem)}</Verdict>
+            </div>
+          )}
           <ul class="plain">
             {gpu.reserved_by.map(({ task_id: id, memory_bytes: bytes }) => (
               <li key={id}>

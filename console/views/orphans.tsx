@@ -3,6 +3,7 @@ import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import { ConfirmButton } from '../components/dialog.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
+import { Summary } from '../components/summary.tsx';
 import { plural, sanitise } from '../model/format.ts';
 
 /** A list of orphans, each with a button to stop it. */
@@ -13,12 +14,12 @@ export function Orphans() {
   if (data.value === null || data.value.items.length === 0) return null;
   return (
     <details class="box" aria-label="Orphans" open>
-      <summary>
+      <Summary>
         {plural(data.value.total, 'orphan')}{' '}
         <span class="muted">
           running without a record, usually after a restore from a backup. An admin can stop them.
         </span>
-      </summary>
+      </Summary>
       <PlainTable
         label="Orphans"
         rows={data.value.items}

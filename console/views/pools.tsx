@@ -10,6 +10,7 @@ import { Confirm, DialogButton, RemoveButton } from '../components/dialog.tsx';
 import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { Checkbox, TextField } from '../components/form.tsx';
 import { PlainTable } from '../components/plain-table.tsx';
+import { Summary } from '../components/summary.tsx';
 import { escapeInvisible, plural, sanitise, size } from '../model/format.ts';
 
 export function Pools() {
@@ -89,10 +90,10 @@ function Pool({ pool, refresh }: { readonly pool: PoolView; readonly refresh: ()
       )}
       {failure === null ? null : (
         <details open={pool.failures > 0}>
-          <summary>
+          <Summary>
             Last failure: {failure.worker} on {new Date(failure.at).toLocaleString()}:{' '}
             {sanitise(failure.reason)}
-          </summary>
+          </Summary>
           <pre>{failure.output?.split('\n').map(escapeInvisible).join('\n')}</pre>
         </details>
       )}

@@ -18,6 +18,7 @@ import {
   TextField,
 } from '../components/form.tsx';
 import { Panel } from '../components/panel.tsx';
+import { Summary } from '../components/summary.tsx';
 import { sanitise } from '../model/format.ts';
 import { emptyForm, formOf, specOf, type TaskForm, taskCountOf } from '../model/task-form.ts';
 import { groupHref } from './groups.tsx';
@@ -194,7 +195,7 @@ export function SubmitPanel() {
             advancedFields.some(([key]) => form[key] !== '')
           }
         >
-          <summary>Advanced options</summary>
+          <Summary>Advanced options</Summary>
           <Fields fields={advancedFields}>
             <SelectField label="Priority" value={field('priority')} options={priorities} />
             <SelectField label="Placement" value={field('placement')} options={placements} />
@@ -219,7 +220,7 @@ export function SubmitPanel() {
           class="more"
           open={form.usesMpi || multiNodeFields.some(([key]) => form[key] !== '')}
         >
-          <summary>Multi-node job</summary>
+          <Summary>Multi-node job</Summary>
           <Fields fields={multiNodeFields} />
           <Checkbox
             label="Launch with MPICH"
@@ -242,7 +243,7 @@ function ContainerSettings({ form }: { readonly form: TaskForm }) {
   if (form.image.trim() === '' && !isSet) return null;
   return (
     <details class="more" open={isSet}>
-      <summary>Container settings</summary>
+      <Summary>Container settings</Summary>
       <Fields fields={containerFields} />
       <Checkbox
         label="Read-only root file system"

@@ -1,4 +1,6 @@
 /** The Files tab of the task panel. */
+
+import { Download } from 'lucide-preact';
 import type { TaskView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
@@ -72,7 +74,7 @@ function RetainedFiles({
           ? `The task has ${plural(total, 'file')} on ${sanitise(node)}, which may be incomplete:`
           : `${sanitise(node)} retains ${plural(total, 'file')} from this task for one day:`}{' '}
         <a download="" href={`${base}*?archive=true`}>
-          ↓ Download all
+          <Download aria-hidden="true" /> Download all
         </a>
       </p>
       <FileList base={base} files={files} />
@@ -95,7 +97,7 @@ export function FileList({
       {files.map(({ path, size_bytes: bytes }) => (
         <li key={path}>
           <a download="" href={base + path.split('/').map(encodeURIComponent).join('/')}>
-            ↓ {sanitise(path)}
+            <Download aria-label="Download" role="img" /> {sanitise(path)}
           </a>{' '}
           <span class="muted">{size(bytes)}</span>
         </li>

@@ -1,17 +1,19 @@
 /** The live log of a task. */
 import { type Signal, useSignal } from '@preact/signals';
+import { Download } from 'lucide-preact';
 import { useEffect, useRef } from 'preact/hooks';
 import { followLog } from '../api/follow-stream.ts';
 import { readPreference, savePreference } from '../api/preferences.ts';
 import { LogView } from '../components/log-view.tsx';
+import { type Level, Verdict } from '../components/state.tsx';
 import { type LogLines, Transcript } from '../model/log-lines.ts';
 
-const progressTexts: Readonly<Record<LogProgress, string>> = {
-  connecting: 'connecting…',
-  live: '● live',
-  lost: '▲ connection lost, reconnecting…',
-  ended: '✓ ended',
-  failed: '✗ failed to load the log',
+const progressLabels: Readonly<Record<LogProgress, readonly [Level, string]>> = {
+  connecting: ['off', 'connecting…'],
+  live: ['ok', 'live'],
+  lost: ['warning', 'connection lost, reconnecting…'],
+  ended: ['off', 'ended'],
+  failed: ['danger', 'failed to load the log'],
 };
 
 /** A task's output, with search, line wrapping and download links. */
@@ -32,6 +34,7 @@ export function TaskLog({
     isWrapped.value = !isWrapped.value;
     savePreference('log.wrap', isWrapped.value ? 'yes' : '');
   };
+  const [level, label] = progressLabels[progress.value];
   return (
     <section class="log" aria-label="Log">
       <LogView
@@ -59,11 +62,11 @@ export function TaskLog({
             download={`${taskId.slice(0, 8)}.${stream}.txt`}
             href={`/api/v1/tasks/${encodeURIComponent(taskId)}/logs?stream=${stream}${attempt === null ? '' : `&attempt=${encodeURIComponent(attempt)}`}`}
           >
-            ↓ {stream}
+            <Download aria-label="Download" role="img" /> {stream}
           </a>
         ))}
         <span class="muted" role="status">
-          {progressTexts[progress.value]}
+          <Verdict level={level}>{label}</Verdict>
           {progress.value === 'failed' && problem.value !== undefined && `: ${problem.value}`}
         </span>
       </LogView>

@@ -11,7 +11,8 @@ import { useAction } from '../api/use-action.ts';
 import { ConfirmButton } from '../components/dialog.tsx';
 import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { Panel, PropertyList } from '../components/panel.tsx';
-import { State } from '../components/state.tsx';
+import { State, Verdict } from '../components/state.tsx';
+import { Summary } from '../components/summary.tsx';
 import { duration, escapeInvisible, sanitise, size, timestamp } from '../model/format.ts';
 import { endStates } from '../model/task-query.ts';
 import { editAndRun } from './submit-panel.tsx';
@@ -181,10 +182,10 @@ function TaskPlacement({ taskId }: { readonly taskId: string }) {
       <p>{sanitise(data.value.summary)}</p>
       {data.value.nodes.map((node) => (
         <details class="box" key={node.node}>
-          <summary>
-            <span class={node.fits ? 'ok' : 'danger'}>
-              {node.fits ? '✓ eligible' : '✗ ineligible'}
-            </span>{' '}
+          <Summary>
+            <Verdict level={node.fits ? 'ok' : 'danger'}>
+              {node.fits ? 'eligible' : 'ineligible'}
+            </Verdict>{' '}
             <b>{sanitise(node.node)}</b>{' '}
             <span class="muted">
               {node.rules
@@ -192,20 +193,17 @@ function TaskPlacement({ taskId }: { readonly taskId: string }) {
                 .map(({ detail }) => sanitise(detail))
                 .join('; ')}
             </span>
-          </summary>
+          </Summary>
           <ul class="plain">
             {node.rules.map((rule) => (
               <li key={rule.rule}>
-                <span class={rule.pass ? 'ok' : 'danger'}>{rule.pass ? '✓' : '✗'}</span> {rule.rule}{' '}
+                <RuleResult pass={rule.pass} /> {rule.rule}{' '}
                 <span class="muted">{sanitise(rule.detail)}</span>
               </li>
             ))}
             {node.policy?.map(({ policy, rule, mode, pass, score, detail }) => (
               <li key={`${policy}/${rule}`}>
-                <span class={pass ? 'ok' : mode === 'warn' ? 'warning' : 'danger'}>
-                  {pass ? '✓' : mode === 'warn' ? '△' : '✗'}
-                </span>{' '}
-                {policy}/{rule}
+                <RuleResult pass={pass} isWarning={mode === 'warn'} /> {policy}/{rule}
                 {score === undefined ? '' : `: score ${score}`}
                 {mode === 'warn' ? ' (warn mode)' : ''}{' '}
                 <span class="muted">{sanitise(detail)}</span>
@@ -215,6 +213,20 @@ function TaskPlacement({ taskId }: { readonly taskId: string }) {
         </details>
       ))}
     </>
+  );
+}
+
+function RuleResult({
+  pass,
+  isWarning = false,
+}: {
+  readonly pass: boolean;
+  readonly isWarning?: boolean;
+}) {
+  return (
+    <Verdict level={pass ? 'ok' : isWarning ? 'warning' : 'danger'}>
+      <span class="visually-hidden">{pass ? 'passed:' : 'failed:'}</span>
+    </Verdict>
   );
 }
 

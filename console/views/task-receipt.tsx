@@ -1,11 +1,13 @@
 /** The Receipt tab of the task panel. */
 import { useSignal } from '@preact/signals';
+import { Download } from 'lucide-preact';
 import type { ComparisonView, ReceiptView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
 import { useAction } from '../api/use-action.ts';
 import { ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { PropertyList } from '../components/panel.tsx';
+import { Verdict } from '../components/state.tsx';
 import { sanitise } from '../model/format.ts';
 import { endStates } from '../model/task-query.ts';
 
@@ -18,7 +20,9 @@ export function TaskReceipt({ taskId }: { readonly taskId: string }) {
   const stdout = { path: 'standard output', sha256: receipt.stdout_sha256 };
   return (
     <section aria-label="Receipt">
-      <p class="ok">✓ Signed by {sanitise(node)}. The signature is valid.</p>
+      <p>
+        <Verdict level="ok">Signed by {sanitise(node)}. The signature is valid.</Verdict>
+      </p>
       <PropertyList
         facts={[
           ['Produced by', <a href={`/tasks/${originId}`}>task {originId}</a>],
@@ -29,8 +33,8 @@ export function TaskReceipt({ taskId }: { readonly taskId: string }) {
       <Digests title="Inputs" files={receipt.inputs} />
       <Digests title="Outputs" files={[...receipt.outputs, stdout]} />
       <div class="buttons">
-        <Download name="receipt.dsse.json" text={JSON.stringify(envelope)} label="Receipt" />
-        <Download name="node.pub" text={keyPem} label="Public key" />
+        <DownloadLink name="receipt.dsse.json" text={JSON.stringify(envelope)} label="Receipt" />
+        <DownloadLink name="node.pub" text={keyPem} label="Public key" />
       </div>
       <Comparison taskId={taskId} />
     </section>
@@ -62,14 +66,14 @@ function Digests({
   );
 }
 
-function Download({ name, text, label }: Readonly<Record<'name' | 'text' | 'label', string>>) {
+function DownloadLink({ name, text, label }: Readonly<Record<'name' | 'text' | 'label', string>>) {
   return (
     <a
       class="button"
       download={name}
       href={`data:application/octet-stream,${encodeURIComponent(text)}`}
     >
-      ↓ {label}
+      <Download aria-label="Download" role="img" /> {label}
     </a>
   );
 }

@@ -134,7 +134,7 @@ test('shows and edits lending rules, and rejects invalid ones in the form', asyn
   await page.goto(`${muster.origin}/nodes`);
   await page.getByRole('row').nth(1).getByRole('link').click();
   const lending = page.getByRole('region', { name: 'Lending' });
-  await lending.getByText('● Lending').waitFor();
+  await lending.getByRole('paragraph').getByText('Lending', { exact: true }).waitFor();
   await lending.getByRole('button', { name: 'Edit rules…' }).click();
   const form = page.getByRole('dialog');
   await form.getByLabel('Hours').fill('montag');
@@ -147,11 +147,11 @@ test('shows and edits lending rules, and rejects invalid ones in the form', asyn
   await lending.getByRole('button', { name: 'Stop lending…' }).click();
   await form.getByLabel('Duration').selectOption('1 hour');
   await form.getByRole('button', { name: 'Stop lending' }).click();
-  await lending.getByText('▲ Not lending').waitFor();
+  await lending.getByRole('paragraph').getByText('Not lending', { exact: true }).waitFor();
   await page.getByRole('row').getByText('not lending').waitFor();
   await lending.getByRole('button', { name: 'Resume lending' }).click();
   await form.getByRole('button', { name: 'Resume lending' }).click();
-  await lending.getByText('● Lending').waitFor();
+  await lending.getByRole('paragraph').getByText('Lending', { exact: true }).waitFor();
   await muster.muster('lend', 'set', '--cpus', 'all');
 });
 

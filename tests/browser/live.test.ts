@@ -96,7 +96,7 @@ test('logs and events streamed through a worker resume after a controller restar
   const ticking = ['--', 'sh', '-c', 'while echo "tick $((n += 1))."; do sleep 1; done'];
   const id = (await controller.muster('run', '--detach', ...ticking)).trim();
   await page.goto(`${second.origin}/tasks/${id}`);
-  await page.getByText('● live').waitFor();
+  await page.getByRole('status').getByText('live', { exact: true }).waitFor();
   const events = await page.context().newPage();
   await events.goto(`${second.origin}/events`);
   await events.locator('li', { hasText: 'task while echo' }).first().waitFor();
@@ -106,7 +106,7 @@ test('logs and events streamed through a worker resume after a controller restar
   const printed = (await page.getByRole('log').innerText()).match(/tick \d+/g)?.length ?? 0;
   assert.ok(printed > 0);
   await controller.muster('up', '--detach', '--bind', bind, '--beacon-port', '47161');
-  await page.getByText('● live').waitFor();
+  await page.getByRole('status').getByText('live', { exact: true }).waitFor();
   await page
     .getByRole('log')
     .getByText(`tick ${printed + 3}.`)

@@ -19,7 +19,7 @@ async function submit(): Promise<void> {
 test('shows and downloads a receipt, and reuses its result', async () => {
   await submit();
   const download = page.waitForEvent('download');
-  await page.getByRole('link', { name: '↓ Receipt' }).click();
+  await page.getByRole('link', { name: 'Download Receipt' }).click();
   assert.equal(await (await download).failure(), null);
   await submit();
   await page.locator('.panel').getByText('reused the result of').waitFor();

@@ -209,7 +209,7 @@ test('downloads task files with special characters in their names', async () => 
   await page.getByText('from the last attempt').waitFor();
   const [download] = await Promise.all([
     page.waitForEvent('download'),
-    page.getByRole('link', { name: `↓ ${name}` }).click(),
+    page.getByRole('link', { name: `Download ${name}` }).click(),
   ]);
   assert.equal(await readFile(await download.path(), 'utf8'), 'made\n');
   await page.getByRole('link', { name: 'Details' }).click();

@@ -114,7 +114,7 @@ test('shows progress in the list and the log, followed by the final state', asyn
   await page.getByRole('row', { name: 'running 40% epoch 3' }).waitFor();
   await muster.muster('tasks', 'cancel', id);
   await page.reload();
-  await page.getByText('✓ ended').waitFor();
+  await page.getByRole('status').getByText('ended', { exact: true }).waitFor();
   assert.match((await log.locator('.line').last().textContent()) ?? '', /^cancelled/);
 });
 
@@ -149,9 +149,9 @@ test('downloads retained files from the task panel', async () => {
     ]);
     return { name: file.suggestedFilename(), text: await readFile(await file.path(), 'utf8') };
   };
-  const one = await download('↓ out/100% #1.txt');
+  const one = await download('Download out/100% #1.txt');
   assert.deepEqual(one, { name: '100% #1.txt', text: 'precious\n' });
-  const all = await download('↓ Download all');
+  const all = await download('Download all');
   assert.equal(all.name, `${id}.tar`);
   assert.match(all.text, /^b\0[^]*out\/100% #1\.txt\0[^]*precious\n/);
 });
@@ -196,7 +196,7 @@ test('submits a task with input files, variables and outputs, then edits and rer
   await page.getByRole('link', { name: 'Files', exact: true }).click();
   const [file] = await Promise.all([
     page.waitForEvent('download'),
-    page.getByRole('link', { name: '↓ sorted.txt' }).click(),
+    page.getByRole('link', { name: 'Download sorted.txt' }).click(),
   ]);
   assert.equal(await readFile(await file.path(), 'utf8'), 'a\nb\n');
   await page.getByRole('button', { name: 'Edit and run…' }).click();
@@ -214,7 +214,7 @@ test('submits a task with input files, variables and outputs, then edits and rer
     .waitFor();
   await group.getByText('Results', { exact: true }).click();
   await group.getByText('good bye').nth(2).waitFor();
-  assert.equal(await group.getByRole('link', { name: '↓ sorted.txt' }).count(), 3);
+  assert.equal(await group.getByRole('link', { name: 'Download sorted.txt' }).count(), 3);
   const saving = page.waitForEvent('download');
   await group.getByRole('link', { name: 'Download all' }).click();
   assert.match((await saving).suggestedFilename(), /^g\d+\.zip$/);

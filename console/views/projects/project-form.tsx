@@ -11,6 +11,7 @@ import {
 } from '../../api/projects.ts';
 import { bindField, Checkbox, Field, FileLine, Form, TextField } from '../../components/form.tsx';
 import { Panel } from '../../components/panel.tsx';
+import { Summary } from '../../components/summary.tsx';
 import { type GatewayForm, unsetGatewayForm } from '../../model/gateway-form.ts';
 import { GatewayFields } from '../gateway-fields.tsx';
 import { AllowUntrusted } from '../node-trust.tsx';
@@ -177,7 +178,7 @@ function AdvancedOptions({ form }: { readonly form: ProjectForm }) {
   );
   return (
     <details class="more" open={isOpen}>
-      <summary>Advanced options</summary>
+      <Summary>Advanced options</Summary>
       {advancedFields.map(([name, label, hint]) => (
         <TextField
           key={name}

@@ -6,14 +6,15 @@ import { allowPrivilegedCommand } from '../../../src/services/compose/model/proj
 import { pastedFiles } from '../../api/projects.ts';
 import { PlainTable } from '../../components/plain-table.tsx';
 import { CopyText } from '../../components/share.tsx';
+import { type Level, Verdict } from '../../components/state.tsx';
 import { escapeInvisible, plural, sanitise } from '../../model/format.ts';
 
 export const privilegedLabel = 'Allow privileged settings';
 
-function verdictOf({ verdict, problems, node }: ProjectPlanView): readonly [string, string] {
-  if (verdict === 'invalid') return ['danger', `✗ ${plural(problems.length, 'problem')} to fix`];
-  if (verdict === 'needs_permissions') return ['warning', '▲ Permissions are missing'];
-  return ['ok', `✓ Ready to deploy${node === null ? '' : ` on ${sanitise(node)}`}`];
+function verdictOf({ verdict, problems, node }: ProjectPlanView): readonly [Level, string] {
+  if (verdict === 'invalid') return ['danger', `${plural(problems.length, 'problem')} to fix`];
+  if (verdict === 'needs_permissions') return ['warning', 'Permissions are missing'];
+  return ['ok', `Ready to deploy${node === null ? '' : ` on ${sanitise(node)}`}`];
 }
 
 /** @param isCurrent False if the form has changed since the plan was made. */
@@ -28,12 +29,12 @@ export function Plan({
   useEffect(() => section.current?.scrollIntoView({ block: 'start' }), [plan]);
   const [level, verdict] = isCurrent
     ? verdictOf(plan)
-    : ['muted', 'out of date, because the form has changed'];
+    : (['off', 'out of date, because the form has changed'] as const);
   const isValid = plan.verdict !== 'invalid';
   return (
     <section ref={section} class="plan" aria-label="Plan">
       <h3 aria-live="polite">
-        Plan: <span class={level}>{verdict}</span>
+        Plan: <Verdict level={level}>{verdict}</Verdict>
       </h3>
       <Diagnostics label="Problems" edge="danger-edge" list={plan.problems} />
       <Permissions list={plan.permissions} />

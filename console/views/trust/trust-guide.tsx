@@ -4,19 +4,21 @@ import { useEffect } from 'preact/hooks';
 import { useAction } from '../../api/use-action.ts';
 import { ErrorMessage } from '../../components/feedback.tsx';
 import { CopyText, QrCode } from '../../components/share.tsx';
+import { type Level, Verdict } from '../../components/state.tsx';
+import { Summary } from '../../components/summary.tsx';
 import { stepsFor, trustSteps } from '../../model/trust-steps.ts';
 
-const trustMessages: Readonly<Record<Trust, readonly [level: string, text: string]>> = {
-  trusted: ['ok', '✓ This browser trusts the cluster CA.'],
+const trustMessages: Readonly<Record<Trust, readonly [level: Level, text: string]>> = {
+  trusted: ['ok', 'This browser trusts the cluster CA.'],
   untrusted: [
     'warning',
-    '▲ This browser does not trust the cluster CA yet; its certificate warning was bypassed. If you have completed the steps below, restart the browser.',
+    'This browser does not trust the cluster CA yet; its certificate warning was bypassed. If you have completed the steps below, restart the browser.',
   ],
   unknown: [
-    'muted',
-    '? Trust cannot be detected in this browser. Open this page in a new private window. If there is no warning, the CA is trusted.',
+    'off',
+    'Trust cannot be detected in this browser. Open this page in a new private window. If there is no warning, the CA is trusted.',
   ],
-  unreachable: ['warning', '▲ The node did not respond. Try again.'],
+  unreachable: ['warning', 'The node did not respond. Try again.'],
 };
 
 /** The browser's trust status, the CA download and fingerprint, and installation steps. */
@@ -47,9 +49,9 @@ export function TrustGuide() {
       <h3>2. Install the certificate</h3>
       {trustSteps.map(({ key, title, steps, command }) => (
         <details class="box" key={key} open={key === stepsFor(navigator.userAgent)}>
-          <summary>
+          <Summary>
             <b>{title}</b>
-          </summary>
+          </Summary>
           <ol>
             {steps.map((step) => (
               <li key={step}>{step}</li>
@@ -74,11 +76,12 @@ function TrustStatus() {
     });
   };
   useEffect(check, []);
-  const [level, text] = trust.value === null ? ['muted', 'Checking…'] : trustMessages[trust.value];
+  const [level, text] =
+    trust.value === null ? (['off', 'Checking…'] as const) : trustMessages[trust.value];
   return (
     <div class="notice verdict">
-      <span class={level} role="status">
-        {text}
+      <span role="status">
+        <Verdict level={level}>{text}</Verdict>
       </span>
       <button type="button" onClick={check}>
         Check again
