@@ -7,7 +7,7 @@ import { ListBar } from '../components/list-bar.tsx';
 import { State } from '../components/state.tsx';
 import { type Column, Table } from '../components/table.tsx';
 import { shownRows, viewState } from '../components/view-state.ts';
-import { sanitise } from '../model/format.ts';
+import { percent, sanitise, size } from '../model/format.ts';
 import { Certificates } from './certificates.tsx';
 import { Secrets } from './secrets.tsx';
 import { DeployPanel } from './service-form.tsx';
@@ -34,6 +34,22 @@ const columns: readonly Column<ServiceView>[] = [
     isNumber: true,
     value: ({ ready }) => ready,
     cell: ({ ready, replicas }) => `${ready}/${replicas}`,
+  },
+  {
+    key: 'cpu',
+    title: 'CPU',
+    tooltip: 'Current CPU usage of all replicas. 100 % is one core.',
+    isNumber: true,
+    value: ({ usage }) => usage?.cpu_percent ?? null,
+    cell: ({ usage }) => percent(usage?.cpu_percent),
+  },
+  {
+    key: 'memory',
+    title: 'RAM',
+    tooltip: 'Current memory usage of all replicas.',
+    isNumber: true,
+    value: ({ usage }) => usage?.memory_bytes ?? null,
+    cell: ({ usage }) => size(usage?.memory_bytes),
   },
   {
     key: 'url',

@@ -47,6 +47,12 @@ export const Service = namedObject('Service', {
   command: Texts,
   created_at: Time,
   policy_warnings: PolicyWarnings,
+  usage: Type.Optional(
+    Type.Object(
+      { cpu_percent: Type.Number({ description: '100 is one core' }), memory_bytes: Type.Number() },
+      { description: 'sum over the running replicas; absent until a node has measured one' },
+    ),
+  ),
   /** The last update that failed and was rolled back. */
   failure: nullable(
     Type.Object({

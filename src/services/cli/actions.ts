@@ -329,6 +329,8 @@ const serviceView = sparseViewOf<ServiceView>('name', {
   tasks: [],
   previous_versions: [],
   policy_warnings: [],
+  // Only the console and `--format json` show the usage.
+  usage: [],
 });
 
 const replicaColumns = columnsOf<NonNullable<ServiceView['tasks']>[number]>({

@@ -517,6 +517,7 @@ export class ServiceOperations {
       private_ports: Object.entries(spec.ports ?? {}).flatMap(([name, port]) =>
         port.private ? String(port.number ?? name) : [],
       ),
+      ...usageOf(dispatcher, service),
       version: service.generation,
       owner: service.owner,
       project: service.project?.name ?? null,
@@ -573,6 +574,19 @@ export class ServiceOperations {
         : { ...member, reason: dispatcher.explain(moment.wallMs, task.spec, task).summary };
     });
   }
+}
+
+/** Sums the latest measurements of a service's replicas, each from the node that runs it. */
+function usageOf(dispatcher: DispatcherView, { id }: ServiceRecord): Pick<ServiceView, 'usage'> {
+  const loads = dispatcher.membersOf(id).flatMap(({ record, isUnreachable }) => {
+    if (record.state !== 'running' || isUnreachable) return [];
+    const reported = dispatcher.node(record.nodeId ?? '')?.loads;
+    return reported?.find((it) => it.task_id === record.id && it.attempt === record.attempt) ?? [];
+  });
+  if (loads.length === 0) return {};
+  const sum = (field: 'cpu_percent' | 'memory_bytes') =>
+    loads.reduce((total, load) => total + (load[field] ?? 0), 0);
+  return { usage: { cpu_percent: sum('cpu_percent'), memory_bytes: sum('memory_bytes') } };
 }
 
 /**
