@@ -1,7 +1,7 @@
 /** Tests the layout of dependency graphs. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { graphRows } from './graph-layout.ts';
+import { box, layOutGraph } from './graph-layout.ts';
 
 const node = (id: string, ...after: string[]) => ({
   id,
@@ -10,8 +10,17 @@ const node = (id: string, ...after: string[]) => ({
 
 test('a node is below its deepest dependency, and parallel chains do not cross', () => {
   const nodes = [node('a'), node('b', 'gone'), node('y', 'b'), node('x', 'a'), node('z', 'a', 'y')];
+  const boxes = layOutGraph(nodes).slots.filter((slot) => slot.node);
   assert.deepEqual(
-    graphRows(nodes).map((row) => row.map(({ id }) => id)),
+    [...Map.groupBy(boxes, ({ y }) => y).values()].map((row) => row.map(({ id }) => id)),
     [['a', 'b'], ['x', 'y'], ['z']],
   );
+});
+
+test('an edge that skips a row passes beside the box in that row', () => {
+  const { edges } = layOutGraph([node('a'), node('b', 'a'), node('c', 'a', 'b')]);
+  const [lane, middle] = edges.filter(({ to }) => to.id === 'c').map(({ from }) => from);
+  assert.ok(lane && middle);
+  assert.deepEqual([lane.after, lane.y], [{ a: 'ok' }, middle.y]);
+  assert.ok(Math.abs(lane.x - middle.x) > box.width / 2);
 });

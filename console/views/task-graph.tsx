@@ -4,15 +4,14 @@ import { useEndpoint } from '../api/live.ts';
 import { LoadingOrError } from '../components/feedback.tsx';
 import { State } from '../components/state.tsx';
 import { sanitise } from '../model/format.ts';
-import { graphRows } from '../model/graph-layout.ts';
+import { box, layOutGraph } from '../model/graph-layout.ts';
 import { groupHref } from './groups.tsx';
 import './task-insights.css';
 
-/** Sizes in pixels. */
-const box = { width: 144, height: 52 };
-const gap = { x: 16, y: 44 };
 /** The controller searches many tasks for each request. */
 const pollMs = 5000;
+/** A wide graph shrinks to this scale, and then scrolls. */
+const scaleMin = 0.7;
 
 const conditionTexts = { ok: 'succeeds', any: 'ends', failed: 'fails' } as const;
 
@@ -28,90 +27,74 @@ export function TaskGraph({ task }: { readonly task: TaskView }) {
       </p>
     );
   }
-  const { placed, width, height } = layOut(nodes);
+  const { slots, edges, width, height } = layOutGraph(nodes);
   return (
     <>
       <p class="muted">
-        Each task starts after the tasks above it that it is linked to. A solid line requires
-        success.
+        Each task waits for the tasks above it that it is linked to.
         {isTruncated ? ` Only the nearest ${nodes.length} tasks are shown.` : ''}
       </p>
+      <ul class="chart-legend" aria-label="Legend">
+        {Object.entries(conditionTexts).map(([condition, text]) => (
+          <li key={condition}>
+            <svg width="24" height="8" aria-hidden="true">
+              <path class={`graph-edge after-${condition}`} d="M0 4h24" />
+            </svg>{' '}
+            when it {text}
+          </li>
+        ))}
+      </ul>
       <div class="task-graph">
-        <svg {...{ width, height }} role="group" aria-label="Dependency graph">
-          {[...placed.values()].flatMap((to) =>
-            Object.entries(to.node.after).map(([id, condition]) => {
-              const from = placed.get(id);
-              return from && <Edge key={`${id} ${to.node.id}`} {...{ from, to, condition }} />;
-            }),
+        <svg
+          viewBox={`0 0 ${width} ${height}`}
+          style={{ maxWidth: `${width}px`, minWidth: `${width * scaleMin}px` }}
+          role="group"
+          aria-label="Dependency graph"
+        >
+          {edges.map(({ from, to, condition }) => {
+            const top = from.y + box.height;
+            const middle = (top + to.y) / 2;
+            const curve = `M${from.x} ${top}C${from.x} ${middle} ${to.x} ${middle} ${to.x} ${to.y}`;
+            return (
+              <path
+                key={`${from.id} ${to.id}`}
+                class={`graph-edge after-${condition}`}
+                d={to.node ? curve : `${curve}v${box.height}`}
+              />
+            );
+          })}
+          {slots.map(
+            ({ node, x, y }) =>
+              node && (
+                <foreignObject key={node.id} x={x - box.width / 2} y={y} {...box}>
+                  <a
+                    href={node.kind === 'task' ? `/tasks/${node.id}?tab=graph` : groupHref(node.id)}
+                    aria-current={node.id === task.id || node.id === task.group}
+                    title={describe(node, nodes)}
+                  >
+                    <b>{labelOf(node)}</b>
+                    <State
+                      state={node.state}
+                      {...(node.kind === 'job_array' && { note: 'array' })}
+                    />
+                  </a>
+                </foreignObject>
+              ),
           )}
-          {[...placed.values()].map(({ node, x, y }) => (
-            <foreignObject key={node.id} {...{ x, y }} {...box}>
-              <a
-                href={node.kind === 'task' ? `/tasks/${node.id}?tab=graph` : groupHref(node.id)}
-                aria-current={node.id === task.id || node.id === task.group}
-                title={labelOf(node)}
-              >
-                <b>{labelOf(node)}</b>
-                <State state={node.state} {...(node.kind === 'job_array' && { note: 'array' })} />
-              </a>
-            </foreignObject>
-          ))}
         </svg>
       </div>
     </>
   );
 }
 
-/** A node with the position of its top left corner. */
-interface Placed {
-  readonly node: GraphNodeView;
-  readonly x: number;
-  readonly y: number;
-}
-
-function layOut(nodes: readonly GraphNodeView[]) {
-  const rows = graphRows(nodes);
-  const widthOf = ({ length }: readonly unknown[]) => length * (box.width + gap.x) - gap.x;
-  const width = Math.max(...rows.map(widthOf));
-  const entries = rows.flatMap((row, rowIndex) =>
-    row.map((node, column): [string, Placed] => {
-      const x = (width - widthOf(row)) / 2 + column * (box.width + gap.x);
-      return [node.id, { node, x, y: rowIndex * (box.height + gap.y) }];
-    }),
-  );
-  return { placed: new Map(entries), width, height: rows.length * (box.height + gap.y) - gap.y };
-}
-
-function Edge({
-  from,
-  to,
-  condition,
-}: {
-  readonly from: Placed;
-  readonly to: Placed;
-  readonly condition: keyof typeof conditionTexts;
-}) {
-  const [x1, y1, x2, y2] = [
-    from.x + box.width / 2,
-    from.y + box.height,
-    to.x + box.width / 2,
-    to.y,
-  ];
-  const middle = (y1 + y2) / 2;
-  const text = conditionTexts[condition];
+/** Describes the edges that end at a node, for its tooltip and for screen readers. */
+function describe(node: GraphNodeView, nodes: readonly GraphNodeView[]): string {
+  const conditions = nodes.flatMap((other) => {
+    const condition = node.after[other.id];
+    return condition === undefined ? [] : [`${labelOf(other)} ${conditionTexts[condition]}`];
+  });
   return (
-    <g>
-      <title>{`${labelOf(to.node)} starts when ${labelOf(from.node)} ${text}`}</title>
-      <path
-        class={`after-${condition}`}
-        d={`M${x1} ${y1}C${x1} ${middle} ${x2} ${middle} ${x2} ${y2}`}
-      />
-      {condition === 'ok' ? null : (
-        <text x={x2} y={y2 - 8}>
-          when it {text}
-        </text>
-      )}
-    </g>
+    labelOf(node) + (conditions.length === 0 ? '' : ` starts when ${conditions.join(' and ')}`)
   );
 }
 

@@ -45,7 +45,7 @@ test('a task shows its attempts, its resource usage and its dependencies', async
 
   await page.getByRole('link', { name: 'Dependencies' }).click();
   const graph = page.getByRole('group', { name: 'Dependency graph' });
-  await graph.getByText('when it fails').waitFor();
+  await graph.getByTitle('alert starts when train fails').waitFor();
   await graph.getByRole('link', { name: /^report/ }).click();
   await page.getByRole('heading', { name: 'report' }).waitFor();
   assert.match(await muster.muster('tasks', 'graph', 'report'), /alert +pending +train:failed/);
