@@ -7,7 +7,7 @@ const rowsMax = 500;
 
 export interface PlainColumn<Row> {
   readonly title: string;
-  /** The text may be long, so it wraps, and has a line of its own on a phone. */
+  /** The text may have long words, such as ids, so it can wrap anywhere. */
   readonly isLong?: boolean;
   readonly cell: (row: Row) => ComponentChildren;
 }

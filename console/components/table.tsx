@@ -248,10 +248,10 @@ function Cell<Row>({
     column.isLong ? 'long' : '',
     column.level?.(row) ?? '',
     isRepeated ? 'repeated' : '',
-    value === null ? 'unknown' : '',
+    value === null || value === '' ? 'unknown' : '',
   ];
   return (
-    <td class={classes.join(' ')} data-title={column.title}>
+    <td class={classes.join(' ')} data-title={column.title} onMouseEnter={titleIfTruncated}>
       {share === null ? null : (
         <span class="bar" style={{ width: `${Math.min(100, Math.max(0, share))}%` }} />
       )}
@@ -267,6 +267,14 @@ function Cell<Row>({
       )}
     </td>
   );
+}
+
+/** Gives a truncated cell a tooltip with its full text. */
+function titleIfTruncated({ currentTarget: cell }: { readonly currentTarget: HTMLElement }): void {
+  const isTruncated = [cell, ...cell.children].some(
+    (it) => it.scrollWidth > it.clientWidth || it.scrollHeight > it.clientHeight,
+  );
+  cell.title = isTruncated ? cell.textContent : '';
 }
 
 const narrow = window.matchMedia('(max-width: 700px)');
@@ -318,7 +326,7 @@ export interface Column<Row> {
   /** Header tooltip: one sentence, including any warning threshold. */
   readonly tooltip: string;
   readonly isNumber?: boolean;
-  /** The text may be long, so it has a line of its own on a phone. */
+  /** The text may be long, so it is truncated if the table would otherwise scroll sideways. */
   readonly isLong?: boolean;
   /** Hidden by default. */
   readonly isHiddenByDefault?: boolean;

@@ -69,6 +69,9 @@ function AlertList({
   return (
     <section aria-label={title}>
       <h2>{title}</h2>
+      {alerts[0]?.state === 'pending' ? (
+        <p class="muted">These alerts fire if their condition persists.</p>
+      ) : null}
       <ol class="events">
         {alerts.map((alert) => (
           <li key={alert.id}>

@@ -28,6 +28,7 @@ import {
 const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardware>[] = [
   {
     key: 'pc',
+    isLong: true,
     title: 'Node',
     tooltip: 'Node name.',
     isGroupLevel: true,
@@ -42,6 +43,7 @@ const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardwa
   },
   {
     key: 'room',
+    isLong: true,
     title: 'Available',
     tooltip:
       'CPUs, memory and GPUs that are free for new tasks. To filter by free CPUs, use room>4.',
@@ -50,6 +52,7 @@ const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardwa
   },
   {
     key: 'model',
+    isLong: true,
     title: 'GPU',
     tooltip: 'GPU model, as reported by the driver.',
     cell: ({ gpu }) => modelOf(gpu),
@@ -57,6 +60,7 @@ const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardwa
   },
   {
     key: 'users',
+    isLong: true,
     title: 'Used by',
     tooltip:
       'Tasks that use the GPU, with their owners, and processes that Muster did not start. For nodes without a GPU, the number of running tasks.',

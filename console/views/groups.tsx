@@ -119,7 +119,8 @@ function GroupLine({
   return (
     <li>
       <a href={groupHref(id)} title={commandText(command)}>
-        {sanitise(name ?? commandText(command))} <span class="muted">{id}</span>
+        {sanitise(name ?? commandText(command))}{' '}
+        <span class="muted">{group.is_multi_node ? id : `array ${id}`}</span>
       </a>
       <span>
         {group.is_multi_node ? (
@@ -226,5 +227,5 @@ function GroupResults({
 }
 
 function Output({ text }: { readonly text: string }) {
-  return text === '' ? null : <pre>{escapeInvisible(text)}</pre>;
+  return text === '' ? null : <pre tabIndex={0}>{escapeInvisible(text)}</pre>;
 }

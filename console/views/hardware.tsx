@@ -43,7 +43,7 @@ export function Hardware({ nodeId }: { readonly nodeId: string | undefined }) {
             class="muted"
             title="Network traffic of Muster itself, summed over all online nodes"
           >
-            LAN saturation {kilobits(totals.network_bytes_per_s)} kbit/s
+            Muster traffic: {kilobits(totals.network_bytes_per_s)} kbit/s
           </span>
         </div>
         <NodeTabs />

@@ -56,7 +56,7 @@ export function Members() {
 }
 
 const definitions: readonly ServerColumn<MemberView, typeof memberValues>[] = [
-  { key: 'name', title: 'Member', tooltip: 'Gossip member name.' },
+  { key: 'name', isLong: true, title: 'Member', tooltip: 'Gossip member name.' },
   {
     key: 'status',
     title: 'Status',
@@ -87,6 +87,7 @@ const definitions: readonly ServerColumn<MemberView, typeof memberValues>[] = [
   },
   {
     key: 'tags',
+    isLong: true,
     title: 'Tags',
     tooltip: 'Tags that the member advertises.',
   },

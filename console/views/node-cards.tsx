@@ -40,6 +40,7 @@ export function NodeCards({
                 </span>
               )}
             </p>
+            {first.gpu === null ? null : <Device row={{ node, gpu: null }} />}
             {[first, ...others].map((row) => (
               <Device key={row.gpu?.id} row={row} />
             ))}
@@ -50,7 +51,7 @@ export function NodeCards({
   );
 }
 
-/** Shows a GPU and its users. For a node without GPUs, shows the system memory instead. */
+/** Shows a GPU and its users. For a row without a GPU, shows the system memory instead. */
 function Device({ row }: { readonly row: FleetRow }) {
   const { node, gpu } = row;
   const share = gpu === null ? node.memory_usage : memoryShare(gpu);

@@ -166,7 +166,7 @@ function DecisionDialog({
 }
 
 const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.allocation>[] = [
-  { key: 'name', title: 'Node', tooltip: 'Node name.' },
+  { key: 'name', isLong: true, title: 'Node', tooltip: 'Node name.' },
   {
     key: 'state',
     title: 'State',
@@ -184,11 +184,13 @@ const definitions: readonly ServerColumn<ListedNodeView, typeof nodeListColumns.
   },
   {
     key: 'roles',
+    isLong: true,
     title: 'Roles',
     tooltip: 'Node roles: controller, worker, gateway or memory.',
   },
   {
     key: 'labels',
+    isLong: true,
     title: 'Labels',
     tooltip: 'User-defined labels, set with muster nodes label.',
     isHiddenByDefault: true,

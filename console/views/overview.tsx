@@ -302,8 +302,8 @@ function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
             <a href={`/tasks/${task.id}`}>{titleOf(task)}</a>
             <span>
               {task.state === 'running' ? null : <State state={task.state} />}{' '}
-              {task.node === null ? null : sanitise(task.node)}{' '}
-              <span class="muted">{sanitise(ownerName(task.owner))}</span>{' '}
+              {task.node === null ? null : `on ${sanitise(task.node)}`}{' '}
+              <span class="muted">by {sanitise(ownerName(task.owner))}</span>{' '}
               {task.reason === null ? null : sanitise(task.reason)}
             </span>
             <span class="muted">{duration(runtimeMs(task))}</span>

@@ -207,6 +207,9 @@ function Prices({
     <>
       <div class="title second">
         <h2>Node prices</h2>
+        <span class="muted">
+          Policies can use <code>node.price</code> to prefer cheaper nodes.
+        </span>
       </div>
       <PlainTable
         label="Node prices"

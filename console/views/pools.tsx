@@ -94,7 +94,7 @@ function Pool({ pool, refresh }: { readonly pool: PoolView; readonly refresh: ()
             Last failure: {failure.worker} on {new Date(failure.at).toLocaleString()}:{' '}
             {sanitise(failure.reason)}
           </Summary>
-          <pre>{failure.output?.split('\n').map(escapeInvisible).join('\n')}</pre>
+          <pre tabIndex={0}>{failure.output?.split('\n').map(escapeInvisible).join('\n')}</pre>
         </details>
       )}
     </section>

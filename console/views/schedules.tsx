@@ -71,7 +71,9 @@ export function Schedules() {
           {
             title: 'Last run',
             cell: ({ last_task_id: taskId, last_state: state }) =>
-              taskId === null || state === null ? null : (
+              taskId === null || state === null ? (
+                'never'
+              ) : (
                 <a href={`/tasks/${taskId}`}>
                   <State state={state} />
                 </a>

@@ -154,7 +154,7 @@ const columns: readonly PlainColumn<AuditView>[] = [
   },
   { title: 'Actor', cell: ({ actor }) => <b>{sanitise(ownerName(actor))}</b> },
   { title: 'Action', cell: ({ action }) => sanitise(action) },
-  { title: 'Target', cell: ({ subject }) => sanitise(subject) },
+  { title: 'Target', isLong: true, cell: ({ subject }) => sanitise(subject) },
   { title: 'Source', cell: ({ source }) => sanitise(source) },
   {
     title: 'Request',
@@ -162,6 +162,7 @@ const columns: readonly PlainColumn<AuditView>[] = [
   },
   {
     title: 'Result',
+    isLong: true,
     cell: ({ result, details }) => (
       // Use a single element, because on a phone the cell is a flex row that would spread its
       // children.

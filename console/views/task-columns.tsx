@@ -30,9 +30,16 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
     value: ({ state }) => state,
     cell: ({ state, reason }) => <State state={state} {...progressNote(state, reason)} />,
   },
-  { key: 'node', title: 'Node', tooltip: 'Node of the latest attempt.', value: ({ node }) => node },
+  {
+    key: 'node',
+    isLong: true,
+    title: 'Node',
+    tooltip: 'Node of the latest attempt.',
+    value: ({ node }) => node,
+  },
   {
     key: 'owner',
+    isLong: true,
     title: 'Owner',
     tooltip: 'The user who submitted the task.',
     value: ({ owner }) => owner,
@@ -76,6 +83,7 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
   },
   {
     key: 'reason',
+    isLong: true,
     title: 'Reason',
     tooltip: 'Why the task is in its current state.',
     isHiddenByDefault: true,

@@ -234,7 +234,7 @@ function RuleResult({
 function TaskDetails({ task }: { readonly task: TaskView }) {
   return (
     <>
-      <pre>{escapeInvisible(shellWords(task.command))}</pre>
+      <pre tabIndex={0}>{escapeInvisible(shellWords(task.command))}</pre>
       <PropertyList
         facts={[
           ['ID', <code>{task.id}</code>],
@@ -254,7 +254,7 @@ function TaskDetails({ task }: { readonly task: TaskView }) {
         ]}
       />
       <h3>Spec</h3>
-      <pre>{escapeInvisible(JSON.stringify(task.spec ?? {}, null, 2))}</pre>
+      <pre tabIndex={0}>{escapeInvisible(JSON.stringify(task.spec ?? {}, null, 2))}</pre>
     </>
   );
 }

@@ -55,7 +55,7 @@ export function Volumes() {
   return (
     <main>
       <div class="title">
-        <h1>Volumes and caches</h1>
+        <h1>Volumes</h1>
         <DialogButton label="Import volume…" onClosed={refresh}>
           {(onClose) => <Import onClose={onClose} />}
         </DialogButton>

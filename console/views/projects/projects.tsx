@@ -75,7 +75,7 @@ export function Projects({ name }: { readonly name: string | undefined }) {
     <>
       <main>
         <div class="title">
-          <h1>Compose projects</h1>
+          <h1>Projects</h1>
           <a class="button primary" href={`/projects/${deploySegment}`}>
             Deploy Compose file
           </a>

@@ -26,7 +26,7 @@ export function Backups() {
   return (
     <section aria-label="Backups">
       <p role="status" class={needsAttention(state) ? 'danger' : ''}>
-        Automatic backups: {sanitise(summary)}
+        Status: {sanitise(summary)}
       </p>
       {newest === null ? null : (
         <PropertyList
