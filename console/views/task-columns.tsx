@@ -20,6 +20,7 @@ export const taskColumns: readonly Column<LiveTaskView>[] = [
       <>
         {titleOf(task)}
         {task.index === null ? null : <span class="muted"> #{task.index}</span>}
+        {task.is_replica ? <span class="muted"> (service)</span> : null}
       </>
     ),
   },

@@ -173,13 +173,24 @@ function cancellationOf(task: TaskView) {
   };
 }
 
+const placementNodesMax = 50;
+
 /** Explains why a task is waiting: the result of each placement rule on each node. */
 function TaskPlacement({ taskId }: { readonly taskId: string }) {
-  const { data, error } = useEndpoint('GET /tasks/:id/why', { id: taskId });
+  const { data, error } = useEndpoint('GET /tasks/:id/why', {
+    id: taskId,
+    limit: placementNodesMax,
+  });
   if (data.value === null) return <LoadingOrError error={error.value} />;
   return (
     <>
       <p>{sanitise(data.value.summary)}</p>
+      {data.value.nodes.length < placementNodesMax ? null : (
+        <p class="muted">
+          These are the {placementNodesMax} nodes that match best. For all nodes, run{' '}
+          <code>muster why {taskId.slice(0, 8)}</code>.
+        </p>
+      )}
       {data.value.nodes.map((node) => (
         <details class="box" key={node.node}>
           <Summary>

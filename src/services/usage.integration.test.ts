@@ -3,13 +3,15 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../daemon/testing/setup.ts';
 import { TestWorker } from '../daemon/testing/worker.ts';
+import type { TaskView } from '../tasks/api/tasks.ts';
+import type { ServiceView } from './api.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('admin');
+const get = async (path: string) => (await client.call('GET', `/api/v1${path}`, { key })).json.data;
 
 test('the usage of a service is the sum of what the nodes of its replicas report', async () => {
-  const usage = async () =>
-    (await client.call('GET', '/api/v1/services/web', { key })).json.data.usage;
+  const show = (): Promise<ServiceView> => get('/services/web');
   const nas = new TestWorker(cluster, await cluster.join('nas'), { heartbeat_ms: 600_000 });
   const json = { name: 'web', replicas: 2, spec: { command: ['serve'] } };
   await client.call('POST', '/api/v1/services', { key, json });
@@ -20,7 +22,9 @@ test('the usage of a service is the sum of what the nodes of its replicas report
     system_metrics: {},
     attempts,
   });
-  assert.equal(await usage(), undefined);
+  assert.equal((await show()).usage, undefined);
   nas.reportMetrics({ system_metrics: {}, attempts });
-  assert.deepEqual(await usage(), { cpu_percent: 120, memory_bytes: 2000 });
+  assert.deepEqual((await show()).usage, { cpu_percent: 120, memory_bytes: 2000 });
+  const replica: TaskView = await get(`/tasks/${attempts[0]?.task_id}`);
+  assert.equal(replica.is_replica, true);
 });

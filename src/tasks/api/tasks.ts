@@ -110,6 +110,7 @@ export const Task = namedObject('Task', {
   usage: nullable(Usage),
   group: nullable(Type.String({ description: 'id of the job array that contains the task' })),
   index: nullable(Type.Integer({ description: 'index in the job array, as in `MUSTER_INDEX`' })),
+  is_replica: Type.Optional(Type.Boolean({ description: 'true for a replica of a service' })),
   stdout_bytes: Count,
   stderr_bytes: Count,
   reused_from: Type.Optional(
@@ -240,7 +241,15 @@ export const tasks = defineEndpoints('tasks', {
     route: 'GET /tasks/:id/why',
     summary: 'Explain why a task is waiting, for each node',
     role: 'viewer',
-    input: { id: Id },
+    input: {
+      id: Id,
+      limit: Type.Optional(
+        Type.Integer({
+          minimum: 1,
+          description: 'return only this many nodes, those that fail the fewest rules first',
+        }),
+      ),
+    },
     output: refTo(Explanation),
   }),
   wait: endpoint({

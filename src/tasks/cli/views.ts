@@ -120,6 +120,7 @@ export const taskView = viewOf<TaskView>('id', {
   ended_at: { as: timeAndAge },
   execution_ms: { title: 'time', text: (task) => runTime(task, Date.now()) },
   estimate: { value: ({ estimate }) => (estimate ? estimateText(estimate) : null) },
+  is_replica: [],
   stdout_bytes: { title: 'stdout', as: formatSize },
   stderr_bytes: { title: 'stderr', as: formatSize },
   outputs: {

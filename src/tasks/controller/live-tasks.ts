@@ -41,6 +41,7 @@ const columns: readonly (keyof LiveTaskView)[] = [
   'isolation_level',
   'group',
   'index',
+  'is_replica',
 ];
 
 /** Maximum number of characters of a command to send. */

@@ -38,6 +38,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     usage: outcome?.usage ?? null,
     group: task.group?.index === undefined ? null : task.group.id,
     index: task.group?.index ?? null,
+    is_replica: task.group !== null && spec.lifetime === 'service',
     stdout_bytes: outcome?.stdout?.size_bytes ?? 0,
     stderr_bytes: outcome?.stderr?.size_bytes ?? 0,
     ...(outcome?.reused_from && { reused_from: outcome.reused_from.task_id }),

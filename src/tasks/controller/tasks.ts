@@ -14,6 +14,7 @@ import { type ApiRole, type Creator, hasRole } from '../../accounts/model/roles.
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
+import { sortRows } from '../../lib/list-query.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
 import type { Events } from '../../observability/events/controller.ts';
@@ -253,7 +254,7 @@ export class TaskOperations {
       );
       return { ...plan, ...(estimate && { estimate: estimateView(estimate, null) }) };
     },
-    explain: async ({ id }, { caller }) => {
+    explain: async ({ id, limit }, { caller }) => {
       const task = await this.find(id, caller);
       const { summary, nodes } = await this.#deps.queue.explain(task.id);
       const cancellation = this.#pendingCancellation(task);
@@ -261,7 +262,8 @@ export class TaskOperations {
         task_id: task.id,
         state: task.state,
         summary: cancellation === null ? summary : `the task is ${task.state}, ${cancellation}`,
-        nodes,
+        nodes:
+          limit === undefined ? nodes : sortRows(nodes, failedRuleCount, false).slice(0, limit),
       };
     },
     /** Resolves when the task finishes, the timeout expires or the client disconnects. */
@@ -1061,4 +1063,12 @@ class SubmitOnce {
         'use a new key for each submission, and reuse a key only to repeat the same request',
     });
   }
+}
+
+function failedRuleCount({
+  rules,
+}: {
+  readonly rules: readonly { readonly pass: boolean }[];
+}): number {
+  return rules.filter(({ pass }) => !pass).length;
 }

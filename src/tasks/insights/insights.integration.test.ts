@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import type { ExplanationView } from '../api/tasks.ts';
 import { taskLimits } from '../limits.ts';
 import type { GraphView, UsageSampleView } from './api.ts';
 
@@ -80,4 +81,16 @@ test('the graph finds the waiting tasks of other owners without scanning the que
     nodes.map(({ name }) => name),
     ['shared', 'theirs'],
   );
+});
+
+test('a limited explanation keeps the nodes that match best', async () => {
+  const last = new TestWorker(cluster, await cluster.join('zeta'), { heartbeat_ms: 600_000 });
+  const after = { [await submit('blocker', parked)]: 'ok' };
+  const id = await submit('pinned', { after, requirements: { node: 'zeta' } });
+  const { nodes }: ExplanationView = await get(`/tasks/${id}/why?limit=1`);
+  assert.deepEqual(
+    nodes.map(({ node }) => node),
+    ['zeta'],
+  );
+  await last.http.close();
 });
