@@ -52,10 +52,8 @@ export function PlainTable<Row>({
         <tbody>
           {rows.slice(0, rowsMax).map((row) => (
             <tr key={keyOf(row)}>
-              {columns.map(({ title, isLong, cell }) => (
-                <td key={title} data-title={title} class={isLong ? 'long' : undefined}>
-                  {cell(row)}
-                </td>
+              {columns.map((column) => (
+                <Cell key={column.title} {...{ column, row }} />
               ))}
               {actions === undefined ? null : <td class="actions">{actions(row)}</td>}
             </tr>
@@ -68,5 +66,18 @@ export function PlainTable<Row>({
         </p>
       ) : null}
     </div>
+  );
+}
+
+/** Text up to this length, such as a size or a date, is never wrapped. */
+const shortLengthMax = 12;
+
+function Cell<Row>({ column, row }: { readonly column: PlainColumn<Row>; readonly row: Row }) {
+  const content = column.cell(row);
+  const isShort = typeof content === 'string' && content.length <= shortLengthMax;
+  return (
+    <td data-title={column.title} class={isShort ? 'short' : column.isLong ? 'long' : undefined}>
+      {content}
+    </td>
   );
 }

@@ -14,7 +14,7 @@ export function CopyText({ text }: { readonly text: string }) {
   };
   return (
     <div class="copy">
-      <code>{text}</code>
+      <code tabIndex={0}>{text}</code>
       <button type="button" onClick={() => void copy()} aria-live="polite">
         {isCopied.value ? 'Copied' : 'Copy'}
       </button>

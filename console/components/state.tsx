@@ -9,6 +9,7 @@ import {
   CirclePlay,
   CircleX,
   Clock,
+  Info,
   type LucideIcon,
   TriangleAlert,
   Undo2,
@@ -86,7 +87,7 @@ const levelIcons: Readonly<Record<Level, LucideIcon>> = {
   ok: CircleCheck,
   warning: TriangleAlert,
   danger: CircleX,
-  off: CircleDashed,
+  off: Info,
 };
 
 /** Text with the colour and the icon of a level. */

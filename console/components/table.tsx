@@ -10,6 +10,8 @@ import type { Level } from './state.tsx';
 import type { ViewState } from './view-state.ts';
 
 const rowHeight = 28;
+/** Text up to this length is never truncated. */
+const untruncatedLengthMax = 14;
 /**
  * Row limit on phones. There, rows are cards of varying height, so virtual scrolling is not
  * possible.
@@ -245,7 +247,7 @@ function Cell<Row>({
   const share = isRepeated ? null : (column.share?.(row) ?? null);
   const classes = [
     column.isNumber ? 'number' : '',
-    column.isLong ? 'long' : '',
+    column.isLong && String(value).length > untruncatedLengthMax ? 'long' : '',
     column.level?.(row) ?? '',
     isRepeated ? 'repeated' : '',
     value === null || value === '' ? 'unknown' : '',

@@ -43,7 +43,6 @@ const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardwa
   },
   {
     key: 'room',
-    isLong: true,
     title: 'Available',
     tooltip:
       'CPUs, memory and GPUs that are free for new tasks. To filter by free CPUs, use room>4.',
@@ -52,7 +51,6 @@ const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardwa
   },
   {
     key: 'model',
-    isLong: true,
     title: 'GPU',
     tooltip: 'GPU model, as reported by the driver.',
     cell: ({ gpu }) => modelOf(gpu),

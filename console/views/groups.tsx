@@ -160,7 +160,7 @@ export function groupHref(id: string): string {
 export function GroupProgress({ group: { done, count: all } }: { readonly group: GroupView }) {
   return (
     <>
-      <progress value={done} max={all} aria-label="Progress" /> {count(done)} of {count(all)}
+      <progress value={done} max={all} aria-label="Progress" /> {count(done)} of {count(all)} done
     </>
   );
 }

@@ -63,7 +63,7 @@ export function JoinCommands({ code }: { readonly code: JoinCodeView }) {
     <>
       <p>Run this command on the new machine to install Muster and join the cluster:</p>
       <CopyText text={code.install_command} />
-      <details>
+      <details class="more">
         <Summary>On Windows, in PowerShell</Summary>
         <CopyText text={code.powershell_command} />
       </details>

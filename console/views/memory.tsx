@@ -17,7 +17,7 @@ type Selection = string | null | undefined;
 /** Remote memory usage by node and owner, for one page of nodes. */
 export function Memory() {
   const filter = query.value.get('q') ?? '';
-  const input = { node: filter.trim(), page: currentPage(), page_size: pageSize };
+  const input = { node: filter.trim().slice(0, 128), page: currentPage(), page_size: pageSize };
   const { data, error } = useEndpoint('GET /memory/search', input);
   const page = useLatest(data.value);
   const selected = useSignal<Selection>(undefined);
@@ -138,6 +138,7 @@ function Allocations({
     <section class="second">
       <h2>Allocations</h2>
       <div class="buttons" role="group" aria-label="Owners">
+        <span class="muted">Filter by owner:</span>
         {ownersOf(memories).map(({ owner, bytes }) => (
           <button
             key={owner}

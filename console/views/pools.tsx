@@ -89,7 +89,7 @@ function Pool({ pool, refresh }: { readonly pool: PoolView; readonly refresh: ()
         />
       )}
       {failure === null ? null : (
-        <details open={pool.failures > 0}>
+        <details class="more" open={pool.failures > 0}>
           <Summary>
             Last failure: {failure.worker} on {new Date(failure.at).toLocaleString()}:{' '}
             {sanitise(failure.reason)}

@@ -31,7 +31,7 @@ export function TaskGraph({ task }: { readonly task: TaskView }) {
   return (
     <>
       <p class="muted">
-        Each task waits for the tasks above it that it is linked to.
+        A task starts after each linked task above it.
         {isTruncated ? ` Only the nearest ${nodes.length} tasks are shown.` : ''}
       </p>
       <ul class="chart-legend" aria-label="Legend">
@@ -40,7 +40,7 @@ export function TaskGraph({ task }: { readonly task: TaskView }) {
             <svg width="24" height="8" aria-hidden="true">
               <path class={`graph-edge after-${condition}`} d="M0 4h24" />
             </svg>{' '}
-            when it {text}
+            dependency {text}
           </li>
         ))}
       </ul>
