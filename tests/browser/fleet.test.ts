@@ -1,6 +1,5 @@
 /** Browser tests for the Overview and Nodes pages, using a real controller and simulated GPU nodes. */
 import assert from 'node:assert/strict';
-import { readFile } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
@@ -71,38 +70,6 @@ test('the overview shows capacity, problems, GPU users and the workloads of each
     .waitFor();
   const rig = region('Cluster map').getByRole('listitem').filter({ hasText: 'rig' });
   await rig.getByRole('link', { name: 'train llama' }).waitFor();
-});
-
-test('axe-core reports no serious findings on any page in either theme', async () => {
-  const axe = await readFile(new URL(import.meta.resolve('axe-core/axe.min.js')), 'utf8');
-  await page.evaluate(axe);
-  const links = await page
-    .getByRole('navigation', { name: 'Main' })
-    .locator('a:not([data-leave])')
-    .all();
-  const findings: string[] = [];
-  const scan = async () => {
-    await page.locator('#content h1').first().waitFor();
-    await page.getByText('Loading…').first().waitFor({ state: 'detached' });
-    for (const colorScheme of ['dark', 'light'] as const) {
-      await page.emulateMedia({ colorScheme, reducedMotion: 'reduce' });
-      findings.push(
-        ...(await page.evaluate<
-          string[]
-        >(`axe.run({ resultTypes: ['violations'] }).then(({ violations }) => violations
-    .filter(({ impact }) => impact === 'serious' || impact === 'critical')
-    .map(({ id, nodes }) => [location.pathname, '${colorScheme}', id, nodes[0].html].join(' ')))`)),
-      );
-    }
-  };
-  for (const link of links) {
-    await link.click();
-    await scan();
-  }
-  await page.getByRole('link', { name: 'Nodes', exact: true }).click();
-  await page.getByRole('link', { name: 'Hardware' }).click();
-  await scan();
-  assert.deepEqual(findings, []);
 });
 
 test('/fleet redirects to the Hardware tab, which shows free capacity and GPU users', async () => {

@@ -145,7 +145,11 @@ export class TestWorker {
 
   /** Responds to the next request of this type. */
   async respond(
-    kind: 'attempt_list_request' | 'retained_list_request' | 'memory_access_request',
+    kind:
+      | 'attempt_list_request'
+      | 'retained_list_request'
+      | 'memory_access_request'
+      | 'region_list_request',
     result: unknown,
   ): Promise<object> {
     const { message_id: id = '', data } = await this.next(kind);

@@ -1,0 +1,89 @@
+/** Checks pages, panels and dialogs for serious axe-core findings and for sideways overflow. */
+import assert from 'node:assert/strict';
+import { after, test } from 'node:test';
+import { addWorkloads, startDemoCluster } from './demo-cluster.ts';
+import { axeFindings, nextFrame, overflowFindings, showPath } from './page-checks.ts';
+import { launchBrowser, openPage } from './test-browser.ts';
+
+const browser = await launchBrowser();
+after(() => browser.close());
+const demo = await startDemoCluster();
+after(() => demo.stop());
+const { running, waiting } = await addWorkloads(demo);
+const pageErrors: string[] = [];
+const page = await openPage(browser, await demo.signinLink(), pageErrors, {
+  reducedMotion: 'reduce',
+});
+
+/** Two scans cover both widths and both themes. */
+const screens = [
+  [390, 'dark'],
+  [1440, 'light'],
+] as const;
+
+/** Returns the findings in the element that matches `scope`. A small scope keeps the scan fast. */
+async function scan(scope: string): Promise<string[]> {
+  const findings = pageErrors.splice(0);
+  for (const [width, colorScheme] of screens) {
+    await page.setViewportSize({ width, height: 900 });
+    await page.emulateMedia({ colorScheme });
+    await nextFrame(page);
+    const found = [...(await axeFindings(page, scope)), ...(await overflowFindings(page, scope))];
+    findings.push(...found.map((text) => `${page.url()} at ${width} px: ${text}`));
+  }
+  return findings;
+}
+
+async function scanPaths(scope: string, paths: readonly string[]): Promise<string[]> {
+  const findings: string[] = [];
+  for (const path of paths) {
+    await showPath(page, path);
+    findings.push(...(await scan(scope)));
+  }
+  return findings;
+}
+
+test('every page in the navigation is accessible and fits the screen', async () => {
+  await page.getByRole('heading', { name: 'Overview' }).waitFor();
+  assert.deepEqual(await scan('html'), []);
+  const paths = await page.evaluate<string[]>(
+    `[...document.querySelectorAll('.rail a:not([data-leave], [aria-current])')].map((it) => it.pathname)`,
+  );
+  assert.deepEqual(await scanPaths('#content', paths), []);
+});
+
+test('tabs with wide tables are accessible and fit the screen', async () => {
+  assert.deepEqual(
+    await scanPaths('#content', ['/hardware', '/settings/keys', '/settings/audit']),
+    [],
+  );
+});
+
+test('panels are accessible and fit the screen', async () => {
+  const paths = [
+    '/nodes/rig',
+    ...['timeline', 'graph', 'details'].map((tab) => `/tasks/${running}?tab=${tab}`),
+    `/tasks/${waiting}`,
+    '/tasks/new',
+    '/services/photo-library-machine-learning',
+    '/services/_new',
+    '/projects/_new',
+  ];
+  assert.deepEqual(await scanPaths('.panel', paths), []);
+});
+
+test('dialogs are accessible and fit the screen', async () => {
+  const dialogs = [
+    ['/volumes', 'Back up…'],
+    ['/volumes', 'Remove…'],
+    ['/settings/keys', 'Create API key'],
+  ] as const;
+  for (const [path, name] of dialogs) {
+    await showPath(page, path);
+    await page.getByRole('button', { name }).click();
+    await page.getByRole('dialog').waitFor();
+    assert.deepEqual(await scan('dialog'), []);
+    await page.keyboard.press('Escape');
+    await page.locator('dialog').waitFor({ state: 'detached' });
+  }
+});

@@ -1,0 +1,35 @@
+/** Accessibility and layout checks for a page of the console. */
+import { readFile } from 'node:fs/promises';
+import type { Page } from 'playwright-core';
+
+const axe = await readFile(new URL(import.meta.resolve('axe-core/axe.min.js')), 'utf8');
+
+/** Resolves after the browser has run its resize observers and rendered a frame. */
+export async function nextFrame(page: Page): Promise<void> {
+  await page.evaluate('new Promise((resolve) => requestAnimationFrame(() => setTimeout(resolve)))');
+}
+
+/** Navigates within the console, which is much faster than loading a page. */
+export async function showPath(page: Page, path: string): Promise<void> {
+  await page.evaluate(`history.pushState(null, '', ${JSON.stringify(path)});
+    dispatchEvent(new PopStateEvent('popstate'))`);
+  await nextFrame(page);
+  await page.locator('#content h1').first().waitFor();
+  await page.getByText('Loading…').first().waitFor({ state: 'detached' });
+}
+
+/** Returns the serious and critical findings of axe-core in the element that matches `scope`. */
+export async function axeFindings(page: Page, scope: string): Promise<string[]> {
+  if (await page.evaluate(`typeof axe === 'undefined'`)) await page.evaluate(axe);
+  return await page.evaluate(`axe.run('${scope}', { resultTypes: ['violations'] })
+    .then(({ violations }) => violations
+      .filter(({ impact }) => impact === 'serious' || impact === 'critical')
+      .map(({ id, nodes }) => id + ' ' + nodes[0].html.slice(0, 200)))`);
+}
+
+/** Returns the containers in `scope` that scroll sideways or clip their content. */
+export async function overflowFindings(page: Page, scope: string): Promise<string[]> {
+  return await page.evaluate(`[...document.querySelectorAll('html, main, dialog, .panel-body, .table, .plain-rows td')]
+    .filter((it) => it.closest('${scope}') && it.scrollWidth > it.clientWidth + 1)
+    .map((it) => it.localName + '.' + it.className + ' overflows by ' + (it.scrollWidth - it.clientWidth) + ' px')`);
+}
