@@ -3,7 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Ajv2020 } from 'ajv/dist/2020.js';
 import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
+import { requestExamples } from './request-examples.ts';
 
 interface Operation {
   readonly operationId?: string;
@@ -16,7 +18,9 @@ interface Operation {
     readonly required?: boolean;
     readonly schema: object;
   }[];
-  readonly requestBody?: { readonly content: Record<string, { readonly schema: object }> };
+  readonly requestBody?: {
+    readonly content: Record<string, { readonly schema: object; readonly example?: object }>;
+  };
   readonly responses: Record<
     string,
     { readonly description: string; readonly content?: Record<string, { readonly schema: object }> }
@@ -156,4 +160,21 @@ test('internal routes are not documented', () => {
   for (const [label, path, { tags = [] }] of operations()) {
     assert.ok(!path.startsWith('/internal/') && !tags.includes('internal'), label);
   }
+});
+
+test('the controller accepts every example request', async () => {
+  const worker = new TestWorker(cluster, await cluster.join('nas'), {
+    heartbeat_ms: 600_000,
+    features: ['ports'],
+  });
+  let sent = 0;
+  for (const [label, path, { requestBody }] of operations()) {
+    const json = requestBody?.content['application/json']?.example;
+    if (json === undefined) continue;
+    const { status, text } = await client.call('POST', path, { key, json });
+    assert.ok(status < 300, `${label}: ${text}`);
+    sent += 1;
+  }
+  assert.equal(sent, Object.keys(requestExamples).length);
+  await worker.http.close();
 });

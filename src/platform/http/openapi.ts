@@ -4,6 +4,7 @@ import type { TSchema } from '../../lib/schema.ts';
 import { namedSchemas } from './api/endpoint.ts';
 import type { App } from './app-types.ts';
 import { sessionCookieName } from './model/session-cookie.ts';
+import { requestExamples } from './request-examples.ts';
 
 interface RouteSchema extends FastifySchema {
   readonly params?: TSchema;
@@ -78,7 +79,8 @@ function documentOf(routes: readonly Route[], version: string): object {
     const named = methods.filter((method) => method !== 'HEAD');
     const path = url.replaceAll(/:(\w+)|\*/g, (_, name = wildcardName) => `{${name}}`);
     for (const method of named) {
-      const operation = { operationId: operationIdOf(method, url), ...operationOf(route) };
+      const operationId = operationIdOf(method, url);
+      const operation = { operationId, ...operationOf(route, requestExamples[operationId]) };
       paths[path] = { ...paths[path], [method.toLowerCase()]: operation };
     }
   }
@@ -103,7 +105,7 @@ function operationIdOf(method: string, url: string): string {
   return [method.toLowerCase(), ...capitalised].join('');
 }
 
-function operationOf(schema: RouteSchema): object {
+function operationOf(schema: RouteSchema, example: object | undefined): object {
   const {
     summary,
     tags: operationTags,
@@ -123,7 +125,7 @@ function operationOf(schema: RouteSchema): object {
     summary,
     tags: operationTags,
     description,
-    ...(body && { requestBody: { required: true, ...contentOf(body) } }),
+    ...(body && { requestBody: { required: true, ...contentOf(body, example) } }),
     ...(parameters.length > 0 && { parameters }),
     ...(security && { security }),
     responses: Object.fromEntries(
@@ -157,8 +159,10 @@ function responseOf(schema: JsonSchema): object {
 }
 
 /** The content type is JSON unless the schema declares its own `content`. */
-function contentOf(schema: JsonSchema): object {
-  const content = schema.content ?? { 'application/json': { schema: toOpenApiSchema(schema) } };
+function contentOf(schema: JsonSchema, example?: object): object {
+  const content = schema.content ?? {
+    'application/json': { schema: toOpenApiSchema(schema), example },
+  };
   return { content };
 }
 
