@@ -1,6 +1,6 @@
 /** Parses and runs one command line, and reports its errors. */
 import { type Command, CommanderError } from 'commander';
-import { toMusterError } from '../lib/errors.ts';
+import { MusterError, toMusterError } from '../lib/errors.ts';
 import { Cli, type GlobalOptions } from './cli.ts';
 import { globalOptions, type Run, restrictToRemoteCommands } from './command.ts';
 import type { CliContext } from './environment.ts';
@@ -25,8 +25,13 @@ export async function runCommandLine(
       const command = received.at(-1) as Command;
       cli = new Cli(context, globalOptions(command));
       const handler = await load();
-      // commander's options are untyped; each handler declares the type of its own flags.
-      exitCode = (await handler(cli, command.args, command.opts<never>())) ?? 0;
+      try {
+        // commander's options are untyped; each handler declares the type of its own flags.
+        exitCode = (await handler(cli, command.args, command.opts<never>())) ?? 0;
+      } catch (error) {
+        if (!(error instanceof MusterError)) throw error;
+        throw (await import('./flag-error.ts')).inTermsOfFlag(error, command);
+      }
     };
   const isVersionRequest = /^(-V|--version)$/.test(argv[0] ?? '');
   const isGuest = context.remoteCaller !== null;

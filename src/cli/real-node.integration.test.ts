@@ -86,6 +86,19 @@ async function killLeftover(pid: number): Promise<void> {
   if (isAlive()) process.kill(pid, 'SIGKILL');
 }
 
+test('a value that the API rejects as out of range is reported with its flag', async () => {
+  for (const [line, message] of [
+    ['run --grace 0s --timeout 0s -- true', /--timeout: [^]*expected 1ms or more/],
+    ['run --gpu-memory 1k --memory 1k -- true', / --memory: [^]*expected 1 MiB or more/],
+    ['map --timeout 2h --grace 2h true ::: a', /--grace: [^]*expected 1h or less/],
+    ['keys create --name x --role viewer --expires 1ms', /--expires: [^]*expected 1s or more/],
+  ] as const) {
+    const { code, stderr } = await muster(line);
+    assert.equal(code, 2, line);
+    assert.match(stderr, message);
+  }
+});
+
 test('a node stops even if it cannot delete its PID file, as on a read-only disk', {
   skip: smallDiskSkipReason,
 }, async (t) => {
