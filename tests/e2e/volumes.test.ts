@@ -42,6 +42,11 @@ describe('volumes', () => {
     assert.deepEqual([data?.name, data?.node, data?.used_by], ['data', 'other', []]);
   });
 
+  test('volumes show prints one volume, and fails for an unknown name', async () => {
+    assert.match(await controller.expect('volumes', 'show', 'data'), /^NODE +other$/m);
+    assert.equal((await controller.muster(['volumes', 'show', 'missing'])).exitCode, 6);
+  });
+
   test('a task does not start on a volume whose directory is gone, until it is created again', async () => {
     const command = ['run', '--volume', 'photos:/photos', '--on', 'other', '--', 'true'];
     await controller.expect(...command);

@@ -2,7 +2,7 @@
 
 import { type Cli, listing, showing } from '../../cli/cli.ts';
 import { confirm, readFileArgument, readSecret } from '../../cli/prompt.ts';
-import { viewOf, yesNo } from '../../cli/render/column.ts';
+import { type Fields, sparseViewOf, viewOf, yesNo } from '../../cli/render/column.ts';
 import type { CertificateView } from '../../gateway/api.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -59,7 +59,7 @@ export async function setSecret(cli: Cli, [name = '']: Arguments): Promise<void>
   );
 }
 
-const volumeView = viewOf<VolumeView>('name', {
+const volumeFields: Fields<VolumeView> = {
   name: {},
   is_cache: { title: 'kind', as: (isCache) => (isCache ? 'cache' : 'volume') },
   node: {},
@@ -80,6 +80,34 @@ const volumeView = viewOf<VolumeView>('name', {
   },
   owner: {},
   created_at: [],
+};
+
+const volumeView = viewOf<VolumeView>('name', volumeFields);
+
+const volumeDetailView = sparseViewOf<VolumeView>('name', {
+  ...volumeFields,
+  backup: [
+    { key: 'backup', value: (it) => it.backup?.state ?? null },
+    { key: 'backup_error', value: (it) => it.backup?.error ?? null },
+    { key: 'backup_repository', value: (it) => it.backup?.to ?? null },
+    { key: 'backup_schedule', value: (it) => it.backup?.schedule ?? null },
+    { key: 'last_backup', value: (it) => it.backup?.succeeded_at ?? null },
+    { key: 'next_backup', value: (it) => it.backup?.next_at ?? null },
+  ],
+  operation: [
+    { key: 'operation', value: (it) => it.operation?.kind ?? null },
+    { key: 'operation_state', value: (it) => it.operation?.state ?? null },
+    { key: 'operation_error', value: (it) => it.operation?.error ?? null },
+  ],
+  created_at: { title: 'created' },
+});
+
+export const showVolume = showing(volumeDetailView, async (cli, name) => {
+  const volume = (await cli.request('GET /volumes')).find((it) => it.name === name);
+  if (volume !== undefined) return volume;
+  throw new MusterError('NOT_FOUND', `volume ${name} not found`, {
+    suggestion: 'see: muster volumes list',
+  });
 });
 
 export const listVolumes = listing(

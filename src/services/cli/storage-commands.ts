@@ -36,6 +36,10 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster volumes list', 'see which node holds it'],
   ]).remoteAction(run(async () => (await actions()).listVolumes));
 
+  leaf(volumes, 'show <name>', 'show a volume or cache, its backup and its last operation', [
+    ['muster volumes show data', 'includes the reason for a failed backup'],
+  ]).remoteAction(run(async () => (await actions()).showVolume));
+
   leaf(volumes, 'remove <name>', 'delete a volume or cache and its files', [
     ['muster volumes remove data', 'prompt for confirmation'],
     ['muster volumes remove data --yes', 'skip the prompt'],
