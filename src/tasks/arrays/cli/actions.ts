@@ -108,7 +108,8 @@ export async function submit(
     return 0;
   }
   const files = hasFiles ? { files: { patterns: [], directory } } : {};
-  const followed = followGroup(cli, client, group, { keepOrder, tagOf, ...files });
+  const itemOf = (index: number) => selection.items?.[index - 1]?.values;
+  const followed = followGroup(cli, client, group, { keepOrder, tagOf, itemOf, ...files });
   // Print this only after `followGroup` has installed its Ctrl-C handler.
   printStatus(
     cli,

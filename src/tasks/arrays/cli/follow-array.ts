@@ -9,13 +9,13 @@ import { type Output, OutputClosed } from '../../../cli/output.ts';
 import { showProgress } from '../../../cli/progress.ts';
 import { canPrompt, promptLine } from '../../../cli/prompt.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
+import { shellWords } from '../../../lib/command-text.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { OutputStreamName } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
 import {
   disconnectReporter,
-  endNotice,
   printStatus,
   signalExitCode,
   taskExitCode,
@@ -31,6 +31,8 @@ const waitMs = 20_000;
 const retryDelayMs = 1000;
 /** Number of failures that are reported individually. The final summary counts all of them. */
 const reportedFailuresMax = 10;
+/** Number of characters of an item that a failure notice shows. */
+const itemLengthMax = 200;
 
 export interface ArrayFetchOptions {
   /** Globs to fetch. If empty, the outputs declared at submission. */
@@ -47,6 +49,8 @@ export interface FollowArrayOptions {
   readonly files?: ArrayFetchOptions;
   /** Returns the prefix for the output lines of the task with an index. */
   readonly tagOf?: (index: number) => string;
+  /** Returns the values that `muster map` passed to the task with an index. */
+  readonly itemOf?: (index: number) => readonly string[] | undefined;
   /** Do not print the tasks' output. */
   readonly isSilent?: boolean;
   /** Read only the results that exist now, without waiting. */
@@ -98,9 +102,9 @@ export async function readGroup(
         if (files) await fetchFilesOf(cli, client, result.task, group.outputs_keyed_by, files);
         options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
-        const isReported = result.task.state === 'failed' && !group.is_multi_node;
-        const notice = isReported ? endNotice(result.task) : undefined;
-        if (notice !== undefined && noticesLeft-- > 0) await cli.note(notice);
+        const isReported =
+          ['failed', 'timeout'].includes(result.task.state) && !group.is_multi_node;
+        if (isReported && noticesLeft-- > 0) await cli.note(failureNotice(result.task, options));
       }
       const ended = group.done + group.failed + group.cancelled;
       bar.count.add(ended - bar.shown);
@@ -206,14 +210,24 @@ function watchInterrupts(
   };
 }
 
-function rankNotice(
-  id: string,
-  { index, node, state, reason, signal, exit_code }: TaskView,
-): string {
+function causeOf({ reason, signal, exit_code }: TaskView): string {
+  return reason ?? (signal ? `killed by ${signal}` : `exit code ${exit_code}`);
+}
+
+/** Names a failed task by its item, or by its index if the item is not known. */
+function failureNotice(task: TaskView, { itemOf }: FollowArrayOptions): string {
+  const item = shellWords(itemOf?.(task.index ?? 0) ?? []);
+  const shown = item.length > itemLengthMax ? `${item.slice(0, itemLengthMax)}…` : item;
+  const subject = item === '' ? `index ${task.index}` : `item ${shown}`;
+  const where = task.node === null ? '' : ` on ${task.node}`;
+  return printable(`muster: ${subject} (task ${task.id}) failed${where}: ${causeOf(task)}`);
+}
+
+function rankNotice(id: string, task: TaskView): string {
+  const { index, node, state, reason } = task;
   if (state === 'cancelled') return `muster: job ${id}: ${printable(reason ?? state)}`;
-  const cause = reason ?? (signal ? `killed by ${signal}` : `exit code ${exit_code}`);
   const retry = `retry the job with: ${commandName()} tasks retry ${id}`;
-  return printable(`muster: rank ${index} failed on ${node} (${cause}); ${retry}`);
+  return printable(`muster: rank ${index} failed on ${node} (${causeOf(task)}); ${retry}`);
 }
 
 async function printSummary(

@@ -159,3 +159,11 @@ test('a batch from standard input uploads and downloads one file per item', asyn
     assert.equal(await readFile(join(directory, `${name}.out`), 'utf8'), text + text);
   }
 });
+
+test('a failed task is reported with its item or index', async () => {
+  const { code, stderr } = await map("'test {1} = fig' ::: fig 'ripe pear' ::: 7");
+  assert.equal(code, 1);
+  assert.match(stderr, /^muster: item 'ripe pear' 7 \(task \w+\) failed on \S+: exit code 1$/m);
+  assert.doesNotMatch(stderr, /item fig/);
+  assert.match((await map("--array 4-4 'exit 3'")).stderr, /index 4 .*: exit code 3/);
+});
