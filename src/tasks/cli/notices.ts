@@ -49,6 +49,9 @@ export function forgottenFiles(
 ): readonly string[] {
   const words = command.flatMap((word) => word.split(/[\s;&|<>()'"=]+/)).slice(0, wordsMax);
   const paths = words.map((word) => posix.normalize(word));
+  // The command may unpack its files from an uploaded archive.
+  if (paths.some((path) => /\.(tar(\.\w+)?|tgz|zip)$/.test(path) && known.includes(path)))
+    return [];
   const isForgotten = (path: string) =>
     /\w[./]\w/.test(path) && !/^(\/|\.\.\/)/.test(path) && !known.includes(path) && isFile(path);
   return [...new Set(paths.filter(isForgotten))];

@@ -242,10 +242,11 @@ test('only matching outputs are selected, and unmatched globs are reported', () 
 test('local files that the command mentions but that were not uploaded are detected', () => {
   const localFiles = new Set(['job.py', 'in/data.csv', 'sent.txt']);
   const forgotten = (...command: string[]) =>
-    forgottenFiles(command, ['sent.txt'], (path) => localFiles.has(path));
+    forgottenFiles(command, ['sent.txt', 'source.tar'], (path) => localFiles.has(path));
   assert.deepEqual(forgotten('python3', './job.py', 'sent.txt', '1.5', '/etc/job.py'), ['job.py']);
   assert.deepEqual(forgotten('sh', '-c', 'wc <in/data.csv; cat job.py'), ['in/data.csv', 'job.py']);
   assert.deepEqual(forgotten('make', 'all'), []);
+  assert.deepEqual(forgotten('sh', '-c', 'tar -xf source.tar && ./job.py'), []);
 });
 
 test('the output directory is created, and rejected if it is not writable', async (t) => {
