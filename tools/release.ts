@@ -5,20 +5,20 @@
  *     npm run release -- --platform linux-x64 --artefact deb    # both options can be repeated
  *     npm run release -- --output DIRECTORY --base-image IMAGE
  *     npm run release -- --unsigned --artefact wheel            # no key, and no SHA256SUMS
- *     npm run release -- --include DIRECTORY --artefact deb     # also sign files that were built elsewhere
+ *     npm run release -- --include DIRECTORY --artefact deb     # also sign a prebuilt wheel and chart
  *
  * MUSTER_SIGNING_KEY_FILE must be the path of an Ed25519 private key in PEM format.
  */
 import { createPublicKey, sign } from 'node:crypto';
 import { constants, copyFile, mkdir, mkdtemp, readdir, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { join, resolve } from 'node:path';
+import { basename, join, resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { hashOf } from '../src/install/signed-file.ts';
 import { publicKeyOf, readSigningKey } from '../src/install/signing-keys.ts';
 import { MusterError } from '../src/lib/errors.ts';
 import { platforms } from '../src/lib/executable.ts';
-import { artefacts } from './release/artefacts.ts';
+import { artefacts, includedFiles } from './release/artefacts.ts';
 import { root, run } from './release/run.ts';
 
 try {
@@ -58,6 +58,7 @@ async function release(): Promise<void> {
     );
   }
   const key = keyFile ? await readSigningKey(keyFile) : undefined;
+  const included = values.include === undefined ? [] : await includedFiles(values.include);
   const output = resolve(values.output);
   await mkdir(output, { recursive: true });
   if ((await readdir(output)).length > 0)
@@ -88,11 +89,9 @@ async function release(): Promise<void> {
     }
   }
 
-  if (values.include !== undefined) {
-    // An included file must never replace one that was built here.
-    for (const name of await readdir(values.include))
-      await copyFile(join(values.include, name), join(output, name), constants.COPYFILE_EXCL);
-  }
+  // An included file must never replace one that was built here.
+  for (const path of included)
+    await copyFile(path, join(output, basename(path)), constants.COPYFILE_EXCL);
   if (key === undefined) return console.log(`wrote ${output}, unsigned`);
 
   let sums = '';

@@ -1,5 +1,5 @@
 /** The artefacts of a release, and how each one is built from dist/ and the sources. */
-import { copyFile, cp, readFile, writeFile } from 'node:fs/promises';
+import { copyFile, cp, readdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { executableFileName, type Platform, platforms } from '../../src/lib/executable.ts';
 import { version } from '../../src/lib/version.ts';
@@ -53,6 +53,23 @@ export const artefacts: Readonly<Record<string, Artefact>> = {
       run('helm', ['package', chart, '-d', output, '--version', version, '--app-version', version]),
   },
 };
+
+/**
+ * Returns the paths of the wheel and the chart in a directory, and rejects if it contains anything else. The
+ * tools that wrote the directory are unverified, and must not obtain a signature for other files.
+ */
+export async function includedFiles(directory: string): Promise<readonly string[]> {
+  // Python normalises the version in the name of a wheel, for example from 1.0.0-rc.1 to 1.0.0rc1.
+  const wheel = /^muster_client-[\w.]+-py3-none-any\.whl$/;
+  return (await readdir(directory, { withFileTypes: true })).map((entry) => {
+    const { name } = entry;
+    if (entry.isFile() && (wheel.test(name) || name === `muster-${version}.tgz`))
+      return join(directory, name);
+    throw new Error(
+      `--include accepts only the wheel and the chart, as regular files; remove ${JSON.stringify(name)} from ${directory}`,
+    );
+  });
+}
 
 async function buildArchives({ platforms: selected, output, scratch }: Build): Promise<void> {
   await copyFile(join(root, 'LICENSE'), join(scratch, 'LICENSE'));

@@ -1,7 +1,15 @@
 /** Tests the release configuration. tests/large-peers/release.test.ts tests the artefacts. */
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
-import { cpSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
+import {
+  cpSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -9,7 +17,7 @@ import manifest from '../../package.json' with { type: 'json' };
 import { version } from '../../src/lib/version.ts';
 import { missingPackages, systemPath } from '../../tests/setup/system-packages.js';
 import { buildPackages } from '../launch/install.js';
-import { artefacts } from './artefacts.ts';
+import { artefacts, includedFiles } from './artefacts.ts';
 import { goModuleFiles, readRepositoryUrl, setRepositoryUrl } from './repository.ts';
 import { root } from './run.ts';
 import { generateSbom } from './sbom.ts';
@@ -34,6 +42,24 @@ test('the release workflow builds every artefact, and runs no unverified tool ne
   const signing = workflow.split(/^ {2}\w+:$/m).find((job) => job.includes('secrets.')) ?? '';
   assert.match(signing, /npm_config_ignore_scripts: 'true'/);
   assert.doesNotMatch(signing, /actions\/setup|curl|micromamba|--artefact (wheel|chart)/);
+});
+
+test('only the wheel and the chart can be included in the signed checksums', async () => {
+  const directory = mkdtempSync(join(copy, 'include-'));
+  const chart = join(directory, `muster-${version}.tgz`);
+  const wheel = join(directory, `muster_client-${version.replace('-', '')}-py3-none-any.whl`);
+  for (const path of [chart, wheel]) writeFileSync(path, '');
+  assert.deepEqual((await includedFiles(directory)).toSorted(), [chart, wheel]);
+
+  for (const path of [join(directory, 'install.sh'), `${wheel}\n0  muster.deb`]) {
+    writeFileSync(path, '');
+    await assert.rejects(includedFiles(directory), /accepts only/);
+    rmSync(path);
+  }
+  // A symbolic link could copy the signing key into the release.
+  rmSync(chart);
+  symlinkSync(wheel, chart);
+  await assert.rejects(includedFiles(directory), /accepts only/);
 });
 
 test('the client libraries have the version of the program', () => {
