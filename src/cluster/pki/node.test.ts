@@ -14,7 +14,7 @@ const raise = (problem: string): never => {
 };
 
 /** Returns the certificate of the node `nas`, which still has its former name. */
-async function setup(role: 'leader' | 'follower') {
+async function setup(role: 'leader' | 'follower', domain: string | null = null) {
   const { files, authority } = await testAuthority();
   const identity = testIdentity();
   const { nodeId } = identity;
@@ -32,7 +32,7 @@ async function setup(role: 'leader' | 'follower') {
     clock: new ManualClock(),
     config: loadConfig({ flags: {}, env: {}, file: null }),
     log: { debug() {}, info() {}, warn: raise, error: raise },
-    localAddresses: { hostName: 'host', domain: () => null, certifiable: () => ['192.168.1.5'] },
+    localAddresses: { hostName: 'host', domain: () => domain, certifiable: () => ['192.168.1.5'] },
     makeRequest: createCertificateRequest,
     ports: { https: 1, link: 2, gossip: 3 },
     membership: () => membership,
@@ -60,7 +60,7 @@ async function setup(role: 'leader' | 'follower') {
     controllers: () => [],
     changed() {},
   });
-  return { certificate, renewals: () => renewals };
+  return { certificate, clock: context.clock, renewals: () => renewals };
 }
 
 test('no second renewal is requested for names that a pending renewal covers', async () => {
@@ -80,4 +80,17 @@ test('a follower does not renew for its host name, which the leader never grants
   await certificate.renamed();
   certificate.stop();
   assert.equal(renewals(), 1);
+});
+
+test('renewals back off exponentially while the leader withholds a name', async () => {
+  const { certificate, clock, renewals } = await setup('follower', 'lan');
+  await certificate.renamed();
+  certificate.start();
+  for (let check = 1; check < 60; check += 1) {
+    clock.advance(10_000);
+    await certificate.renamed();
+  }
+  certificate.stop();
+  // One renewal for the new name, and one each at the checks 1, 2, 4, 8, 16 and 32.
+  assert.equal(renewals(), 7);
 });
