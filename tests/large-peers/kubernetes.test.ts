@@ -231,6 +231,38 @@ test('the chart runs three controllers on PostgreSQL', async () => {
   });
 });
 
+test('the CLI, curl and Python reach the controllers through the Services', async () => {
+  const key = (await musterIn('ha-1', 'keys create --name client --role viewer --quiet')).trim();
+  const env = (host: string) => `env MUSTER_SERVER=https://${host}:7443 MUSTER_API_KEY=${key}`;
+  const tasks = await kubectl(`exec ha-1 -- ${env('ha.default.svc')} muster tasks list --quiet`);
+  assert.equal(tasks.trim(), taskId);
+
+  await write('ca.pem', await musterIn('ha-1', 'ca show --pem'));
+  const client = fileURLToPath(new URL('../../clients/python', import.meta.url));
+  const script = `import muster; print(muster.connect().tasks.get("${taskId}").id)`;
+  // The Service `ha` can select any controller, so each one is also tested through its own Service.
+  for (const service of ['ha', ...controllerPods]) {
+    const ip = await kubectl(`get service ${service} -o=jsonpath={.spec.clusterIP}`);
+    const body = await run(
+      ...words(`curl -sS --fail --cacert ca.pem --connect-to ::${ip}: --oauth2-bearer ${key}
+        https://localhost:7443/api/v1/tasks/${taskId}`),
+    );
+    assert.equal(JSON.parse(body).data.state, 'running');
+    const id = await run(...words(env(ip)), `PYTHONPATH=${client}`, 'python3', '-Bc', script);
+    assert.equal(id.trim(), taskId);
+  }
+});
+
+test('workers have no access to the controllers, whose logs contain no join code', async () => {
+  const { node: worker } = await jsonIn('ha-1', `tasks show ${taskId}`);
+  const token = '/var/run/secrets/kubernetes.io/serviceaccount/token';
+  await kubectl(`exec ha-1 -- test -e ${token}`);
+  await kubectl(`exec --namespace=ha-workers ${worker} -- test ! -e ${token}`);
+  const account = '--as=system:serviceaccount:ha-workers:default';
+  await assert.rejects(kubectl(`exec ${account} ha-1 -- true`), /Forbidden/);
+  for (const pod of controllerPods) assert.doesNotMatch(await kubectl(`logs ${pod}`), /muster1-/);
+});
+
 test('another controller takes over when the pod of the leader is deleted', async () => {
   const leader = await healthyLeader();
   // The cordon keeps the pod from returning before another controller has taken over.
@@ -254,7 +286,14 @@ test('the first pod joins the existing cluster after it has lost its volume', as
   await musterIn('ha-1', 'controllers remove ha-0');
   await musterIn('ha-1', 'nodes remove --yes ha-0');
   await run('find', 'volume-ha-0', '-mindepth', '1', '-delete');
+  // While the pod cannot obtain a join code, it must not create a second cluster.
+  await write('binding.json', await kubectl('get rolebinding ha-join -o json'));
+  await kubectl('delete rolebinding ha-join');
   await kubectl('uncordon node');
+  await untilInPod('ha', 'the pod refuses to start', async () =>
+    /another controller is using this database/.test(await kubectl('logs ha-0')),
+  );
+  await kubectl('create -f binding.json');
   await healthyLeader();
   await untilInPod('ha', 'the pool is added', () => musterIn('ha-1', 'pools show ha'));
 });
