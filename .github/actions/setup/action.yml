@@ -9,6 +9,9 @@ runs:
         git config --global --add safe.directory "$GITHUB_WORKSPACE"
         apt-get update
         apt-get install -y --no-install-recommends podman python3-pip runc
-        curl -fsSL https://conda.anaconda.org/conda-forge/linux-64/micromamba-2.9.0-0.tar.bz2 |
-          tar -xj -C /usr/local bin/micromamba
         npm ci --include=dev
+    - uses: mamba-org/setup-micromamba@v2
+      with:
+        micromamba-version: 2.9.0-0
+        micromamba-binary-path: /usr/local/bin/micromamba
+        init-shell: none
