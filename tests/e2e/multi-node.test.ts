@@ -13,6 +13,7 @@ const mpiSum = `
 #include <mpi.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <unistd.h>
 int main(int argc, char **argv) {
   int rank, sum;
   MPI_Init(&argc, &argv);
@@ -20,6 +21,9 @@ int main(int argc, char **argv) {
   int own = rank + 1;
   MPI_Allreduce(&own, &sum, 1, MPI_INT, MPI_SUM, MPI_COMM_WORLD);
   printf("process %d of rank %s: %d\\n", rank, getenv("MUSTER_RANK"), sum);
+  // MPICH 4.0 can deadlock if one process finalises while another is still in an MPI call
+  // (pmodels/mpich#6596). A barrier would be such a call.
+  sleep(2);
   MPI_Finalize();
   return argc > 1 && rank == 1 ? atoi(argv[1]) : 0;
 }`;
