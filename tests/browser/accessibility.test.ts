@@ -28,7 +28,13 @@ async function scan(scope: string): Promise<string[]> {
     await page.setViewportSize({ width, height: 900 });
     await page.emulateMedia({ colorScheme });
     await nextFrame(page);
-    const found = [...(await axeFindings(page, scope)), ...(await overflowFindings(page, scope))];
+    let found = await axeFindings(page, scope);
+    if (found.some((text) => text.startsWith('color-contrast'))) {
+      // The console dims its content on purpose while it reconnects. A real finding is also there afterwards.
+      await page.locator('.shell.stale').waitFor({ state: 'detached' });
+      found = await axeFindings(page, scope);
+    }
+    found.push(...(await overflowFindings(page, scope)));
     findings.push(...found.map((text) => `${page.url()} at ${width} px: ${text}`));
   }
   return findings;

@@ -24,7 +24,7 @@ export async function axeFindings(page: Page, scope: string): Promise<string[]> 
   return await page.evaluate(`axe.run('${scope}', { resultTypes: ['violations'] })
     .then(({ violations }) => violations
       .filter(({ impact }) => impact === 'serious' || impact === 'critical')
-      .map(({ id, nodes }) => id + ' ' + nodes[0].html.slice(0, 200)))`);
+      .map(({ id, nodes }) => [id, nodes[0].html.slice(0, 200), nodes[0].failureSummary].join(' ')))`);
 }
 
 /** Returns the containers in `scope` that scroll sideways or clip their content. */
