@@ -199,7 +199,7 @@ function hasRsyslogTls() {
 }
 
 /**
- * Installs packages. Most require root on a Debian-based system.
+ * Installs packages without enabling or starting their services. Most require root on a Debian-based system.
  *
  * @param {readonly PackageName[]} names
  * @returns {Promise<string | undefined>} the reason for failure, or undefined on success
@@ -251,7 +251,7 @@ async function installFromDebian(names) {
     return 'automatic installation is supported only on Debian';
   }
   if (process.getuid?.() !== 0) return 'only root can install packages';
-  const install = ['install', '-y', '--no-install-recommends', ...names];
+  const install = ['install', '-y', '--no-install-recommends', '--no-remove', ...names];
   if ((await aptGet(install)).exitCode === 0) return undefined;
   // The package lists may be missing or out of date.
   await aptGet(['update']);
@@ -260,10 +260,20 @@ async function installFromDebian(names) {
   return /^E: .*/m.exec(second.output)?.[0] ?? `apt-get exited with status ${second.exitCode}`;
 }
 
+/**
+ * The PATH of the packages' installation scripts. Its first directory replaces the programs with which
+ * Debian enables and starts services. Unlike `policy-rc.d`, this leaves nothing to undo after an interruption.
+ */
+const maintainerScriptPath = [
+  fileURLToPath(new URL('no-services', import.meta.url)),
+  ...['/usr/sbin', '/usr/bin', '/sbin', '/bin'],
+].join(delimiter);
+
 /** @param {readonly string[]} args */
 function aptGet(args) {
-  return run('apt-get', ['-q', '-o', 'DPkg::Lock::Timeout=120', ...args], {
-    env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive' },
+  const options = ['DPkg::Lock::Timeout=120', `DPkg::Path=${maintainerScriptPath}`];
+  return run('apt-get', ['-q', ...options.flatMap((option) => ['-o', option]), ...args], {
+    env: { ...process.env, DEBIAN_FRONTEND: 'noninteractive', NEEDRESTART_SUSPEND: 'yes' },
     minutesMax: 10,
   });
 }

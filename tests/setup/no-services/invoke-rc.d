@@ -1,0 +1,3 @@
+#!/bin/sh
+# Ignores a package's request to start, stop or restart a service.
+exit 0
