@@ -14,8 +14,9 @@ export function serviceKeysIn(directory: string): ServiceKeys {
   return {
     read: async (service) => await readPrivateFile(pathOf(service)),
     async write(service, pem) {
+      const path = pathOf(service);
       await mkdir(directory, { recursive: true, mode: 0o700 });
-      await writePrivateFile(pathOf(service), pem);
+      await writePrivateFile(path, pem);
     },
   };
 }
