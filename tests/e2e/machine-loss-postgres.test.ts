@@ -1,4 +1,4 @@
 /** End-to-end tests of power cuts and other failures of controllers that use PostgreSQL. */
-import { describeMachineLossOnPostgres } from './support/machine-loss.ts';
+import { busyMachineEnv, describeMachineLossOnPostgres } from './support/machine-loss.ts';
 
-describeMachineLossOnPostgres({ lease: '5s', powerCuts: 2, freezeMs: 0 });
+describeMachineLossOnPostgres({ env: busyMachineEnv, powerCuts: 2, freezeMs: 0 });

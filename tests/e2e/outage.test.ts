@@ -5,6 +5,7 @@ import { rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { OrphanView } from '../../src/tasks/api/orphans.ts';
+import { checkRecovery } from '../support/recovery-times.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
@@ -37,9 +38,7 @@ describe('outages', () => {
         tasks.filter(({ node, state }) => node !== 'second' && state === 'running').length === 3
       );
     });
-    t.diagnostic(
-      `from power cut to substitute: ${(performance.now() - cutMs).toFixed(0)} ms (target 10 s)`,
-    );
+    checkRecovery(t, 'replica substitution', performance.now() - cutMs);
     await bed.powerOn(second);
     await bed.lan.heal(second.machine);
     await second.up();

@@ -32,7 +32,7 @@ export function timedTests(files: readonly SourceFile[]): readonly Finding[] {
           if (!isDuration(operator.startsWith('<') ? left : right)) return;
           if (!/^[<>]=?$/.test(operator)) return;
           const message =
-            'assert the outcome instead of its speed, which varies with load; measure speed in bench/';
+            'assert the outcome instead of its speed, which varies with load; use checkRecovery or bench/';
           findings.push({ path, line: lineAt(text, start), message });
         },
       }).visit(parseSync(path, text).program);

@@ -1,9 +1,9 @@
 /**
- * Acceptance tests for the loss of machines in a cluster with three controllers. `npm test` runs
- * them briefly, and the soak runs them at full length.
+ * Acceptance tests for the loss of machines in a cluster with three controllers. The `e2e` stage
+ * runs them briefly, and the soak runs them at full length.
  *
  * On a busy machine, a leader can lose its lease at any time. The tests therefore retry requests,
- * and record recovery times without asserting them.
+ * and only the soak asserts recovery times.
  */
 
 import assert from 'node:assert/strict';
@@ -16,6 +16,7 @@ import { Random } from '../../../src/lib/testing/random.ts';
 import { testDiskSkipReason } from '../../../src/platform/store/testing/disk.ts';
 import { rule } from '../../../src/policy/testing/policies.ts';
 import { postgresSkipReason, startPostgres, type TestPostgres } from '../../support/postgres.ts';
+import { checkRecovery } from '../../support/recovery-times.ts';
 import { seed } from '../../support/soak.ts';
 import { until } from '../../support/until.ts';
 import { untilLeader, untilRedundant } from './controllers.ts';
@@ -27,9 +28,12 @@ import { secondsSinceBoot, Witness } from './witness.ts';
 /** A witness that has written nothing for this many seconds has been stopped. */
 const silenceS = 2;
 
+/** Tests that share the machine with others need a longer lease than the default of 3 s. */
+export const busyMachineEnv = { MUSTER_CONTROLLERS_LEASE: '5s' };
+
 export interface Intensity {
-  /** `controllers.lease`. Tests that share the machine with others need more than the default of 3 s. */
-  readonly lease: string;
+  /** Settings of all nodes, as environment variables. */
+  readonly env: Readonly<Record<string, string>>;
   /** How many times the leader loses power. */
   readonly powerCuts: number;
   /** The shortest freeze. A freeze also lasts until another controller leads. */
@@ -52,7 +56,7 @@ interface Cluster {
 }
 
 export function describeMachineLossOnEtcd({
-  lease,
+  env,
   powerCuts,
   freezeMs,
   partitionUntil,
@@ -60,9 +64,7 @@ export function describeMachineLossOnEtcd({
   describe('machine loss with etcd', { skip: testDiskSkipReason() }, () => {
     let cluster: Cluster;
     useTestBed(async (bed) => {
-      cluster = await startCluster(bed, {
-        env: { MUSTER_MEMORY_LEND: '64m', MUSTER_CONTROLLERS_LEASE: lease },
-      });
+      cluster = await startCluster(bed, { env });
     });
 
     test(`no task is lost or completed twice in ${powerCuts} power cuts of the leader`, (context) =>
@@ -84,7 +86,7 @@ export function describeMachineLossOnEtcd({
 }
 
 export function describeMachineLossOnPostgres({
-  lease,
+  env,
   powerCuts,
   freezeMs,
 }: Omit<Intensity, 'partitionUntil'>): void {
@@ -98,12 +100,11 @@ export function describeMachineLossOnPostgres({
       const machine = await bed.machine('database');
       const wrapper = ['nsenter', `--target=${machine.firstPid}`, '--net', '--'];
       postgres = await startPostgres({ host: bed.lan.addressOf(machine), wrapper });
-      const env = {
-        MUSTER_CONTROLLERS_LEASE: lease,
+      const store = {
         MUSTER_STORE: postgres.url(await postgres.createDatabase()),
         MUSTER_STORE_PASSWORD_FILE: postgres.passwordFile,
       };
-      cluster = await startCluster(bed, { env });
+      cluster = await startCluster(bed, { env: { ...env, ...store } });
     });
 
     test(`no task is lost or completed twice in ${powerCuts} power cuts of the leader`, (context) =>
@@ -141,11 +142,9 @@ async function cutLeaders(cluster: Cluster, count: number, context: TestContext)
       await bed.cutPower(leader);
       const offMs = performance.now();
       const { acceptedMs, completedMs } = await stream.untilProgress(offMs);
-      const [accepted, completed] = [acceptedMs, completedMs].map((ms) =>
-        seconds(ms + offMs - cutMs),
-      );
+      checkRecovery(context, 'controller failover', acceptedMs + offMs - cutMs);
       context.diagnostic(
-        `cut ${cut} (${leader.name}): accepted a task after ${accepted}, completed one after ${completed}`,
+        `cut ${cut} (${leader.name}): completed a task after ${seconds(completedMs + offMs - cutMs)}`,
       );
       await boot(cluster, leader);
     }
@@ -167,7 +166,7 @@ async function cutLeaderWithRegion(cluster: Cluster, context: TestContext): Prom
   const cutMs = performance.now();
   await bed.cutPower(leader);
   assert.equal(await read(), 'before');
-  context.diagnostic(`the region was read after ${seconds(performance.now() - cutMs)}`);
+  checkRecovery(context, 'region failover with the leader', performance.now() - cutMs);
   await until('the region is written', async () => (await write('second')).exitCode === 0);
   await boot(cluster, leader);
   assert.equal(await read(), 'second');

@@ -16,6 +16,7 @@ import { fromErrorData } from '../../../src/lib/errors.ts';
 import type { TaskView } from '../../../src/tasks/api/tasks.ts';
 import { canRunInProcess, runCliInProcess } from '../../support/command-line.ts';
 import { musterCommand } from '../../support/muster-program.ts';
+import { isSoak } from '../../support/soak.ts';
 import { until } from '../../support/until.ts';
 import { type Ended, type ExecuteOptions, type Running, userEnvironment } from './execute.ts';
 import { type Machine, untilChildOf } from './machine.ts';
@@ -24,9 +25,11 @@ const [program, ...entry] = musterCommand;
 const readyFd = 3;
 /**
  * Saves an extra process per node and skips the container engine probes. Tests that need these
- * features override it.
+ * features override it. The soak uses the default settings.
  */
-const lightweightEnv = { MUSTER_MEMORY_LEND: '0', MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
+const lightweightEnv = isSoak
+  ? {}
+  : { MUSTER_MEMORY_LEND: '0', MUSTER_WORKER_ISOLATION_MAX: 'sandbox' };
 
 /** A daemon start in progress. */
 interface Start {
