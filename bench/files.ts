@@ -5,7 +5,7 @@ import { appendFileSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'n
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { subprocessArguments } from '../src/lib/subprocess.ts';
-import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
+import { ensurePackages } from '../tests/setup/prepare.js';
 import { median, spread } from './support/median.ts';
 import { cpuMilliseconds, startNode } from './support/node.ts';
 import { record } from './support/results.ts';
@@ -26,9 +26,7 @@ interface Times {
  * The content is new in every round, so that no cache has it.
  */
 export async function run(): Promise<void> {
-  const missing = missingPackages(['rsync']);
-  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (installError !== undefined) throw new Error(installError);
+  await ensurePackages(['rsync']);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const muster = join(directory, 'muster');
   const source = join(directory, 'source');

@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
-import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
+import { ensurePackages } from '../tests/setup/prepare.js';
 import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { record } from './support/results.ts';
@@ -68,9 +68,7 @@ export async function run(): Promise<void> {
 
 async function install(): Promise<void> {
   // pandas brings NumPy for the workers.
-  const missing = missingPackages(['python3', 'python3-pandas']);
-  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (installError !== undefined) throw new Error(installError);
+  await ensurePackages(['python3', 'python3-pandas']);
   if (existsSync(join(prefix, 'bin/ray'))) return;
   const args = ['create', '--yes', '--prefix', prefix, '--channel', 'conda-forge', ...peerPackages];
   if (spawnSync('micromamba', args, { stdio: 'inherit' }).status !== 0)

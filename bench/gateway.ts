@@ -13,7 +13,7 @@ import { testCertificates } from '../src/gateway/testing/gateways.ts';
 import { detachedProcesses } from '../src/lib/system/detached-processes.ts';
 import { readProcessStat, readProcessTable } from '../src/lib/system/process-table.ts';
 import { sameUserLauncher } from '../src/lib/system/server-process.ts';
-import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
+import { ensurePackages } from '../tests/setup/prepare.js';
 import { record } from './support/results.ts';
 
 const execute = promisify(execFile);
@@ -43,9 +43,7 @@ interface Proxy {
  */
 export async function run(): Promise<void> {
   const packages = ['haproxy', 'caddy', 'nginx', 'wrk', 'nghttp2-client', 'g++'] as const;
-  const missing = missingPackages(packages);
-  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (installError !== undefined) throw new Error(installError);
+  await ensurePackages(packages);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const stops: (() => void)[] = [];
   try {

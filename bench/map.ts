@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { subprocessArguments } from '../src/lib/subprocess.ts';
-import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
+import { ensurePackages } from '../tests/setup/prepare.js';
 import { median, spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { record } from './support/results.ts';
@@ -43,9 +43,7 @@ const comparisons = [
 
 /** `muster map` over 1,000 × `true`, two at a time, compared with GNU parallel and with bare bubblewrap. */
 export async function run(): Promise<void> {
-  const missing = missingPackages(['bubblewrap', 'parallel']);
-  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (installError !== undefined) throw new Error(installError);
+  await ensurePackages(['bubblewrap', 'parallel']);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const muster = join(directory, 'muster');
   const entry = import.meta.resolve('../src/main.ts');

@@ -22,7 +22,7 @@ import {
   readHeader,
   viewOf,
 } from '../src/memory/model/frames.ts';
-import { installPackages, missingPackages } from '../tests/setup/system-packages.js';
+import { ensurePackages } from '../tests/setup/prepare.js';
 import { type BenchNode, cpuMilliseconds, startNode } from './support/node.ts';
 import { record } from './support/results.ts';
 
@@ -69,9 +69,7 @@ interface Server {
  * most reliable figure.
  */
 export async function run(): Promise<void> {
-  const missing = missingPackages(['redis-server', 'g++']);
-  const installError = missing.length > 0 ? await installPackages(missing) : undefined;
-  if (installError !== undefined) throw new Error(installError);
+  await ensurePackages(['redis-server', 'g++']);
   const directory = mkdtempSync(join(tmpdir(), 'muster-bench-'));
   const stops: (() => unknown)[] = [() => rmSync(directory, { recursive: true, force: true })];
   try {

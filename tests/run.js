@@ -1,29 +1,40 @@
 /**
- * The entry point of `npm test`. It installs dependencies, runs the stages and prints a report.
+ * The entry point of all test tiers. It installs dependencies, runs the stages and prints a report.
  * This file is plain JavaScript for Node 18 or later; the stages run on the same Bun as Muster.
  */
-import { chmodSync, existsSync, mkdtempSync, rmSync } from 'node:fs';
-import { availableParallelism, tmpdir } from 'node:os';
+import { existsSync, mkdirSync, readdirSync, writeFileSync } from 'node:fs';
+import { availableParallelism } from 'node:os';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { parseArgs } from 'node:util';
-import { ensureInstalled } from '../tools/launch/install.js';
+import { ensureInstalled, SetupError } from '../tools/launch/install.js';
 import { findRuntime } from '../tools/launch/runtime.js';
-import { prepare } from './setup/prepare.js';
+import { summariseCoverage, toLcov } from './setup/coverage.js';
+import { createScratchDirectory, forgetUserSettings, redirectHome } from './setup/environment.js';
+import { filesOf } from './setup/jobs.js';
+import { ensurePackages, unmetNeeds } from './setup/prepare.js';
 import { flakyMax, report } from './setup/report.js';
 import { run, stopAll } from './setup/run.js';
 import { runStages } from './setup/run-stages.js';
+import { selectStages, UsageError } from './setup/select.js';
 import { hasSpareCpu } from './setup/spare-cpu.js';
-import { stages } from './setup/stages.js';
+import { tiers } from './setup/tiers.js';
 
-const usage = `Usage: npm test -- [--quick] [--only STAGE[,STAGE]] [--list]
+const usage = `Usage: npm test -- [OPTION...] [PATTERN...]
+       npm run test:TIER -- [OPTION...] [PATTERN...]
 
-  --quick   run only the fast stages
-  --only    run only the named stages
-  --list    list the stages
+TIER is system, full, machines, peers or soak. A PATTERN is a test file, a feature such as "gateway",
+or any part of a path.
 
-A failed test file is rerun in isolation at the end, and is reported as flaky if it then passes. More
-than ${flakyMax} flaky files fail the run. With CI=true, skipped tests count as failures.`;
+  --only STAGE[,STAGE]   run only these stages
+  --list                 list the selected stages and files instead of running them
+  --coverage             report line coverage, and write coverage/lcov.info
+  --no-install           do not install missing system packages
+
+npm test installs no system packages, reruns nothing, and counts a skipped test as a failure. Other
+failed files are rerun in isolation, and are reported as flaky if they then pass. More than ${flakyMax} flaky
+files fail the run, as does a file that cannot run. With CI=true, packages are installed without
+confirmation, and every skipped test is a failure.`;
 
 /**
  * Many jobs wait for timeouts, such as lease expiry, so one job per core leaves CPU time unused. Additional
@@ -44,37 +55,51 @@ for (const signal of /** @type {const} */ (['SIGINT', 'SIGTERM', 'SIGHUP'])) {
     process.exit(130);
   });
 }
-process.exitCode = await main();
+try {
+  process.exitCode = await main();
+} catch (error) {
+  if (!(error instanceof UsageError || error instanceof SetupError)) throw error;
+  console.error(error.message);
+  process.exitCode = error instanceof UsageError ? 2 : 3;
+}
 
 /** @returns {Promise<number>} exit code */
 async function main() {
-  const chosen = chooseStages();
-  if (typeof chosen === 'number') return chosen;
-  try {
-    ensureInstalled(root, { dev: true });
-  } catch (error) {
-    console.error(error instanceof Error ? error.message : error);
-    return 3;
-  }
+  const { values: options, positionals: patterns } = parseCommandLine();
+  if (options.help) return printAndSucceed(usage);
+  const [, tier] = Object.entries(tiers).find(([name]) => name === options.tier) ?? [];
+  if (!tier) throw new UsageError(`Unknown tier "${options.tier}".\n\n${usage}`);
+  const only = options.only?.flatMap((names) => names.split(','));
+  const chosen = selectStages(tier, { root, only, patterns });
+  if (options.list) return printAndSucceed(chosen.map(describeStage).join('\n'));
+
+  ensureInstalled(root, { dev: true });
   const runtime = findRuntime(root);
   if (runtime === undefined) {
-    console.error(
+    throw new SetupError(
       'The tests need Bun, which npm installs on Linux, macOS and Android. Run: npm ci --include=optional',
     );
-    return 3;
   }
-  const reasons = await prepare(chosen);
+  if (tier !== tiers.portable && !options['no-install']) await installPackagesOf(chosen);
+  forgetUserSettings();
+  const scratch = createScratchDirectory();
+  const portableEnv = redirectHome(scratch);
+  const reasons = unmetNeeds(chosen);
+  const coverage = options.coverage ? new Map() : undefined;
   const { outcomes, flaky } = await runStages(chosen, {
     root,
     runtime,
     reasons,
+    portableEnv,
+    coverage,
     // Build in the background; the static checks that run first do not need the executable.
-    ...(chosen.some(({ startsMuster }) => startsMuster)
-      ? { program: buildTestExecutable(runtime) }
+    ...(chosen.some(({ name, startsMuster }) => startsMuster && !reasons.has(name))
+      ? { program: buildTestExecutable(runtime, join(scratch, 'muster'), portableEnv) }
       : {}),
     jobsAtOnce: coreCount,
     extraJobs: { max: Math.ceil(extraJobsPerCore * coreCount), mayStart: hasSpareCpu },
   });
+  if (coverage) reportCoverage(coverage);
   const { text, isGreen } = report(outcomes, flaky, { strict: process.env.CI === 'true' });
   console.log(`\n${text}`);
   return isGreen ? 0 : 1;
@@ -84,16 +109,13 @@ async function main() {
  * Builds the single executable from the current sources, as it would be distributed to nodes.
  *
  * @param {string} runtime
+ * @param {string} program the path to create
+ * @param {NodeJS.ProcessEnv} env additional environment variables
  * @returns {Promise<string | undefined>} its path; undefined if the build fails, in which case
  *   tests run Muster from source
  */
-async function buildTestExecutable(runtime) {
-  const directory = mkdtempSync(join(tmpdir(), 'muster-tests-'));
-  // The service users of a root node must be able to run the executable that is built here.
-  chmodSync(directory, 0o711);
-  process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
-  const program = join(directory, 'muster');
-  const options = { cwd: root, env: process.env, minutesMax: 5 };
+async function buildTestExecutable(runtime, program, env) {
+  const options = { cwd: root, env: { ...process.env, ...env }, minutesMax: 5 };
   const platform = `${process.platform}-${process.arch}`;
   const consoleBuild = await run(runtime, [join('tools', 'console.ts')], options);
   // tools/site/site.integration.test.ts reports a failure of this build.
@@ -110,38 +132,53 @@ async function buildTestExecutable(runtime) {
   return undefined;
 }
 
-/** @returns {readonly import('./setup/stages.js').Stage[] | number} the stages, or an exit code */
-function chooseStages() {
-  let options;
+function parseCommandLine() {
   try {
-    options = parseArgs({
+    return parseArgs({
+      allowPositionals: true,
       options: {
-        quick: { type: 'boolean' },
-        only: { type: 'string' },
+        tier: { type: 'string', default: 'portable' },
+        only: { type: 'string', multiple: true },
         list: { type: 'boolean' },
+        coverage: { type: 'boolean' },
+        'no-install': { type: 'boolean' },
         help: { type: 'boolean', short: 'h' },
       },
-    }).values;
+    });
   } catch (error) {
-    console.error(`${error instanceof Error ? error.message : error}\n\n${usage}`);
-    return 2;
+    throw new UsageError(`${error instanceof Error ? error.message : error}\n\n${usage}`);
   }
-  if (options.help) return printAndSucceed(usage);
-  if (options.list) {
-    return printAndSucceed(
-      stages.map(({ name, about }) => `${name.padEnd(12)} ${about}`).join('\n'),
+}
+
+/** @param {readonly import('./setup/stages.js').Stage[]} stages */
+async function installPackagesOf(stages) {
+  const permitted = stages.filter((stage) => !stage.root || process.getuid?.() === 0);
+  try {
+    await ensurePackages(permitted.flatMap(({ wants = [], needs = [] }) => [...wants, ...needs]));
+  } catch (error) {
+    if (!(error instanceof SetupError)) throw error;
+    throw new SetupError(
+      `${error.message}\nNo test ran. To run the tests with the installed packages, add: -- --no-install`,
     );
   }
-  const names = options.only?.split(',');
-  const unknown = names?.find((name) => !stages.some((stage) => stage.name === name));
-  if (unknown !== undefined) {
-    const known = stages.map(({ name }) => name).join(', ');
-    console.error(`Unknown stage "${unknown}". Available stages: ${known}`);
-    return 2;
-  }
-  return stages.filter(
-    ({ name, quick, soak, isOptIn }) =>
-      names?.includes(name) ?? (options.quick ? quick : !soak && !isOptIn),
+}
+
+/** @param {import('./setup/stages.js').Stage} stage */
+function describeStage(stage) {
+  return [`${stage.name}: ${stage.about}`, ...filesOf(stage, root)].join('\n  ');
+}
+
+/** @param {import('./setup/coverage.js').Coverage} coverage */
+function reportCoverage(coverage) {
+  mkdirSync(join(root, 'coverage'), { recursive: true });
+  writeFileSync(join(root, 'coverage', 'lcov.info'), toLcov(coverage));
+  const sourceFiles = ['console', 'src'].flatMap((directory) =>
+    readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' }).map((name) =>
+      join(directory, name),
+    ),
+  );
+  console.log(
+    `\n${summariseCoverage(coverage, sourceFiles)}\nThe details are in coverage/lcov.info.`,
   );
 }
 

@@ -12,7 +12,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        script: [test, 'test:peers', 'test:soak']
+        script: ['test:full', 'test:machines', 'test:peers', 'test:soak']
     runs-on: ubuntu-24.04
     timeout-minutes: 180
     container:

@@ -1,5 +1,5 @@
-# Runs the quick checks on every pull request and every push to main.
-name: Quick checks
+# Runs the first two test tiers on every pull request and every push to main.
+name: Tests
 on:
   pull_request:
   push:
@@ -7,10 +7,11 @@ on:
 permissions:
   contents: read
 concurrency:
-  group: quick-${{ github.ref }}
+  group: tests-${{ github.ref }}
   cancel-in-progress: true
 jobs:
-  quick:
+  # An ordinary user, on a machine with restricted user namespaces.
+  test:
     runs-on: ubuntu-24.04
     timeout-minutes: 20
     steps:
@@ -20,5 +21,17 @@ jobs:
       - uses: actions/setup-node@v5
         with:
           node-version: 24
-      - run: npm ci --include=dev
-      - run: npm run test:quick
+      - run: npm test
+  system:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 45
+    container:
+      image: node:24-bookworm
+      # The tests create namespaces and containers. Container storage cannot be on an overlay.
+      options: --privileged --init --volume /var/lib/containers --volume /tmp
+    steps:
+      - uses: actions/checkout@v5
+        with:
+          persist-credentials: false
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - run: npm run test:system

@@ -8,7 +8,6 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
-import { createSmallDisk, smallDiskSkipReason } from '../../tests/support/small-disk.ts';
 import { MusterError } from '../lib/errors.ts';
 import { archiveChunks } from '../tasks/files/confined/file-content.ts';
 import { connect } from './connect.ts';
@@ -104,18 +103,6 @@ test('an output is written with its mode and replaces an existing file', async (
   const target = await saveOutput(opens('new'), file, directory);
   assert.equal(await readFile(target, 'utf8'), 'new');
   assert.equal((await stat(target)).mode & 0o7777, 0o755);
-});
-
-test('a disk-full error names the destination directory', {
-  skip: smallDiskSkipReason,
-}, async (t) => {
-  const disk = createSmallDisk(1);
-  t.after(disk.remove);
-  const text = 'x'.repeat(2 ** 21);
-  await assert.rejects(saveOutput(opens(text), ref('a', text), disk.directory), {
-    code: 'STORAGE_FULL',
-    suggestion: `free some space on the disk that holds ${disk.directory}`,
-  });
 });
 
 test('output file names are preserved byte for byte', async (t) => {

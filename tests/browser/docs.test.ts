@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { builtExecutable } from '../support/muster-program.ts';
 import { openConsole, openPage } from './test-browser.ts';
 
-// `npm test` builds the site once, together with the executable.
+// The test runner builds the site once, together with the executable.
 if (builtExecutable === undefined) {
   const builder = join(import.meta.dirname, '..', '..', 'tools', 'site.ts');
   execFileSync(process.execPath, [builder, '--if-changed']);

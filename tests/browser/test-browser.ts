@@ -45,7 +45,7 @@ export async function launchBrowser(
   program: 'whole' | 'headless' = 'headless',
   extraArguments: readonly string[] = [],
 ): Promise<Browser> {
-  // `npm test` builds the console once, together with the executable.
+  // The test runner builds the console once, together with the executable.
   if (builtExecutable === undefined) {
     const { buildConsole } = await import('../../tools/console/build-console.ts');
     await buildConsole(join(import.meta.dirname, '..', '..', 'dist', 'console'));

@@ -10,7 +10,7 @@ const nobody = 65_534;
 /** Also opens /dev/net/tun to all users, as udev does on an ordinary machine, in a private mount. */
 const asNobody = `mount -t tmpfs -o mode=755 tmpfs /dev/net && mknod -m 666 /dev/net/tun c 10 200
 exec setpriv --reuid ${nobody} --regid ${nobody} --clear-groups -- "$@"`;
-/** As in `npm test`, only tests that are isolated from each other run concurrently. */
+/** As in the `drivers` stage, only tests that are isolated from each other run concurrently. */
 const runs = [
   { more: ['--concurrent', '--max-concurrency=4'], files: ['driver-exec.test.ts'] },
   {
@@ -20,13 +20,13 @@ const runs = [
   {
     more: [],
     files: ['images/confinement', 'process/volumes', 'volumes/volume-jobs'].map(
-      (name) => `../../src/drivers/${name}.integration.test.ts`,
+      (name) => `../../src/drivers/${name}.system.test.ts`,
     ),
   },
   { more: [], files: ['driver-exec-host.test.ts', 'driver-many.test.ts', 'worker.test.ts'] },
   {
     more: [],
-    files: ['../../src/drivers/network/loopback-ports.integration.test.ts'],
+    files: ['../../src/drivers/network/loopback-ports.system.test.ts'],
   },
 ];
 

@@ -1,4 +1,4 @@
-/** Follows the tutorials that wait for restic and etcd, and are therefore too slow for `npm test`. */
+/** Follows the tutorials that wait for restic and etcd, and are therefore too slow for `test:full`. */
 import { describe, test } from 'node:test';
 import { type TestBed, useTestBed } from '../e2e/support/test-bed.ts';
 import { followTutorial, resolveLocally } from '../e2e/support/tutorial.ts';

@@ -54,6 +54,32 @@ describe('tests', () => {
     ]);
   });
 
+  test('fail when they are skipped in a portable stage', async () => {
+    writeFileSync(join(directory, '0.test.ts'), `${head}test('a', (t) => t.skip('needs root'));`);
+    const job = { stage: { ...stage, isPortable: true }, files: ['tests/0.test.ts'] };
+    const [outcome] = (await runJob(job, context)).outcomes;
+    assert.equal(outcome?.failed, 1);
+    assert.match(outcome.failure, /a: needs root/);
+  });
+
+  test('record which lines ran', async () => {
+    mkdirSync(join(root, 'src'));
+    writeFileSync(
+      join(root, 'src', 'a.ts'),
+      'export function a(n) {\nif (n)\nreturn 1;\nreturn 2;\n}',
+    );
+    writeFileSync(
+      join(directory, '0.test.ts'),
+      `${head}import { a } from '../src/a.ts'; test('a', () => void a(0));`,
+    );
+    const coverage = new Map<string, Map<number, number>>();
+    await runJob({ stage, files: ['tests/0.test.ts'] }, { ...context, coverage });
+    assert.deepEqual(
+      [3, 4].map((line) => Number(coverage.get('src/a.ts')?.get(line)) > 0),
+      [false, true],
+    );
+  });
+
   test('in a skipped suite are reported, and a file without tests fails', async () => {
     const { outcomes, output } = await runTests(
       `import { describe } from 'node:test';

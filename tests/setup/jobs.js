@@ -1,9 +1,10 @@
-/** Splits the stages of `npm test` into jobs, runs one job and collects its outcomes. */
+/** Splits test stages into jobs, runs one job and collects its outcomes. */
 import { randomInt } from 'node:crypto';
 import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { delimiter, dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { addReport } from './coverage.js';
 import { run } from './run.js';
 import { systemPath } from './system-packages.js';
 import { readTotals } from './totals.js';
@@ -15,7 +16,7 @@ const randomInputs = /^(?:import|\}) .*\/support\/(?:properties|soak)\.ts';$/m;
 const soakSeed = String(randomInt(2 ** 31));
 
 /**
- * One process of `npm test`: a static check or a test runner. Any two jobs may run concurrently.
+ * One process of a test run: a static check or a test runner. Any two jobs may run concurrently.
  *
  * @typedef {object} Job
  * @property {import('./stages.js').Stage} stage
@@ -32,12 +33,32 @@ const soakSeed = String(randomInt(2 ** 31));
  * @property {readonly string[]} skips skipped tests, with reasons
  * @property {string} failure one-line summary of the first failure; empty if there is none
  * @property {number} seconds
+ * @property {string} [notRun] the reason why the file did not run
  *
  * @typedef {object} JobContext
  * @property {string} root
  * @property {string} runtime path of the Bun executable
  * @property {Promise<string | undefined>} [program] the Muster executable, for stages that start it
+ * @property {NodeJS.ProcessEnv} [portableEnv] additional environment variables for portable stages
+ * @property {import('./coverage.js').Coverage | undefined} [coverage] receives the coverage of each job
  */
+
+/**
+ * Returns the test files of a stage, relative to the root.
+ *
+ * @param {import('./stages.js').Stage} stage
+ * @param {string} root
+ */
+export function filesOf(stage, root) {
+  const inDirectories = (/** @type {readonly string[]} */ directories) =>
+    directories.flatMap((directory) => testFiles(root, directory));
+  const random = inDirectories(stage.soak ?? []).filter((file) =>
+    randomInputs.test(readText(join(root, file))),
+  );
+  return [...inDirectories(stage.tests ?? []), ...random].filter(
+    (file) => stage.filter?.(file) ?? true,
+  );
+}
 
 /**
  * Splits a stage into jobs. A stage that matches no test files gets one empty job, which fails.
@@ -48,14 +69,7 @@ const soakSeed = String(randomInt(2 ** 31));
  */
 export function jobsOf(stage, root) {
   if (stage.command !== undefined) return [{ stage, files: [] }];
-  const inDirectories = (/** @type {readonly string[]} */ directories) =>
-    directories.flatMap((directory) => testFiles(root, directory));
-  const random = inDirectories(stage.soak ?? []).filter((file) =>
-    randomInputs.test(readText(join(root, file))),
-  );
-  const files = [...inDirectories(stage.tests ?? []), ...random].filter(
-    (file) => stage.filter?.(file) ?? true,
-  );
+  const files = filesOf(stage, root);
   const length = Math.max(1, Math.ceil(files.length / (stage.filesPerJob ?? 1)));
   // Distribute round-robin: adjacent files tend to be slow together, and their job would finish
   // last.
@@ -92,9 +106,9 @@ export async function runJob(job, context) {
   if (job.files.length === 0) {
     return { outcomes: [checkOutcome(stage, 'this stage matches no test files', 0)], output: '' };
   }
-  const { files, runnerError, output } = await runTests(job, context.runtime, options);
+  const { files, runnerError, output } = await runTests(job, context, options);
   const outcomes = files.map(({ file, ...totals }) => ({
-    ...totals,
+    ...(stage.isPortable ? withSkipsFailed(totals) : totals),
     stage: stage.name,
     name: file,
     files: [file],
@@ -114,6 +128,14 @@ export async function runJob(job, context) {
   return { outcomes: [{ ...only, failed: only.failed + 1, failure }], output };
 }
 
+/** @param {Omit<import('./totals.js').FileTotals, 'file'>} totals */
+function withSkipsFailed(totals) {
+  const { failed, failure, skips } = totals;
+  if (skips.length === 0) return totals;
+  const advice = `skipped "${skips[0]}"; move a test that needs this to a *.system.test.ts file`;
+  return { ...totals, failed: failed + skips.length, skips: [], failure: failure || advice };
+}
+
 /**
  * @param {import('./stages.js').Stage} stage
  * @param {string} failure
@@ -128,13 +150,13 @@ function checkOutcome({ name }, failure, seconds) {
 
 /**
  * @param {Job} job
- * @param {string} runtime
+ * @param {JobContext} context
  * @param {ReturnType<typeof runOptions>} options
  * @returns {Promise<{
  *   files: readonly import('./totals.js').FileTotals[], runnerError: string, output: string }>}
  *   `runnerError` describes errors other than test failures
  */
-async function runTests({ stage, files }, runtime, options) {
+async function runTests({ stage, files }, { runtime, coverage }, options) {
   const directory = mkdtempSync(join(tmpdir(), 'muster-test-'));
   const report = join(directory, 'report.xml');
   const reasons = join(directory, 'skips');
@@ -148,12 +170,14 @@ async function runTests({ stage, files }, runtime, options) {
       `--timeout=${(stage.minutesMax ?? minutesMaxDefault) * 30_000}`,
       '--reporter=junit',
       `--reporter-outfile=${report}`,
+      ...(coverage ? ['--coverage-reporter=lcov', `--coverage-dir=${directory}`] : []),
       // Without "./", Bun treats the name as a filter pattern.
       ...files.map((file) => `./${file}`),
     ];
     options.env['MUSTER_TEST_SKIPS'] = reasons;
     if (stage.isSequence) options.env['MUSTER_TEST_SEQUENCE'] = 'yes';
     const result = await run(runtime, args, options);
+    if (coverage) addReport(coverage, readText(join(directory, 'lcov.info')));
     const totals = readTotals(readText(report), readText(reasons));
     const missing = files.filter((file) => !totals.some((found) => found.file === file));
     const empty = totals.filter(
@@ -187,7 +211,7 @@ function readText(path) {
  * @param {JobContext} context
  * @param {string | undefined} program
  */
-function runOptions(stage, { root, runtime }, program) {
+function runOptions(stage, { root, runtime, portableEnv }, program) {
   const { minutesMax = minutesMaxDefault, soak } = stage;
   const directories = [dirname(runtime), join(root, 'node_modules', '.bin'), systemPath()];
   /** @type {NodeJS.ProcessEnv} */
@@ -195,6 +219,7 @@ function runOptions(stage, { root, runtime }, program) {
     ...(soak ? { MUSTER_TEST_SOAK: 'yes', MUSTER_TEST_SEED: soakSeed } : {}),
     ...stage.env,
     ...process.env,
+    ...(stage.isPortable ? portableEnv : {}),
     PATH: directories.join(delimiter),
     ...(program !== undefined ? { MUSTER_TEST_PROGRAM: program } : {}),
   };

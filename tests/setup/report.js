@@ -1,4 +1,4 @@
-/** Formats the final report of `npm test`. */
+/** Formats the final report of a test run. */
 
 /** @typedef {import('./jobs.js').Outcome} Outcome */
 
@@ -12,12 +12,14 @@ const slowestMax = 10;
  * @param {readonly Outcome[]} outcomes the last outcome of every file and check
  * @param {readonly Outcome[]} flaky first outcomes of the files that failed, then passed in isolation
  * @param {{ strict: boolean }} options strict: skipped tests count as failures
- * @returns {{ text: string, isGreen: boolean }} the last line is `N passed, N failed, N skipped`
+ * @returns {{ text: string, isGreen: boolean }} the last line is `N passed, N failed, N skipped`,
+ *   followed by the number of files that did not run, if any
  */
 export function report(outcomes, flaky, { strict }) {
   const skips = outcomes.flatMap((outcome) =>
-    outcome.skips.map((skip) => `${outcome.stage}: ${skip}`),
+    outcome.skips.map((skip) => `${outcome.name}: ${skip}`),
   );
+  const unrun = outcomes.flatMap(({ name, notRun }) => (notRun ? `${name}: ${notRun}` : []));
   const isTooFlaky = flaky.length > flakyMax;
   const passed = sum(outcomes.map((outcome) => outcome.passed));
   const failed =
@@ -38,10 +40,12 @@ export function report(outcomes, flaky, { strict }) {
       `flaky (passed when rerun in isolation)${isTooFlaky ? `; more than ${flakyMax} fail the run` : ''}`,
       flaky.map(describeFailure),
     ),
+    list('files that did not run', unrun),
     list('failed', outcomes.filter((outcome) => outcome.failed > 0).map(describeFailure)),
-    `${passed} passed, ${failed} failed, ${strict ? 0 : skips.length} skipped`,
+    `${passed} passed, ${failed} failed, ${strict ? 0 : skips.length} skipped` +
+      (unrun.length > 0 ? `; files that did not run: ${unrun.length}` : ''),
   ];
-  return { text: paragraphs.filter(Boolean).join('\n\n'), isGreen: failed === 0 };
+  return { text: paragraphs.filter(Boolean).join('\n\n'), isGreen: failed + unrun.length === 0 };
 }
 
 /** @param {Outcome} outcome */

@@ -1,4 +1,4 @@
-/** Tests the final report of `npm test`. */
+/** Tests the final report of a test run. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { flakyMax, report } from './report.js';
@@ -39,10 +39,16 @@ test('skipped tests are listed, and count as failures in strict mode', () => {
   const skipped = [outcome('a', { skips: ['b: no bubblewrap'] })];
   const { text, isGreen } = report(skipped, [], lenient);
   assert.ok(isGreen);
-  assert.match(text, /skipped:\n {2}x: b: no bubblewrap\n\n2 passed, 0 failed, 1 skipped$/);
+  assert.match(text, /skipped:\n {2}a: b: no bubblewrap\n\n2 passed, 0 failed, 1 skipped$/);
   const strict = report(skipped, [], { strict: true });
   assert.ok(!strict.isGreen);
   assert.match(strict.text, /2 passed, 1 failed, 0 skipped$/);
+});
+
+test('files that did not run are named with the reason, and fail the run', () => {
+  const { text, isGreen } = report([{ ...outcome('a'), notRun: 'needs root' }], [], lenient);
+  assert.ok(!isGreen);
+  assert.match(text, /did not run:\n {2}a: needs root\n\n.*; files that did not run: 1$/);
 });
 
 test('the ten slowest files are listed, slowest first', () => {

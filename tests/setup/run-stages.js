@@ -1,5 +1,5 @@
-/** Schedules the jobs of `npm test` and reruns failed files. */
-import { jobsOf, runJob } from './jobs.js';
+/** Schedules the jobs of a test run and reruns failed files. */
+import { filesOf, jobsOf, runJob } from './jobs.js';
 
 /** Maximum number of failed files to rerun. More failures than this are unlikely to be flakes. */
 const rerunsMax = 10;
@@ -10,7 +10,7 @@ const rerunsMax = 10;
  * @typedef {import('./stages.js').Stage} Stage
  *
  * @typedef {object} StagesContext
- * @property {ReadonlyMap<string, string>} reasons skip reasons by stage name
+ * @property {ReadonlyMap<string, string>} reasons why a stage cannot run, by stage name
  * @property {number} jobsAtOnce the number of jobs that run regardless of the machine's load
  * @property {{ max: number, mayStart(): Promise<boolean> }} [extraJobs] additional jobs, each of which
  *   starts only after `mayStart` has resolved with true
@@ -18,7 +18,8 @@ const rerunsMax = 10;
  */
 
 /**
- * Runs the jobs of all stages concurrently, then reruns each failed file in isolation.
+ * Runs the jobs of all stages concurrently, then reruns each failed file in isolation, unless its stage
+ * is portable.
  *
  * @param {readonly Stage[]} stages
  * @param {StagesContext & import('./jobs.js').JobContext} context
@@ -34,7 +35,10 @@ export async function runStages(stages, context) {
   for (const stage of stages) {
     const reason = context.reasons.get(stage.name);
     if (reason === undefined) waiting.push(...jobsOf(stage, context.root));
-    else outcomes.set(stage.name, skippedStage(stage.name, reason));
+    else {
+      for (const file of filesOf(stage, context.root))
+        outcomes.set(file, notRun(stage, file, reason));
+    }
   }
   const remainingJobs = new Map(
     stages.map(({ name }) => [name, waiting.filter(belongsTo(name)).length]),
@@ -66,7 +70,7 @@ export async function runStages(stages, context) {
   const flaky = [];
   for (const failure of failures) {
     const stage = stages.find(({ name }) => name === failure.stage);
-    if (!stage) continue;
+    if (!stage || stage.isPortable) continue;
     log(`rerunning in isolation: ${failure.name}`);
     outcomes.delete(failure.name);
     await runOne({ stage, files: failure.files });
@@ -112,13 +116,14 @@ function belongsTo(name) {
 }
 
 /**
- * @param {string} name
+ * @param {Stage} stage
+ * @param {string} file
  * @param {string} reason
  * @returns {Outcome}
  */
-function skippedStage(name, reason) {
-  const counts = { passed: 0, failed: 0, skips: [reason] };
-  return { stage: name, name, files: [], ...counts, failure: '', seconds: 0 };
+function notRun(stage, file, reason) {
+  const totals = { passed: 0, failed: 0, skips: [], failure: '', seconds: 0 };
+  return { stage: stage.name, name: file, files: [], ...totals, notRun: reason };
 }
 
 /**

@@ -18,7 +18,7 @@ const context = {
   log: () => undefined,
 };
 
-test('a failed file is rerun in isolation and reported as flaky if it passes', async () => {
+test('a failed file is rerun in isolation and reported as flaky, except in a portable stage', async () => {
   mkdirSync(join(root, 'near'));
   const write = (name: string, code: string) =>
     writeFileSync(
@@ -32,6 +32,8 @@ test('a failed file is rerun in isolation and reported as flaky if it passes', a
     'intermittent',
     `if (!existsSync(${marker})) { writeFileSync(${marker}, ''); throw new Error('once'); }`,
   );
+  mkdirSync(join(root, 'far'));
+  writeFileSync(join(root, 'far', 'a.test.ts'), '');
   const near = { name: 'near', about: '', tests: ['near'] };
   const far = { name: 'far', about: '', tests: ['far'] };
   const { outcomes, flaky } = await runStages([near, far], context);
@@ -39,13 +41,23 @@ test('a failed file is rerun in isolation and reported as flaky if it passes', a
     flaky.map(({ name, failure }) => [name, failure]),
     [['near/intermittent.test.ts', 'it: once']],
   );
-  const counts = outcomes.map(({ name, passed, failed, skips }) => [name, passed, failed, skips]);
-  assert.deepEqual(counts.sort(), [
-    ['far', 0, 0, ['needs root']],
-    ['near/bad.test.ts', 0, 1, []],
-    ['near/good.test.ts', 1, 0, []],
-    ['near/intermittent.test.ts', 1, 0, []],
+  const counts = outcomes.map(({ name, passed, failed, notRun = '' }) => [
+    name,
+    passed,
+    failed,
+    notRun,
   ]);
+  assert.deepEqual(counts.sort(), [
+    ['far/a.test.ts', 0, 0, 'needs root'],
+    ['near/bad.test.ts', 0, 1, ''],
+    ['near/good.test.ts', 1, 0, ''],
+    ['near/intermittent.test.ts', 1, 0, ''],
+  ]);
+
+  rmSync(join(root, 'mark'));
+  const portable = await runStages([{ ...near, isPortable: true }], context);
+  assert.deepEqual(portable.flaky, []);
+  assert.equal(portable.outcomes.filter(({ failed }) => failed > 0).length, 2);
 });
 
 test('files whose shared runner crashed are rerun together', async () => {

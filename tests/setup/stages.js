@@ -1,7 +1,7 @@
 /**
- * The stages of `npm test`. Jobs run concurrently and start in this order: static checks, slow tests, then
- * fast tests, so that no slow job runs alone at the end. To add a stage, add an entry here. To use another
- * system package, add it to system-packages.js and then to the stage's `wants` or `needs`.
+ * The test stages. Jobs run concurrently and start in this order: static checks, slow tests, then fast tests,
+ * so that no slow job runs alone at the end. To add a stage, add an entry here and to a tier in tiers.js. To
+ * use another system package, add it to system-packages.js and then to the stage's `wants` or `needs`.
  *
  * @typedef {object} Stage
  * @property {string} name the name for `--only`
@@ -10,12 +10,12 @@
  * @property {readonly (readonly string[])[]} [moreCommands] run after `command`, until one fails
  * @property {readonly string[]} [tests] directories of *.test.ts files, or single files, for `bun test`
  * @property {(file: string) => boolean} [filter] selects among the files in `tests`; default: all
- * @property {boolean} [quick] included in `npm run test:quick`
- * @property {boolean} [isOptIn] runs only if `--only` names it
- * @property {readonly string[]} [soak] restricts the stage to `npm run test:soak`, and adds the randomised
- *   test files in these directories with many more iterations; see tests/support/soak.ts
- * @property {string} [alone] files in this directory run last and one at a time, because they compare a
- *   daemon's resource usage at two times and need the same machine load at both
+ * @property {boolean} [isPortable] part of `npm test`: the stage needs neither root, user namespaces nor
+ *   optional programs, a skipped test is a failure, and a failed file is not rerun
+ * @property {readonly string[]} [soak] adds the randomised test files in these directories, with many more
+ *   iterations; see tests/support/soak.ts
+ * @property {string} [alone] files in this directory run last and one at a time, because they measure
+ *   recovery times and resource usage
  * @property {number} [filesPerJob] test files per runner process, for files that take less time than
  *   starting a runner; default 1
  * @property {number} [testsAtOnce] concurrent tests per file, for independent tests that mostly wait;
@@ -24,8 +24,8 @@
  *   longer than most tests; the files must not leave state in modules
  * @property {Readonly<Record<string, string>>} [env] environment variables for the runners
  * @property {boolean} [startsMuster] the tests start nodes or the CLI, from an executable built once per run
- * @property {readonly PackageName[]} [wants] installed if possible; individual tests skip without them
- * @property {readonly PackageName[]} [needs] the whole stage is skipped without them
+ * @property {readonly PackageName[]} [wants] packages that some of the tests use
+ * @property {readonly PackageName[]} [needs] no file of the stage runs without them
  * @property {boolean} [isSequence] a file's tests depend on each other, so the rest are skipped after a
  *   failure instead of timing out
  * @property {boolean} [root] requires root, for example to create network namespaces
@@ -39,6 +39,8 @@ const codeDirectories = ['src', 'console', 'tools', 'tests/setup'];
 
 /** Tests that use real files, processes and sockets, and therefore take longer than unit tests. */
 const integrationTest = /\.integration\.test\.ts$/;
+/** Integration tests that need root, user namespaces or optional programs. */
+const systemTest = /\.system\.test\.ts$/;
 
 const driverTests = [
   'tests/conformance/driver-exec.test.ts',
@@ -74,13 +76,13 @@ export const stages = [
     name: 'format',
     about: 'formatting (biome)',
     command: ['biome', 'format'],
-    quick: true,
+    isPortable: true,
   },
   {
     name: 'lint',
     about: 'type-aware lint rules (oxlint)',
     command: ['oxlint', '--type-aware', '--deny-warnings'],
-    quick: true,
+    isPortable: true,
   },
   {
     name: 'types',
@@ -93,28 +95,33 @@ export const stages = [
         ...['--tsBuildInfoFile', 'node_modules/.cache/package-types.tsbuildinfo'],
       ],
     ],
-    quick: true,
+    isPortable: true,
   },
   {
     name: 'console-types',
     about: 'type check of the console (tsc)',
     command: [...compile, 'console'],
-    quick: true,
+    isPortable: true,
   },
   {
     name: 'tidy',
     about: 'repository rules: import layers, banned calls, comments, generated docs',
     tests: ['tests/tidy'],
-    quick: true,
+    isPortable: true,
     filesPerJob: 10,
   },
-  { name: 'knip', about: 'unused files, exports and dependencies (knip)', command: ['knip'] },
+  {
+    name: 'knip',
+    about: 'unused files, exports and dependencies (knip)',
+    command: ['knip'],
+    isPortable: true,
+  },
   {
     name: 'unit',
     about: 'fast tests next to the code: models, controller, node, console',
     tests: codeDirectories,
-    filter: (file) => !integrationTest.test(file),
-    quick: true,
+    filter: (file) => !integrationTest.test(file) && !systemTest.test(file),
+    isPortable: true,
     filesPerJob: 64,
     sharesModules: true,
     // Runners exit before the top JIT tier pays off. It took a sixth of the run time.
@@ -211,6 +218,24 @@ export const stages = [
     tests: codeDirectories,
     filter: (file) => integrationTest.test(file),
     startsMuster: true,
+    isPortable: true,
+    filesPerJob: 10,
+    sharesModules: true,
+  },
+  {
+    name: 'cluster',
+    about: 'a real cluster on loopback addresses that runs a task, a service and a memory region',
+    tests: ['tests/cluster'],
+    startsMuster: true,
+    isPortable: true,
+  },
+  {
+    name: 'system',
+    about: 'tests next to the code that need root or optional programs',
+    tests: codeDirectories,
+    filter: (file) => systemTest.test(file),
+    startsMuster: true,
+    root: true,
     filesPerJob: 10,
     sharesModules: true,
     wants: [
@@ -259,10 +284,8 @@ export const stages = [
   },
   {
     name: 'large-peers',
-    about:
-      'tests against programs that are large downloads or slow to start; not part of `npm test`',
+    about: 'tests against programs that are large downloads or slow to start',
     tests: ['tests/large-peers'],
-    isOptIn: true,
     startsMuster: true,
     wants: [
       // For slurm.test.ts.
@@ -331,11 +354,13 @@ export const stages = [
     name: 'sim',
     about: 'the production state machines with a virtual clock and a faulty network',
     tests: ['tests/sim'],
+    isPortable: true,
   },
   {
     name: 'fuzz',
     about: 'fuzz tests for every parser',
     tests: ['tests/fuzz'],
+    isPortable: true,
   },
   {
     name: 'soak',

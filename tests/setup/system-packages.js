@@ -9,7 +9,7 @@ import {
   renameSync,
   rmSync,
 } from 'node:fs';
-import { basename, delimiter, join, resolve } from 'node:path';
+import { basename, delimiter, dirname, join, resolve } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { run } from './run.js';
 
@@ -117,7 +117,7 @@ const pythonModules = new Set([
 ]);
 
 /** The packages that Debian lacks. They come from conda-forge, if micromamba is installed. */
-const condaPackages = new Set([
+export const condaPackages = new Set([
   'actionlint',
   'cosign',
   'docker-compose',
@@ -163,6 +163,8 @@ export function systemPath() {
   return [
     ...directories.filter((directory) => basename(directory) !== 'shims'),
     ...systemDirectories,
+    // Node.js may have been on the PATH only as a shim.
+    dirname(process.execPath),
     join(condaPrefix, 'bin'),
   ].join(delimiter);
 }
@@ -199,7 +201,26 @@ function hasRsyslogTls() {
 }
 
 /**
- * Installs packages without enabling or starting their services. Most require root on a Debian-based system.
+ * Returns the reason why this user cannot install the packages on this machine, if there is one.
+ *
+ * @param {readonly PackageName[]} names
+ */
+export function whyNotInstallable(names) {
+  const fromConda = names.filter((name) => condaPackages.has(name));
+  if (fromConda.length > 0 && !isOnPath('micromamba')) {
+    return `micromamba is needed to install ${fromConda.join(', ')} from conda-forge`;
+  }
+  const fromDebian = names.filter((name) => !condaPackages.has(name));
+  if (fromDebian.length === 0) return undefined;
+  if (!existsSync('/etc/debian_version') || !isOnPath('apt-get')) {
+    const contents = fromDebian.map((name) => systemPackages[name]).join(', ');
+    return `these are Debian's package names; install the packages that provide ${contents}`;
+  }
+  return process.getuid?.() === 0 ? undefined : 'only root can install packages';
+}
+
+/**
+ * Installs packages without enabling or starting their services. See `ensurePackages`, which asks first.
  *
  * @param {readonly PackageName[]} names
  * @returns {Promise<string | undefined>} the reason for failure, or undefined on success
@@ -238,7 +259,6 @@ async function unpackKernel() {
 
 /** @param {readonly PackageName[]} names */
 async function installFromConda(names) {
-  if (!isOnPath('micromamba')) return `micromamba is needed to install ${names.join(', ')}`;
   const action = existsSync(join(condaPrefix, 'conda-meta')) ? 'install' : 'create';
   const args = [action, '--yes', '--prefix', condaPrefix, '--channel', 'conda-forge', ...names];
   const { exitCode } = await run('micromamba', args, { env: process.env, minutesMax: 10 });
@@ -247,10 +267,6 @@ async function installFromConda(names) {
 
 /** @param {readonly PackageName[]} names */
 async function installFromDebian(names) {
-  if (!existsSync('/etc/debian_version') || !isOnPath('apt-get')) {
-    return 'automatic installation is supported only on Debian';
-  }
-  if (process.getuid?.() !== 0) return 'only root can install packages';
   const install = ['install', '-y', '--no-install-recommends', '--no-remove', ...names];
   if ((await aptGet(install)).exitCode === 0) return undefined;
   // The package lists may be missing or out of date.
@@ -262,7 +278,7 @@ async function installFromDebian(names) {
 
 /**
  * The PATH of the packages' installation scripts. Its first directory replaces the programs with which
- * Debian enables and starts services. Unlike `policy-rc.d`, this leaves nothing to undo after an interruption.
+ * Debian enables and starts services. Unlike `policy-rc.d`, this leaves nothing to undo afterwards.
  */
 const maintainerScriptPath = [
   fileURLToPath(new URL('no-services', import.meta.url)),

@@ -2,7 +2,7 @@
 import { fileURLToPath } from 'node:url';
 import { runtimeFlags } from '../../src/lib/subprocess.ts';
 
-/** The executable built by `npm test`. Undefined when a test file is run directly. */
+/** The executable built by the test runner. Undefined when a test file is run directly. */
 export const builtExecutable = process.env['MUSTER_TEST_PROGRAM'];
 const sources = fileURLToPath(new URL('../../src/main.ts', import.meta.url));
 

@@ -2,7 +2,6 @@
  * Repository rules for all files: line length, leftover markers, machine-specific text, modes and
  * sizes.
  */
-import { homedir } from 'node:os';
 import { type Finding, matchesByLine, root, type SourceFile } from './source.ts';
 
 /** The formatter wraps code at 100 columns. Comments may be slightly longer. */
@@ -18,7 +17,7 @@ const leftovers = /\b(FIXM[E]|TOD[O]|XX[X])\b/g;
 const registryHosts = /registry[.]npmjs[.]|registry[.]yarnpkg[.]|deb[.]debian[.]/g;
 
 /** Paths specific to the current machine. */
-const machinePaths = [root, homedir()].filter((path) => path.split('/').length > 2);
+const machinePaths = ['src', 'tests', 'node_modules'].map((name) => `${root}/${name}`);
 
 /**
  * Finds overlong comment lines, except those with a URL. Code is left to the formatter, which keeps

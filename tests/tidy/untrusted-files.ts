@@ -1,5 +1,5 @@
 /** The repository rule for deleting directories that tasks can write. */
-import { type Finding, matchesByLine, type SourceFile } from './source.ts';
+import { type Finding, isTest, matchesByLine, type SourceFile } from './source.ts';
 
 /** Only the daemon writes to the blob store, so its files are trusted. */
 const blobStore = /\/blob-store\./;
@@ -14,7 +14,7 @@ const exempt = /\/engine\.ts$/;
 export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => /^src\/(tasks\/files|drivers\/(process|images|container))\//.test(path))
-    .filter(({ path }) => !path.endsWith('.test.ts') && !exempt.test(path))
+    .filter(({ path }) => !isTest(path) && !exempt.test(path))
     .filter(({ path }) => !blobStore.test(path))
     .flatMap(({ path, text }) =>
       [...matchesByLine(text, /\brm\(.*\brecursive\b/g)].map(([, line]) => ({

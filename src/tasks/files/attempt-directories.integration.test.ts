@@ -8,9 +8,7 @@ import {
   appendFile,
   chmod,
   chown,
-  link,
   mkdir,
-  mkdtemp,
   readdir,
   readFile,
   readlink,
@@ -20,47 +18,18 @@ import {
   truncate,
   writeFile,
 } from 'node:fs/promises';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
-import { afterEach, beforeEach, test } from 'node:test';
-import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
+import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
-import { readDiskSpace } from '../../cluster/inventory/probes/live-metrics.ts';
 import { createSystemClock, nextTurn } from '../../lib/system/clock.ts';
 import { taskLimits } from '../limits.ts';
 import { progressFile } from '../model/spec.ts';
-import { FileAttemptDirectories, type FileAttemptDirectoriesDeps } from './attempt-directories.ts';
+import { FileAttemptDirectories } from './attempt-directories.ts';
 import { collectFiles } from './confined/collect-files.ts';
+import { assignment, keepsOutput, useAttemptDirectories } from './testing/attempt-directories.ts';
 
-let root = '';
-beforeEach(async () => {
-  root = await mkdtemp(join(tmpdir(), 'muster-attempts-'));
-});
-const running: FileAttemptDirectories[] = [];
-afterEach(async () => {
-  for (const directories of running.splice(0)) directories.stop();
-  await rm(root, { recursive: true, force: true });
-});
-
-const clock = createSystemClock();
-const keepsOutput = { output: true, work: false };
-
-async function started(
-  bounds: Partial<FileAttemptDirectoriesDeps> = {},
-): Promise<FileAttemptDirectories> {
-  const directories = new FileAttemptDirectories({ root, clock, ...bounds });
-  await directories.start();
-  running.push(directories);
-  return directories;
-}
-
-const assignment = (taskId: string, attempt = 1) => ({
-  taskId,
-  attempt,
-  spec: { command: ['true'] },
-  leaseMs: 30_000,
-});
+const { root, clock, started } = useAttemptDirectories();
 
 test('an archive of sparse files stays sparse, and an oversized archive is rejected before writing', async () => {
   const directories = await started();
@@ -162,47 +131,7 @@ test('the byte limit on logs holds across restarts, and the newest is always ret
   assert.deepEqual(await kept(), ['d.1']);
 });
 
-test('retained logs use at most a tenth of the disk, and are evicted when space is low', {
-  skip: smallDiskSkipReason,
-}, async (t) => {
-  const disk = createSmallDisk(100);
-  t.after(() => disk.remove());
-  const directories = await started({ root: disk.directory });
-  const kept = async () => (await readdir(join(disk.directory, 'ended'))).sort();
-  for (const id of ['a', 'b', 'c', 'd']) {
-    const directory = await directories.create(assignment(id));
-    await writeFile(join(directory, 'stdout'), Buffer.alloc(4 << 20));
-    await directories.retire({ taskId: id, attempt: 1 }, keepsOutput);
-  }
-  assert.deepEqual(await kept(), ['c.1', 'd.1']);
-  while ((await readdir(join(disk.directory, 'trash'))).length > 0) await nextTurn();
-  disk.fill(14 << 20);
-  await directories.create(assignment('e'));
-  assert.deepEqual(await kept(), ['d.1'], 'evicts no more than necessary');
-  disk.clear();
-  disk.fill();
-  await directories.create(assignment('f'));
-  assert.deepEqual(await kept(), []);
-});
-
-test('retiring an attempt that filled the disk frees the space', {
-  skip: smallDiskSkipReason,
-}, async (t) => {
-  const disk = createSmallDisk(48);
-  t.after(() => disk.remove());
-  const directories = await started({ root: disk.directory });
-  for (const work of [false, true]) {
-    const directory = await directories.create(assignment('a'));
-    await writeFile(join(directory, 'work', 'x'), Buffer.alloc(44 << 20));
-    await directories.retire({ taskId: 'a', attempt: 1 }, { output: false, work });
-    assert.ok(
-      (await readDiskSpace(disk.directory)).freeBytes > 40 << 20,
-      `keeps its files: ${work}`,
-    );
-  }
-});
-
-test('a failure to create a directory is reported as a node error', async (t) => {
+test('a failure to create a directory is reported as a node error', async () => {
   const directories = await started();
   await rm(join(root, 'active'), { recursive: true });
   await writeFile(join(root, 'active'), 'not a directory');
@@ -213,15 +142,6 @@ test('a failure to create a directory is reported as a node error', async (t) =>
   await mkdir(join(root, 'active'));
   await directories.reclaimSpace();
   assert.equal(directories.isWritable, true);
-  if (smallDiskSkipReason) return;
-  const disk = createSmallDisk(10);
-  t.after(() => disk.remove());
-  const onDisk = await started({ root: disk.directory });
-  assert.ok((await readDiskSpace(disk.directory)).freeBytes > 0);
-  disk.makeReadOnly();
-  await assert.rejects(onDisk.create(assignment('a')), { code: 'STORAGE_FULL' });
-  // With no free space reported, the node receives no tasks.
-  assert.equal((await readDiskSpace(disk.directory)).freeBytes, 0);
 });
 
 test('retiring an attempt keeps its logs and deletes the other files', async () => {
@@ -297,36 +217,6 @@ test('non-UTF-8 output names are escaped, and an overlong path is reported', asy
       ['good', 1],
     ],
   );
-});
-
-test('a non-root daemon deletes directories that a task made read-only', async (t) => {
-  const program = `
-    import { existsSync, mkdirSync, chmodSync, writeFileSync, readdirSync } from 'node:fs';
-    import { FileAttemptDirectories } from ${JSON.stringify(join(import.meta.dirname, 'attempt-directories.ts'))};
-    import { createSystemClock } from ${JSON.stringify(join(import.meta.dirname, '../../lib/system/clock.ts'))};
-    const root = ${JSON.stringify(join(root, 'own'))};
-    const directories = new FileAttemptDirectories({ root, clock: createSystemClock() });
-    await directories.start();
-    const directory = await directories.create({ taskId: 'a', attempt: 1, spec: { command: ['x'] }, leaseMs: 1 });
-    const inner = directory + '/work/module';
-    mkdirSync(inner);
-    writeFileSync(inner + '/file', '');
-    for (const path of [inner, directory + '/work']) chmodSync(path, 0o555);
-    await directories.retire({ taskId: 'a', attempt: 1 }, { output: true, work: false });
-    while (existsSync(root + '/ended/a.1/work') || readdirSync(root + '/trash').length > 0) await Bun.sleep(20);`;
-  await chmod(root, 0o777);
-  const ids = process.getuid?.() === 0 ? { uid: 65_534, gid: 65_534 } : {};
-  const daemon = spawnSync(process.execPath, ['-e', program], {
-    ...ids,
-    cwd: '/',
-    env: { PATH: process.env['PATH'] ?? '', HOME: '/tmp' },
-    encoding: 'utf8',
-    timeout: 30_000,
-  });
-  if (daemon.error && 'code' in daemon.error && daemon.error.code === 'EACCES') {
-    return t.skip('other users cannot run this Bun');
-  }
-  assert.deepEqual([daemon.status, daemon.stderr], [0, '']);
 });
 
 test('symlinks to files and directories inside the working directory are followed', async () => {
@@ -542,17 +432,6 @@ test('pathological globs match quickly, and braces are literal', async () => {
     collected.map(({ path }) => path),
     ['x{1,2}'],
   );
-});
-
-test("a hard link to another user's file is not collected", async (t) => {
-  if (process.getuid?.() !== 0) return t.skip('only root can change file ownership');
-  const directories = await started();
-  const directory = await directories.create(assignment('a'));
-  await writeFile(join(root, 'secret'), '');
-  await link(join(root, 'secret'), join(directory, 'work', 'mine'));
-  await chown(join(directory, 'work'), 12_345, 12_345);
-  const [file] = await directories.collect(directory, ['mine']);
-  assert.equal(file?.problem, 'the file belongs to another user');
 });
 
 test('an unreadable file does not stop a non-root daemon from collecting the others', async (t) => {

@@ -1,6 +1,5 @@
 /** Integration tests for the file-backed blob store. */
 import assert from 'node:assert/strict';
-import { execFile } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { mkdtemp, readdir, rm, stat, utimes, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
@@ -8,9 +7,7 @@ import { join } from 'node:path';
 import { PassThrough, Readable } from 'node:stream';
 import { buffer } from 'node:stream/consumers';
 import { after, test } from 'node:test';
-import { promisify } from 'node:util';
 import * as fc from '../../../tests/support/properties.ts';
-import { createSmallDisk, smallDiskSkipReason } from '../../../tests/support/small-disk.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { FileBlobs } from './blob-store.ts';
 
@@ -165,66 +162,6 @@ test('a sweep deletes old blobs that are not kept, and stat refreshes a blob', a
   );
   assert.equal(await blobs.stat(old), undefined);
   for (const sha256 of [young, kept, used]) assert.notEqual(await blobs.stat(sha256), undefined);
-});
-
-test('a full disk rejects with STORAGE_FULL, leaves no file, and still accepts a small blob', async () => {
-  const script = `
-    import { createHash } from 'node:crypto';
-    import { readdirSync } from 'node:fs';
-    import { Readable } from 'node:stream';
-    import { FileBlobs } from ${JSON.stringify(join(import.meta.dirname, 'blob-store.ts'))};
-    const [root] = process.argv.slice(1);
-    const clock = { now: Date.now, wallNow: Date.now, after: () => () => undefined };
-    const blobs = new FileBlobs(root, clock);
-    await blobs.start();
-    const put = (bytes) =>
-      blobs.put(createHash('sha256').update(bytes).digest('hex'), Readable.from([bytes]), 1 << 30);
-    const code = await put(Buffer.alloc(4 << 20, 1)).then(() => 'stored', (error) => error.code);
-    const left = readdirSync(root + '/incoming').length;
-    const next = await put(Buffer.from('small'));
-    console.log(JSON.stringify({ code, left, next }));`;
-  const mountPoint = await mkdtemp(join(tmpdir(), 'rest-full-'));
-  directories.push(mountPoint);
-  const { stdout } = await promisify(execFile)('unshare', [
-    ...['--user', '--map-root-user', '--mount', 'sh', '-c'],
-    'mount -t tmpfs -o size=1m tmpfs "$1" && exec "$2" --input-type=module -e "$3" "$1"',
-    ...['sh', mountPoint, process.execPath, script],
-  ]);
-  assert.deepEqual(JSON.parse(stdout), {
-    code: 'STORAGE_FULL',
-    left: 0,
-    next: { sizeBytes: 5, created: true },
-  });
-});
-
-test('blobs leave the reserved space free', { skip: smallDiskSkipReason }, async (t) => {
-  const disk = createSmallDisk(32);
-  t.after(() => disk.remove());
-  const blobs = new FileBlobs(disk.directory, createSystemClock(), 8 << 20);
-  await blobs.start();
-  assert.equal(blobs.isDiskLow, false);
-  const chunks = Array.from({ length: 1000 }, () => Buffer.alloc(64 << 10, 1));
-  const put = blobs.put('0'.repeat(64), Readable.from(chunks), 1 << 30);
-  await assert.rejects(put, { code: 'STORAGE_FULL', details: /is reserved/ });
-  disk.fill(1 << 20);
-  assert.equal(blobs.isDiskLow, true);
-});
-
-test('a disk without free inodes counts as full despite free space', {
-  skip: smallDiskSkipReason,
-}, async (t) => {
-  const disk = createSmallDisk(32, 400);
-  t.after(() => disk.remove());
-  const blobs = new FileBlobs(disk.directory, createSystemClock(), 1 << 20);
-  await blobs.start();
-  const fill = async () => {
-    for (let n = 0; n < 400; n++) {
-      const content = Buffer.from(String(n));
-      await blobs.put(hashOf(content), Readable.from([content]), plenty);
-    }
-  };
-  await assert.rejects(fill(), { code: 'STORAGE_FULL', details: /is reserved/ });
-  assert.equal(blobs.isDiskLow, true, 'low inodes trigger eviction');
 });
 
 test('a linked blob needs no copy, and outlives its removal from the other store', async () => {

@@ -1,4 +1,4 @@
-/** Tests the spans of tasks in unusual states. The usual case is in tracing.integration.test.ts. */
+/** Tests the spans of tasks in unusual states. The usual case is in tracing.system.test.ts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { newAttempt, newTask } from '../../../platform/store/testing/records.ts';

@@ -151,7 +151,7 @@ test('user units go in the user’s configuration directory', () => {
 const system: UnitOptions = {
   scope: 'system',
   home: '/var/lib/muster',
-  command: ['/opt/muster/bun', '/opt/muster/src/main.ts', '__daemon'],
+  command: ['/opt/muster/bun', '/opt/muster/main.ts', '__daemon'],
 };
 
 const systemText = `# Written by \`muster daemon install\`, which also replaces it.
@@ -170,7 +170,7 @@ Environment="MUSTER_HOME=/var/lib/muster"
 Environment="PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/lib/wsl/lib"
 Environment="BUN_JSC_heapGrowthMaxIncrease=1"
 Environment="MIMALLOC_PURGE_HOLES_MIN_INTERVAL=10000"
-ExecStart="/opt/muster/bun" "/opt/muster/src/main.ts" "__daemon"
+ExecStart="/opt/muster/bun" "/opt/muster/main.ts" "__daemon"
 Restart=on-failure
 RestartSec=5
 # Do not restart after a usage or configuration error.

@@ -1,0 +1,43 @@
+/** Separates a test run from the user's home directory and Muster settings. */
+import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import { homedir, tmpdir } from 'node:os';
+import { join } from 'node:path';
+
+/** Removes the settings that could direct a test to the user's own cluster or change its results. */
+export function forgetUserSettings() {
+  for (const name of Object.keys(process.env)) {
+    if (/^(?:MUSTER_(?!TEST_)|XDG_\w+_HOME$|FORCE_COLOR$|NO_COLOR$)/.test(name))
+      delete process.env[name];
+  }
+  // Tests compare file modes, and other users must be able to read what the tests build.
+  process.umask(0o022);
+}
+
+/** Creates a directory that is deleted when this process exits. */
+export function createScratchDirectory() {
+  // The name is short, because the path of a Unix socket is limited to 107 bytes.
+  const directory = mkdtempSync(join(tmpdir(), 'mt'));
+  // The service users of a root node must be able to run the executable that is built here.
+  chmodSync(directory, 0o711);
+  process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
+  return directory;
+}
+
+/**
+ * Returns the environment variables that keep caches and temporary files in the scratch directory.
+ *
+ * @param {string} scratch
+ * @returns {NodeJS.ProcessEnv}
+ */
+export function redirectHome(scratch) {
+  const home = join(scratch, 'home');
+  const temporary = join(scratch, 't');
+  for (const directory of [home, temporary]) mkdirSync(directory);
+  chmodSync(temporary, 0o1777);
+  return {
+    HOME: home,
+    TMPDIR: temporary,
+    // Git needs the user's `safe.directory` setting if another user owns the clone.
+    GIT_CONFIG_GLOBAL: process.env.GIT_CONFIG_GLOBAL ?? join(homedir(), '.gitconfig'),
+  };
+}
