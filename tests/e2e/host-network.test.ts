@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { chown, mkdir } from 'node:fs/promises';
 import { describe, test } from 'node:test';
+import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { untilOnline, useTestBed } from './support/test-bed.ts';
 
@@ -62,6 +63,27 @@ describe('the host network', () => {
     const server = ['python3', '-m', 'http.server', '$PORT'];
     await laptop.expect('deploy', 'files', '--on', 'laptop', '--port', 'http', '--', ...server);
     await laptop.expect('services', 'remove', 'files', '--yes');
+  });
+
+  test('--auth and --expose are rejected where the ports would be open on the network', async () => {
+    for (const flags of ['--port 8081 --auth', '--port 8081 --model llama', '--expose 8081']) {
+      const deploy = `deploy app ${flags} --on`;
+      await assertRejected(laptop, `${deploy} laptop`, /bypasses --auth.*sudo muster up/s);
+      await assertRejected(laptop, `${deploy} desktop --host-network`, /remove --host-network/);
+      await assertRejected(laptop, `${deploy} desktop --isolation none`, /--isolation sandbox/);
+    }
+  });
+
+  test('turning on --auth ends the replicas on the host network', async () => {
+    const server = ['--port', '8081', '--', 'python3', '-m', 'http.server', '8081'];
+    const isOpen = async () => (await laptop.machine.expect('ss', '-Hltn')).includes(':8081 ');
+    for (const replicas of ['each', '2']) {
+      await laptop.expect('deploy', 'app', '--replicas', replicas, ...server);
+      assert.ok(await isOpen());
+      await laptop.expect('services', 'update', 'app', '--auth');
+      await until('the port is closed', async () => !(await isOpen()));
+      await laptop.expect('services', 'remove', 'app', '--yes');
+    }
   });
 
   test('a node that cannot create a network does not give a submitter its own', async () => {

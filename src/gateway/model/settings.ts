@@ -1,4 +1,4 @@
-/** The settings of a service that concern the gateway. Changing them restarts no replica. */
+/** The settings of a service that concern the gateway. Only turning on `auth` can restart replicas. */
 import { nullable, type Static, Type } from '../../lib/schema.ts';
 import { gatewayLimits } from '../limits.ts';
 import { AccessRule } from './access.ts';

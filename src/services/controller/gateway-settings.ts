@@ -12,9 +12,16 @@ import { isDomainName } from '../../lib/domain-name.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Wire } from '../../lib/schema.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
+import { pinned } from '../../tasks/model/placement/selector.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
+import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { isRoutedPort, publishedPortsOf } from '../model/published-ports.ts';
-import { gatewaySettingsOf, type ServiceRecord } from '../model/service.ts';
+import {
+  dataNodeOf,
+  gatewaySettingsOf,
+  replicaSpec,
+  type ServiceRecord,
+} from '../model/service.ts';
 
 /** Returns the service with the settings that the request names. The others keep their values. */
 export function withGatewaySettings(
@@ -80,6 +87,28 @@ export function checkGatewaySettings(
     );
   }
   checkDomains(caller, service, stored, consoleHost);
+}
+
+/**
+ * Throws if a change turns on sign-in, or changes the spec of a service with sign-in, and no node can keep
+ * clients from connecting to the replicas directly.
+ */
+export function checkSignInHolds(
+  service: ServiceRecord,
+  stored: ServiceRecord | undefined,
+  checkSatisfiable: (spec: TaskSpec) => void,
+): void {
+  if (gatewaySettingsOf(service).auth === null) return;
+  if (stored?.spec === service.spec && gatewaySettingsOf(stored).auth !== null) return;
+  if (service.spec.host_network) {
+    throw new MusterError('INVALID_ARGUMENT', 'the host network would bypass --auth', {
+      details: `clients could connect to ${service.name} at the node's address without signing in`,
+      suggestion: `remove ${service.project ? 'network_mode: host' : '--host-network'}, or use --no-auth and the application's own sign-in`,
+    });
+  }
+  const spec = replicaSpec(service);
+  const dataNode = dataNodeOf(service);
+  checkSatisfiable(dataNode ? { ...spec, requirements: pinned(spec, dataNode.nodeId) } : spec);
 }
 
 /**

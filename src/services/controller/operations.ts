@@ -54,6 +54,7 @@ import {
   checkAdmittedUsers,
   checkGatewaySettings,
   checkModels,
+  checkSignInHolds,
   withGatewaySettings,
 } from './gateway-settings.ts';
 import { checkProjectAddress } from './project-routes.ts';
@@ -445,6 +446,9 @@ export class ServiceOperations {
       service,
       batch && stored ? [stored, ...others] : others,
       this.#deps.hosts.consoleHost,
+    );
+    checkSignInHolds(service, stored, (spec) =>
+      this.#deps.queue.checkSatisfiable(spec, service.owner),
     );
     // Check the policies now. Otherwise a restart could stop a replica whose replacement they do not
     // allow to start.

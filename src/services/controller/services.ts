@@ -65,6 +65,7 @@ import {
   type GroupMember,
   gatewaySettingsOf,
   isFailing,
+  lacksIsolation,
   type ReplicaSlots,
   reconcile,
   reconcileEach,
@@ -495,6 +496,11 @@ export class Services implements Reconciler {
         ? 'the replica is no longer needed'
         : `the service was ${isAsleep ? 'idle' : 'stopped'}`;
     for (const taskId of stop) out.stop.push({ taskId, reason });
+    // The node's current features do not show which network a running replica got when it started.
+    for (const { record } of tasks.membersOf(id)) {
+      if (record.cancelReason === null && lacksIsolation(service, record.spec))
+        out.stop.push({ taskId: record.id, reason: 'the service now needs an isolated network' });
+    }
   }
 
   /** Marks a replica that should move to an emptier node. Returns null if the service is not spread. */
@@ -695,15 +701,15 @@ function withExit(service: ServiceRecord, task: TaskRecord): ServiceRecord | und
  * For a service with one replica per node, returns the nodes that should run a replica (`here`) and
  * the nodes that are offline (`away`).
  */
-function placesOf({ spec, owner }: ServiceRecord, tasks: DispatcherView): ReplicaSlots {
-  const here = openNodesFor(spec, owner, tasks);
+function placesOf(service: ServiceRecord, tasks: DispatcherView): ReplicaSlots {
+  const here = openNodesFor(replicaSpec(service), service.owner, tasks);
   const away = [...tasks.nodes()].filter(({ online, removed }) => !online && !removed);
   return { here: here.map(({ id }) => id), away: away.map(({ id }) => id) };
 }
 
-function spreadTargetsOf({ id, spec, owner }: ServiceRecord, tasks: DispatcherView): SpreadTargets {
-  const nodes = openNodesFor(spec, owner, tasks);
-  const [replica] = tasks.membersOf(id);
+function spreadTargetsOf(service: ServiceRecord, tasks: DispatcherView): SpreadTargets {
+  const nodes = openNodesFor(replicaSpec(service), service.owner, tasks);
+  const [replica] = tasks.membersOf(service.id);
   return { eligible: nodes, next: replica ? place(nodes, replica.demand) : null };
 }
 

@@ -12,7 +12,11 @@
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
 import { taskLimits } from '../../tasks/limits.ts';
-import { firstTcpPortName, reportsReadiness } from '../../tasks/model/port-spec.ts';
+import {
+  firstTcpPortName,
+  hasRestrictedPort,
+  reportsReadiness,
+} from '../../tasks/model/port-spec.ts';
 import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { TaskState } from '../../tasks/model/states.ts';
@@ -114,7 +118,17 @@ export function replicaSpec(service: ServiceRecord): TaskSpec {
   const fenced: TaskSpec = writesToShare(spec, 'named')
     ? { ...spec, on_disconnect: 'exclusive' }
     : spec;
-  return image ? { ...fenced, image } : fenced;
+  const isolated = lacksIsolation(service, fenced) ? { ...fenced, host_network: false } : fenced;
+  return image ? { ...isolated, image } : isolated;
+}
+
+/**
+ * Whether a replica with this spec could run on the host network, where clients would bypass the service's
+ * sign-in or reach a restricted port. A member of a project network never runs there.
+ */
+export function lacksIsolation(service: ServiceRecord, replica: TaskSpec): boolean {
+  if (replica.host_network === false || replica.project_network !== undefined) return false;
+  return gatewaySettingsOf(service).auth !== null || hasRestrictedPort(replica);
 }
 
 /**

@@ -45,6 +45,12 @@ export function isPrivatePort({ ports }: WithPorts, name: string): boolean {
   return ports?.[name]?.private === true;
 }
 
+/** Whether a port is private or is published on one address, so that not every client may reach it. */
+export function hasRestrictedPort({ ports }: WithPorts): boolean {
+  if (ports === undefined) return false;
+  return Object.values(ports).some((port) => port.private || publishAddressOf(port) !== undefined);
+}
+
 /**
  * Name of the port that a link from another task connects to. This is the port whose number the
  * link requests or, if there is no such port, the first TCP port.

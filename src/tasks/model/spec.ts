@@ -537,7 +537,7 @@ export const TaskSpec = Type.Object(
       }),
       host_network: Type.Boolean({
         description:
-          'run in the node’s network namespace, with access to its loopback addresses; requires the operator role unless the node allows it for everyone',
+          'run in the node’s network namespace, with access to its loopback addresses; requires the operator role unless the node allows it for everyone; false: a task with ports runs only on nodes that can isolate them',
       }),
       nodes: Type.Integer({
         minimum: 1,

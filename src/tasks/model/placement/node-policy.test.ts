@@ -55,6 +55,25 @@ function responseTo(policy: Partial<NodePolicy>, role: ApiRole, spec: Partial<Ta
   return isRejection ? JSON.stringify(command.draft.data) : String(command?.type);
 }
 
+test('restricted ports never run on the host network, whatever the role and the policy', () => {
+  const open = { host_network: 'everyone' } as const;
+  const root: Partial<NodePolicy> = { ...open, network_features: ['ports'] };
+  const specs: readonly Partial<TaskSpec>[] = [
+    { ports, host_network: false },
+    { ports: { ...ports, db: { private: true } } },
+    { ports: { db: { publish: 5432, publish_address: '127.0.0.1' } } },
+  ];
+  for (const spec of specs) {
+    assert.equal(responseTo(root, 'admin', spec), 'launch');
+    assert.match(responseTo(open, 'admin', spec), /bypasses --auth.*sudo muster up/);
+    assert.match(responseTo(root, 'admin', { ...spec, network: true }), /install slirp4netns/);
+    assert.match(responseTo(root, 'admin', { ...spec, isolation: 'none' }), /--isolation sandbox/);
+  }
+  const onHost = { ...specs[1], host_network: true };
+  assert.match(responseTo(root, 'admin', onHost), /remove --host-network/);
+  assert.equal(responseTo({}, 'admin', { ports }), 'launch');
+});
+
 test('a node rejects an assignment that breaks its policy', () => {
   const host = { host_network: true };
   const cases: readonly [...Parameters<typeof responseTo>, RegExp][] = [

@@ -11,6 +11,7 @@ import {
   type NetworkFeature,
   type NetworkMode,
 } from '../../../drivers/network/model/network-mode.ts';
+import { hasRestrictedPort } from '../port-spec.ts';
 import { isolationLevels, type TaskSpec } from '../spec.ts';
 
 /** Assumed for a node that reports no policy. */
@@ -31,6 +32,8 @@ export interface NetworkDemand {
   readonly isOutboundInContainer: boolean;
   readonly hasPorts: boolean;
   readonly hasLinks: boolean;
+  /** Whether the task's ports must be reachable only through Muster, which excludes the host network. */
+  readonly needsIsolation: boolean;
   readonly isInProject?: boolean;
 }
 
@@ -49,10 +52,11 @@ export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
   const { network, host_network: isHost = false, image } = spec;
   const hasPorts = spec.ports !== undefined;
   const hasLinks = spec.links !== undefined;
+  const needsIsolation = hasPorts && (spec.host_network === false || hasRestrictedPort(spec));
   if (spec.project_network !== undefined) {
     const isOutbound = network !== false && spec.project_network.internal !== true;
     const outbound = { isOutboundInSandbox: isOutbound, isOutboundInContainer: isOutbound };
-    return { isHost, ...outbound, hasPorts, hasLinks, isInProject: true };
+    return { isHost, ...outbound, hasPorts, hasLinks, needsIsolation, isInProject: true };
   }
   if (!network && !isHost && !hasPorts && !hasLinks) return null;
   return {
@@ -62,6 +66,7 @@ export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
     isOutboundInContainer: hasPorts || (network ?? hasLinks),
     hasPorts,
     hasLinks,
+    needsIsolation,
   };
 }
 
@@ -125,9 +130,28 @@ export function networkRefusal(
   if (chooseNetwork(network, level, policy.network_features) !== 'host') return null;
   const cannotCreate = 'the node cannot create a network for the task (run muster doctor on it)';
   if (network?.hasLinks) return `${cannotCreate}, and links do not work on the host network`;
+  if (network?.needsIsolation) {
+    const remedy = isolationRemedy(network, level, policy.network_features);
+    return `the ports would be open on the node's network, which bypasses --auth, --expose or the address of --publish: ${remedy}`;
+  }
   const refusal = hostNetworkRefusal(policy.host_network, hasRole(role, 'operator'));
   if (refusal === null || network?.isHost) return refusal;
   const cause =
     level < isolationLevels.sandbox ? 'the task would run without a sandbox' : cannotCreate;
   return `${cause}, and ${refusal}`;
+}
+
+/** Returns what must change so that a task for which `chooseNetwork` returns `host` gets its own network. */
+function isolationRemedy(
+  { isHost }: NetworkDemand,
+  level: number,
+  features: readonly NetworkFeature[],
+): string {
+  if (isHost) return 'remove --host-network';
+  if (level < isolationLevels.sandbox)
+    return 'use --isolation sandbox, on a node that has bubblewrap and was started as root (sudo muster up)';
+  if (features.includes('ports'))
+    return 'install slirp4netns and iproute2 on the node, then run muster doctor and muster restart there';
+  const orProject = features.includes('projects') ? ', or deploy an image from a Compose file' : '';
+  return `use a node that was started as root (sudo muster up)${orProject}`;
 }
