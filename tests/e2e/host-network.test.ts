@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { chown, mkdir } from 'node:fs/promises';
 import { describe, test } from 'node:test';
-import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { untilOnline, useTestBed } from './support/test-bed.ts';
 
@@ -81,7 +80,7 @@ describe('the host network', () => {
       await laptop.expect('deploy', 'app', '--replicas', replicas, ...server);
       assert.ok(await isOpen());
       await laptop.expect('services', 'update', 'app', '--auth');
-      await until('the port is closed', async () => !(await isOpen()));
+      assert.equal(await isOpen(), false);
       await laptop.expect('services', 'remove', 'app', '--yes');
     }
   });

@@ -41,6 +41,7 @@ import {
   earlierVersions,
   type GroupMember,
   gatewaySettingsOf,
+  lacksIsolation,
   replicaSpec,
   replicaSpecs,
   rolledBack,
@@ -502,7 +503,10 @@ export class ServiceOperations {
     const problems = named
       ? hosts.publicNames(named).flatMap((it) => acme.problemOf(it) ?? [])
       : [];
-    const status = stateOf({ ...service, replicas }, this.#members(service));
+    const isIsolating = dispatcher
+      .membersOf(service.id)
+      .some(({ record, isUnreachable }) => !isUnreachable && lacksIsolation(service, record.spec));
+    const status = stateOf({ ...service, replicas }, this.#members(service), isIsolating);
     const isPending = status.state === 'starting' || status.state === 'updating';
     const waitReason = isPending
       ? this.#deps.services.waitReason(service, dispatcher, this.#now())

@@ -357,10 +357,14 @@ export const serviceStates = [
 ] as const;
 export type ServiceState = (typeof serviceStates)[number];
 
-/** Derives a service's state, the reason for it and the ready count from its replicas. */
+/**
+ * Derives a service's state, the reason for it and the ready count from its replicas.
+ * @param isIsolating Whether a replica for which `lacksIsolation` is true has not ended yet.
+ */
 export function stateOf(
   service: ServiceRecord,
   members: readonly GroupMember[],
+  isIsolating = false,
 ): { readonly state: ServiceState; readonly reason: string | null; readonly ready: number } {
   const ready = members.filter(({ isReady }) => isReady).length;
   if (service.isAsleep) return { state: 'sleeping', reason: 'the next client starts it', ready };
@@ -377,7 +381,7 @@ export function stateOf(
   const present = members.filter(({ generation }) => generation === service.generation);
   const failing = present.find(isFailing);
   if (failing) return { state: 'failing', reason: failing.reason, ready };
-  if (members.length > present.length && !service.isProven) {
+  if (isIsolating || (members.length > present.length && !service.isProven)) {
     return { state: 'updating', reason: 'the replicas are being replaced', ready };
   }
   if (ready + exits.length >= service.replicas) return { state: 'running', reason: null, ready };
