@@ -159,7 +159,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
   const { accountBytesMax } = fileRetention;
   const uploads = new Uploads({ blobs, clock, accountBytesMax, neededFiles });
   const stdin: StdinSpool = new StdinSpool({
-    hasSeveralControllers: context.hasSeveralControllers,
+    hasSeveralControllers: () => context.controllerIds().length > 1,
     directory: stdinDirectory,
     queue,
     clock,
@@ -182,6 +182,8 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
     clock,
     log,
     fileRetention,
+    nodeId: node().id,
+    controllerIds: context.controllerIds,
     uploads,
     neededFiles,
   });

@@ -24,7 +24,7 @@ import {
 export interface ControllerDeps
   extends Omit<
       ControllerContext,
-      'store' | 'cluster' | 'consoleOrigin' | 'stableName' | 'hasSeveralControllers'
+      'store' | 'cluster' | 'consoleOrigin' | 'stableName' | 'controllerIds'
     >,
     ControllerAdapters {
   /** The `console.url` setting. */
@@ -64,8 +64,8 @@ export async function openController(store: Store, deps: ControllerDeps): Promis
   }
   const consoleOrigin = () => deps.consoleUrl ?? `https://${deps.address().https}`;
   const stableName = () => stableNameOf(cluster.name, deps.leadership.knownSet());
-  const hasSeveralControllers = () => deps.leadership.knownSet().controllers.length > 1;
-  const context = { ...deps, store, cluster, consoleOrigin, stableName, hasSeveralControllers };
+  const controllerIds = () => deps.leadership.knownSet().controllers.map((one) => one.node_id);
+  const context = { ...deps, store, cluster, consoleOrigin, stableName, controllerIds };
   const modules = createControllerModules(context, authority, () => deps.followCa(controller));
   const list: readonly ControllerModule[] = Object.values(modules);
   const endpoints = new EndpointHandlers(auditMiddleware(modules.accounts.audit));

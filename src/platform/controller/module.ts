@@ -28,7 +28,8 @@ export interface ControllerContext {
   address(): ControllerAddress;
   /** The origin of the web console, such as `https://192.168.1.5:7443`. */
   consoleOrigin(): string;
-  hasSeveralControllers(this: void): boolean;
+  /** The node ids of the cluster's controllers. */
+  controllerIds(this: void): readonly string[];
   /** The name, without `.local`, that resolves to the leader. Null with a single controller. */
   stableName(this: void): string | null;
 }

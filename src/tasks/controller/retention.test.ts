@@ -29,6 +29,7 @@ async function blobsOf(clock: Clock): Promise<FileBlobs> {
 }
 
 const checkpoints = { referencedFiles: () => [], prune: async () => {} };
+const alone = { nodeId: 'a', controllerIds: () => ['a'] };
 const uploads = { isAwaited: () => false, release() {} };
 const log = { debug() {}, info() {}, warn() {}, error() {} };
 
@@ -57,6 +58,7 @@ async function survivingAges(
   Object.defineProperty(blobs, 'isDiskLow', { value: isDiskLow });
   const neededFiles = () => new Set(hashes.slice(0, 1));
   const retention = new Retention({
+    ...alone,
     checkpoints,
     store,
     blobs,
@@ -114,7 +116,7 @@ test('a clock jump in either direction, at startup or later, deletes no files', 
   const put = () => blobs.put(sha256, Readable.from([Buffer.from('output')]), sizeBytes);
   yearsAhead = 0;
   await put();
-  const retention = new Retention({ ...deps, checkpoints });
+  const retention = new Retention({ ...alone, ...deps, checkpoints });
   for (const years of [3, 0, -3, 0, 3]) {
     yearsAhead = years;
     await retention.run();
@@ -139,6 +141,7 @@ test('files of a deleted task are removed even while other deletions keep arrivi
   const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
   const neededFiles = () => new Set<string>();
   const retention = new Retention({
+    ...alone,
     checkpoints,
     store,
     blobs,
@@ -171,6 +174,64 @@ test('the scan for referenced files reads tasks in small pages', async () => {
   };
   const fileRetention = { bytesMax: null, accountBytesMax: null, ageMsMax: dayMs };
   const deps = { store, blobs: await blobsOf(clock), uploads, clock, log, fileRetention };
-  await new Retention({ ...deps, checkpoints, neededFiles: () => new Set() }).prunable();
+  await new Retention({ ...alone, ...deps, checkpoints, neededFiles: () => new Set() }).prunable();
   assert.ok(pageLimits.length > 0 && Math.max(...pageLimits) <= 100, pageLimits.join());
+});
+
+/** Stores six files that are two days old. The result runs retention on a leader, and counts the files. */
+async function clusterWithFiles() {
+  const clock = new ManualClock();
+  const blobs = await blobsOf(clock);
+  for (let index = 1; index <= 6; index++) {
+    const content = Buffer.alloc(sizeBytes, index);
+    const sha256 = createHash('sha256').update(content).digest('hex');
+    await blobs.put(sha256, Readable.from([content]), sizeBytes);
+    await blobs.markUsed(sha256, clock.wallNow() - 2 * dayMs);
+  }
+  const store = createMemoryStore();
+  await store.open();
+  const { usage } = blobs;
+  return async (
+    nodeId: 'large' | 'small',
+    settings: Partial<FileRetentionPolicy> = {},
+    { ids = ['large', 'small'], isDiskLow = false } = {},
+  ) => {
+    const diskBytes = (nodeId === 'large' ? 1000 : 12) * sizeBytes;
+    Object.defineProperties(blobs, {
+      usage: { value: { ...usage, diskBytes }, configurable: true },
+      isDiskLow: { value: isDiskLow, configurable: true },
+    });
+    const retention = new Retention({
+      ...{ checkpoints, store, blobs, uploads, clock, log, nodeId },
+      fileRetention: { bytesMax: null, accountBytesMax: null, ageMsMax: 30 * dayMs, ...settings },
+      controllerIds: () => ids,
+      neededFiles: () => new Set(),
+    });
+    await retention.run();
+    clock.advance(hourMs);
+    await retention.run();
+    return (await blobs.list()).length;
+  };
+}
+
+test('the disk and the settings of a new leader delete no files', async () => {
+  const lead = await clusterWithFiles();
+  await lead('large', {}, { ids: ['large'] });
+  assert.equal(await lead('small'), 6);
+  assert.equal(await lead('small', {}, { isDiskLow: true }), 6);
+  assert.equal(await lead('small', { bytesMax: sizeBytes }), 6);
+  assert.equal(await lead('small', { ageMsMax: dayMs, isAgeConfigured: true }), 6);
+  assert.equal(await lead('small', {}, { ids: ['small'] }), 6, 'after a promotion');
+});
+
+test('a small leader deletes no files if an earlier version stored no limits', async () => {
+  const lead = await clusterWithFiles();
+  assert.equal(await lead('small'), 6);
+});
+
+test('a setting lowers a limit on its own controller, or once that is removed', async () => {
+  const lead = await clusterWithFiles();
+  await lead('large');
+  assert.equal(await lead('large', { bytesMax: 5 * sizeBytes }), 5);
+  assert.equal(await lead('small', { bytesMax: 2 * sizeBytes }, { ids: ['small'] }), 2);
 });

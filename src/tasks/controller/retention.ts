@@ -3,6 +3,7 @@
  * store.
  */
 
+import { isDeepStrictEqual } from 'node:util';
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -13,6 +14,7 @@ import type { Store } from '../../platform/store/ports.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
+import { mergeLimits, type RetentionLimits } from '../model/retention-limits.ts';
 import { blobsOf } from '../model/storage-spec.ts';
 import type { BlobInfo, Blobs } from '../ports/blobs.ts';
 import type { Uploads } from './uploads.ts';
@@ -40,12 +42,16 @@ const releaseShare = 1 / 10;
 /** Tasks per query. The number is small because a single record can be 1 MB. */
 const pageSize = 100;
 
-/** The retention policy for files that no active task needs. */
+const limitsDocument = { collection: 'retention', id: 'limits' } as const;
+
+/** This controller's retention settings for files that no active task needs. */
 export interface FileRetentionPolicy {
   /** Total size limit, enforced by LRU eviction. Null means a quarter of the disk. */
   readonly bytesMax: number | null;
   /** Maximum time since a file was last used. */
   readonly ageMsMax: number;
+  /** Whether `ageMsMax` comes from a setting instead of the default. */
+  readonly isAgeConfigured?: boolean;
   /**
    * Limit on the total size of one account's files that cannot be deleted yet. If null, an account
    * may use as much space as is still free on the disk.
@@ -63,6 +69,7 @@ export function fileRetentionPolicy(config: Config): FileRetentionPolicy {
     bytesMax: sizeOf('files.keep_max'),
     accountBytesMax: sizeOf('files.account_max'),
     ageMsMax: parseDuration(textOf(config, 'files.keep_for')),
+    isAgeConfigured: config['files.keep_for'].origin !== 'default',
   };
 }
 
@@ -74,6 +81,8 @@ export interface RetentionDeps {
   readonly clock: Clock;
   readonly log: Log;
   readonly fileRetention: FileRetentionPolicy;
+  readonly nodeId: string;
+  controllerIds(): readonly string[];
   /** Hashes of the files needed by active tasks and by tasks that will be created later. */
   neededFiles(): ReadonlySet<string>;
 }
@@ -88,6 +97,8 @@ export class Retention {
   /** Duration of the last scan for unreferenced files. */
   #releaseTookMs = 0;
   #isStopped = true;
+  /** Undefined until the first round. */
+  #limits: RetentionLimits | undefined;
   #blobsSweptMs = Number.NEGATIVE_INFINITY;
   /**
    * For detecting clock jumps: how far the wall clock is ahead of the monotonic clock, since when
@@ -205,33 +216,76 @@ export class Retention {
 
   /** The disk space that task files may use, in bytes. */
   get bytesMax(): number {
-    const { blobs, fileRetention } = this.#deps;
-    return fileRetention.bytesMax ?? Math.floor(blobs.usage.diskBytes * diskShare);
+    return (this.#limits ?? this.#ownLimits()).fileBytes.value;
   }
 
+  #ownLimits(share = diskShare): RetentionLimits {
+    const { blobs, fileRetention, nodeId } = this.#deps;
+    const { bytesMax, ageMsMax, isAgeConfigured = false } = fileRetention;
+    const shareBytes = Math.floor(blobs.usage.diskBytes * share);
+    return {
+      fileBytes: { nodeId, value: bytesMax ?? shareBytes, isConfigured: bytesMax !== null },
+      fileAgeMs: { nodeId, value: ageMsMax, isConfigured: isAgeConfigured },
+      historyBytes: { nodeId, value: shareBytes, isConfigured: false },
+    };
+  }
+
+  async #updateLimits(): Promise<RetentionLimits> {
+    const { store, log } = this.#deps;
+    const { collection, id } = limitsDocument;
+    // Only this method writes the document.
+    const stored = (await store.document(collection, id)) as RetentionLimits | undefined;
+    const controllerIds = this.#deps.controllerIds();
+    const own = this.#ownLimits();
+    // Earlier versions stored no limits, and another controller may have led with a larger disk. In that
+    // case, keep everything that this disk can hold.
+    const before = stored ?? (controllerIds.length > 1 ? this.#ownLimits(1) : own);
+    const limits = mergeLimits(before, own, controllerIds);
+    if (!isDeepStrictEqual(limits, stored)) {
+      // Continue after a failure, because a full disk rejects the commit until files have been deleted.
+      const write = { kind: 'document.put', collection, id, body: limits } as const;
+      await store.commit([write]).catch(this.#onError);
+    }
+    for (const [name, setting] of [
+      ['fileBytes', 'files.keep_max'],
+      ['fileAgeMs', 'files.keep_for'],
+    ] as const) {
+      if (this.#limits || !own[name].isConfigured || limits[name].value === own[name].value)
+        continue;
+      log.warn(
+        'a higher retention limit of another controller applies; lower it there, and make that controller the leader',
+        { setting, controller: limits[name].nodeId },
+      );
+    }
+    this.#limits = limits;
+    return limits;
+  }
+
+  /** A deletion applies to all controllers, so one full disk is a reason only if there is no other. */
   get #needsDiskSpace(): boolean {
     const { blobs } = this.#deps;
-    return blobs.isDiskLow && !blobs.isRemote;
+    return blobs.isDiskLow && !blobs.isRemote && this.#deps.controllerIds().length <= 1;
   }
 
-  /** Runs one pruning round. It writes nothing if there is nothing to prune. */
+  /** Runs one pruning round. It writes nothing if the limits are unchanged and nothing exceeds them. */
   async run(): Promise<void> {
     const { store, blobs, clock } = this.#deps;
     const finishedTasksMax = taskLimits.finishedTasksMax;
     const auditMax = taskLimits.auditEntriesMax;
     const perOwnerMin = taskLimits.historyPerOwnerMin;
-    const bytesMax = Math.min(taskLimits.historyBytesMax, blobs.usage.diskBytes * diskShare);
+    const limits = await this.#updateLimits();
+    const bytesMax = Math.min(taskLimits.historyBytesMax, limits.historyBytes.value);
     const bounds = { finishedTasksMax, auditMax, perOwnerMin, bytesMax };
     while (!this.#isStopped && (await store.prune(bounds)) > 0);
     if (!this.#isStopped) await this.#deps.checkpoints.prune();
     const isFull = this.#needsDiskSpace || blobs.usage.bytes > this.bytesMax;
     if (!isFull && clock.now() - this.#blobsSweptMs < sweepBlobsMs) return;
     this.#blobsSweptMs = clock.now();
-    await this.#evictFiles();
+    await this.#evictFiles(limits.fileAgeMs.value);
   }
 
-  async #evictFiles(): Promise<void> {
-    const { blobs, clock, fileRetention, log } = this.#deps;
+  async #evictFiles(ageMsMax: number): Promise<void> {
+    const { blobs, clock, log } = this.#deps;
     const isAgeKnown = await this.#isAgeKnown();
     const files = await blobs.list();
     const { bytes } = blobs.usage;
@@ -239,7 +293,7 @@ export class Retention {
     const now = clock.wallNow();
     const toDelete = selectEvictions(files, this.#deps.neededFiles(), {
       bytesMax: Math.min(this.bytesMax, lowDiskTarget),
-      usedBefore: isAgeKnown ? now - fileRetention.ageMsMax : Number.NEGATIVE_INFINITY,
+      usedBefore: isAgeKnown ? now - ageMsMax : Number.NEGATIVE_INFINITY,
       settledBefore: now - taskLimits.fileRetentionMsMin,
     });
     if (toDelete.size === 0) return;
