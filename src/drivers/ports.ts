@@ -193,7 +193,11 @@ export interface Launch {
    * Port mappings for an attempt with its own network: the port on the node, and the port the
    * program listens on.
    */
-  readonly ports?: readonly { readonly host: number; readonly container: number }[];
+  readonly ports?: readonly {
+    readonly host: number;
+    readonly container: number;
+    readonly isPublished?: boolean;
+  }[];
   /** The ports on which the program in a microVM listens. QEMU forwards them to the guest. */
   readonly listeners?: readonly { readonly port: number; readonly protocol: 'tcp' | 'udp' }[];
   /** Services reachable from the attempt's network, as service name → port. */

@@ -121,8 +121,8 @@ describe('project networks', () => {
     assert.equal(await describeNetwork(server), hostNetwork);
   });
 
-  test('clients of a member do not come from its loopback address', async () => {
-    assert.equal(await act('web', 'client'), memberAddress(await replicaOf('web'), 1));
+  test('clients of a member do not come from one of its own addresses', async () => {
+    assert.equal(await act('web', 'client'), '192.0.0.8');
   });
 
   test('separate networks and projects cannot reach each other', async () => {
@@ -257,6 +257,7 @@ describe('project networks', () => {
       const address = bed.lan.addressOf(machine);
       await until('the UDP port responds', () => request(outsider, address, 67));
       assert.match(await outsider.expect('curl', '-s', `${address}:67`), /^boot /);
+      assert.equal(await outsider.expect('curl', '-s', `${address}:67/client`), '192.0.0.8');
       assert.equal(await request(machine, '127.0.0.1', 68), true);
       assert.equal(await request(outsider, address, 68), false);
       assert.notEqual((await outsider.execute('curl', ['-s', `${address}:9000`])).exitCode, 0);

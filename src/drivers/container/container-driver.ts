@@ -20,7 +20,7 @@ import { imageCheckOf } from '../images/model/image-check.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
 import { stagesDirectory } from '../mounts/mount-stage.ts';
 import { setuidProfile } from '../mounts/setuid-profile.ts';
-import { type AttemptNetworks, containerClientAddress } from '../network/network-namespaces.ts';
+import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
 import type {
   AttemptKey,
   Driver,
@@ -454,10 +454,7 @@ export class ContainerDriver implements Driver {
    * Connects the container to its linked services and forwards its ports. Muster does not use the
    * engine's port publishing, because published ports are open to every local process.
    */
-  #connect(
-    { links, ports = [], address = containerClientAddress }: ContainerRecord,
-    pid: number,
-  ): void {
+  #connect({ links, ports = [], address = loopbackTarget }: ContainerRecord, pid: number): void {
     const { networks } = this.#options;
     if (links) networks.link(pid, links);
     for (const { host, container } of ports) networks.mapPort(host, pid, container, address);

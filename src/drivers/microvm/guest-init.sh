@@ -298,6 +298,8 @@ boot() {
     load_modules network
     ip address add 10.0.2.15/24 dev eth0
     ip link set eth0 up
+    # Clients of the ports have this address; see client-address.ts.
+    ip route add 192.0.0.8 via 10.0.2.2
     [ "$has_route" ] && ip route add default via 10.0.2.2
   fi
   until [ -e /dev/hvc3 ]; do sleep 0.05; done

@@ -1,8 +1,10 @@
 /** Creates sockets in the network namespaces of other processes. */
-import { closeSync, constants, fchownSync, openSync } from 'node:fs';
+import { closeSync, constants, fchownSync, openSync, writeSync } from 'node:fs';
 import { MusterError } from '../../lib/errors.ts';
+import { ipToBytes } from '../../lib/ip-address.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
+import { localRouteRequest } from './model/client-address.ts';
 import type { Protocol } from './model/network-mode.ts';
 
 const newNetwork = 0x4000_0000;
@@ -14,11 +16,19 @@ const tun = {
   IFF_MULTI_QUEUE: 0x100,
   IFF_NO_PI: 0x1000,
 } as const;
-/** ioctl requests, from linux/sockios.h. */
-const interfaceRequests = { SIOCSIFADDR: 0x8916, SIOCSIFNETMASK: 0x891c } as const;
 const pollWritable = 4;
 const pollFailed = 8 | 16;
-const linux = { SOL_SOCKET: 1, SO_REUSEADDR: 2, SO_REUSEPORT: 15, SOMAXCONN: 4096 } as const;
+const linux = {
+  SOL_SOCKET: 1,
+  SO_REUSEADDR: 2,
+  SO_REUSEPORT: 15,
+  SOMAXCONN: 4096,
+  SOL_IP: 0,
+  IP_FREEBIND: 15,
+  AF_INET: 2,
+  AF_NETLINK: 16,
+  NETLINK_ROUTE: 0,
+} as const;
 
 /**
  * Loads the libc functions. They are plain system calls with fixed-size arguments, so calling them
@@ -77,48 +87,65 @@ export function within<Result>(
 
 /**
  * Connects without blocking. Undefined if nothing is listening.
- * @param source An IPv4 address to connect from. It is added to the loopback interface if necessary.
+ * @param source The socket address to connect from, which needs a local route. See `socketFrom`.
  */
 export function socketTo(
   address: Uint8Array,
   protocol: Protocol = 'tcp',
-  source?: string,
+  source?: Uint8Array,
 ): number | undefined {
   libc ??= openLibc();
   const { socket, connect, poll } = libc;
   const fd = socket(address[0] ?? 0, socketTypes[protocol], 0);
   if (fd < 0) return undefined;
-  if (source !== undefined && !bindSource(fd, ipv4(0, source))) {
+  if (source !== undefined && !bindSource(fd, source)) {
     closeSync(fd);
     return undefined;
   }
-  connect(fd, address, address.length);
+  const hasFailed = connect(fd, address, address.length) !== 0 && protocol === 'udp';
   // A loopback connection succeeds or fails immediately, unless the listen backlog is full.
   const pollFd = new Int16Array(4);
   new Int32Array(pollFd.buffer)[0] = fd;
   pollFd[2] = pollWritable;
   poll(pollFd, 1, 0);
-  if (((pollFd[3] ?? 0) & pollFailed) === 0) return fd;
+  if (!hasFailed && ((pollFd[3] ?? 0) & pollFailed) === 0) return fd;
   closeSync(fd);
   return undefined;
 }
 
 function bindSource(fd: number, source: Uint8Array): boolean {
   libc ??= openLibc();
-  const { bind, ioctl } = libc;
-  if (bind(fd, source, source.length) === 0) return true;
-  const configure = (request: number, value: Uint8Array) => {
-    // A `struct ifreq`. A label after the colon adds an address instead of replacing 127.0.0.1.
-    const fields = Buffer.alloc(40);
-    fields.write('lo:gateway');
-    fields.set(value, 16);
-    return ioctl(fd, request, fields) === 0;
-  };
-  return (
-    configure(interfaceRequests.SIOCSIFADDR, source) &&
-    configure(interfaceRequests.SIOCSIFNETMASK, ipv4(0, '255.255.255.255')) &&
-    bind(fd, source, source.length) === 0
-  );
+  // Unlike IPv4, IPv6 does not accept a local route in place of an interface address.
+  if (source[0] !== linux.AF_INET)
+    libc.setsockopt(fd, linux.SOL_IP, linux.IP_FREEBIND, Int32Array.of(1), 4);
+  return libc.bind(fd, source, source.length) === 0;
+}
+
+/**
+ * Connects to `host`, an address of the current namespace, from an address that none of its interfaces
+ * has. Undefined if nothing is listening, or if the route for the replies cannot be added.
+ */
+export function socketFrom(
+  source: string,
+  host: string,
+  port: number,
+  protocol: Protocol,
+): number | undefined {
+  const encode = host.includes(':') ? ipv6 : ipv4;
+  const open = () => socketTo(encode(port, host), protocol, encode(0, source));
+  // Without the route, an IPv4 socket fails at once, but an IPv6 socket would wait for a reply.
+  const fd = encode === ipv4 ? open() : undefined;
+  if (fd !== undefined) return fd;
+  libc ??= openLibc();
+  const netlink = libc.socket(linux.AF_NETLINK, socketTypes.udp, linux.NETLINK_ROUTE);
+  if (netlink < 0) return undefined;
+  try {
+    // The kernel handles the request before the call returns.
+    writeSync(netlink, localRouteRequest(source, host));
+  } finally {
+    closeSync(netlink);
+  }
+  return open();
 }
 
 /** Listens with SO_REUSEPORT, so that a new gateway can take over. Undefined on failure. */
@@ -156,11 +183,11 @@ export function ipv4(port: number, host: string): Uint8Array {
   return address;
 }
 
-/** Encodes a `struct sockaddr_in6` for ::1. */
-export function ipv6(port: number): Uint8Array {
+/** Encodes a `struct sockaddr_in6`. */
+export function ipv6(port: number, host = '::1'): Uint8Array {
   const address = new Uint8Array(28);
   address.set([10, 0, port >> 8, port & 255]);
-  address[23] = 1;
+  address.set(ipToBytes(host) ?? [], 8);
   return address;
 }
 

@@ -16,25 +16,25 @@ import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
+import { clientAddress } from './model/client-address.ts';
 import type { Protocol } from './model/network-mode.ts';
-import { ipv4, ipv6, listenAt, socketTo, within } from './namespace-sockets.ts';
+import { ipv4, ipv6, listenAt, socketFrom, socketTo, within } from './namespace-sockets.ts';
 import { ProjectRecords, projectFilePrefix } from './projects/records.ts';
 import { openProjectSocket, type ProjectAccess } from './projects/sockets.ts';
 
 const linksFilePattern = /^links-(\d+)$/;
 
-/**
- * The address from which clients reach a container that is in no project network. Images expect that
- * published ports are not reached from loopback: PostgreSQL's trusts such clients without a password.
- */
-export const containerClientAddress = '169.254.77.1';
+/** The `address` of a mapped port in a namespace that belongs to no project. It includes ::1. */
+export const loopbackTarget = '127.0.0.1';
+/** Stands for `loopbackTarget` in the mappings of attempts that an earlier version started. */
+const formerLoopbackTarget = '169.254.77.1';
 
 /** The target of a node port: a port in the network namespace of a process. */
 interface PortTarget {
   readonly pid: number;
   readonly startTicks: number;
   readonly port: number;
-  /** Undefined: the loopback addresses. */
+  /** See `AttemptNetworks.mapPort`. */
   readonly address: string | undefined;
 }
 
@@ -64,8 +64,8 @@ export class AttemptNetworks implements NetworkAccess {
 
   /**
    * Maps node port `number` to `port` in the process's namespace, for the lifetime of the process.
-   * @param address The address that connections come from: that of a project's member, or
-   *   `containerClientAddress`. Default: loopback.
+   * @param address The address to connect to, from `clientAddress`: that of a project's member, or
+   *   `loopbackTarget`. Without it, the program sees its clients as loopback clients.
    */
   mapPort(number: number, pid: number, port: number, address?: string): void {
     const startTicks = readProcessStat(pid)?.startTicks ?? 0;
@@ -194,14 +194,8 @@ export class AttemptNetworks implements NetworkAccess {
   connect(number: number, protocol: Protocol = 'tcp'): number | undefined {
     const target = this.targetOf(number);
     if (target === undefined) return undefined;
-    const { pid, startTicks, port, address } = target;
-    // The program may listen on IPv4 or IPv6 loopback, or on all addresses.
-    const reach = () =>
-      address === undefined || address === containerClientAddress
-        ? (socketTo(ipv4(port, '127.0.0.1'), protocol, address) ?? socketTo(ipv6(port), protocol))
-        : socketTo(ipv4(port, address), protocol);
-    const socket = within(pid, startTicks, reach);
-    if (socket === undefined) throw notListeningError(port);
+    const socket = within(target.pid, target.startTicks, () => connectTo(target, protocol));
+    if (socket === undefined) throw notListeningError(target.port);
     return socket;
   }
 
@@ -211,6 +205,18 @@ export class AttemptNetworks implements NetworkAccess {
     const [pid = 0, startTicks = 0, port = 0] = fields.map(Number);
     return isRunning(pid, startTicks) ? { pid, startTicks, port, address: fields[3] } : undefined;
   }
+}
+
+/** Runs in the target's namespace. Outside a project, the program may listen on IPv4 or IPv6 loopback. */
+function connectTo({ port, address }: PortTarget, protocol: Protocol): number | undefined {
+  if (address === undefined)
+    return socketTo(ipv4(port, loopbackTarget), protocol) ?? socketTo(ipv6(port), protocol);
+  if (address !== loopbackTarget && address !== formerLoopbackTarget)
+    return socketFrom(clientAddress.ipv4, address, port, protocol);
+  return (
+    socketFrom(clientAddress.ipv4, loopbackTarget, port, protocol) ??
+    socketFrom(clientAddress.ipv6, '::1', port, protocol)
+  );
 }
 
 function isRunning(pid: number, startTicks: number): boolean {

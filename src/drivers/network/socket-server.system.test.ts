@@ -12,7 +12,9 @@ import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
 import { until } from '../../../tests/support/until.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import { AttemptNetworks, containerClientAddress } from './network-namespaces.ts';
+import { MachineLoopback } from './connect-loopback.ts';
+import { clientAddress } from './model/client-address.ts';
+import { AttemptNetworks, loopbackTarget } from './network-namespaces.ts';
 import { NetworkSocketClient } from './socket-client.ts';
 import { networkSocketPath, type SocketClientRole } from './socket-protocol.ts';
 import { serveNetworkSockets } from './socket-server.ts';
@@ -59,22 +61,55 @@ async function rig(t: TestContext) {
   };
 }
 
-test('a container does not see its clients as loopback clients', options, async (t) => {
-  const { pid, networks, client, inside } = await rig(t);
-  const echoPeer = inside(
-    '$s = IO::Socket::INET->new(LocalAddr => "127.0.0.1:82", Listen => 9); $| = 1; print 1; while ($c = $s->accept) { print $c $c->peerhost; close $c }',
-  );
-  t.after(() => echoPeer.kill('SIGKILL'));
-  await once(echoPeer.stdout, 'data');
-  networks.mapPort(20_003, pid, 82, containerClientAddress);
-  networks.mapPort(20_004, pid, 82);
-  const peerAt = async (port: number) =>
-    await text(new Socket({ fd: (await client.connect(port)) ?? -1 }));
-  assert.deepEqual(
-    [await peerAt(20_003), await peerAt(20_003), await peerAt(20_004)],
-    [containerClientAddress, containerClientAddress, '127.0.0.1'],
-  );
-});
+/** Responds with the client's address: on TCP and UDP port 82 over IPv4, and on TCP port 83 over IPv6. */
+const echoPeer = `use IO::Socket::IP; use IO::Select;
+$udp = IO::Socket::INET->new(LocalPort => 82, Proto => "udp");
+$all = IO::Select->new($udp, IO::Socket::INET->new(LocalPort => 82, Listen => 9),
+  IO::Socket::IP->new(LocalHost => "::", LocalPort => 83, V6Only => 1, GetAddrInfoFlags => 0, Listen => 9));
+$| = 1; print 1;
+while (($s) = $all->can_read) {
+  if ($s == $udp) { $s->recv($_, 9); $s->send($s->peerhost) }
+  else { $c = $s->accept; print $c $c->peerhost; close $c }
+}`;
+
+for (const [kind, address, setUp] of [
+  ['a container', loopbackTarget, 'true'],
+  ['a container of an earlier version', '169.254.77.1', 'ip address add 169.254.77.1/32 dev lo'],
+  [
+    'a container with ip_nonlocal_bind',
+    loopbackTarget,
+    'echo 1 >/proc/sys/net/ipv4/ip_nonlocal_bind',
+  ],
+  ['a member of a project', '10.192.0.7', 'ip address add 10.192.0.7/32 dev lo'],
+] as const) {
+  test(`the clients of ${kind} have none of its own addresses`, options, async (t) => {
+    const { pid, networks, client, inside } = await rig(t);
+    const shell = (line: string) => text(inside(`exec "sh", "-c", "${line}"`).stdout);
+    await shell(setUp);
+    const ownAddresses = await shell('ip -o address');
+    const server = inside(echoPeer);
+    t.after(() => server.kill('SIGKILL'));
+    await once(server.stdout, 'data');
+    networks.mapPort(20_003, pid, 82, address);
+    networks.mapPort(20_004, pid, 83, loopbackTarget);
+    networks.mapPort(20_005, pid, 82);
+    const loopback = new MachineLoopback(client);
+    const reply = Promise.withResolvers<Uint8Array>();
+    const flow = await loopback.datagrams(20_003, {
+      received: reply.resolve,
+      failed: reply.reject,
+    });
+    t.after(() => flow.close());
+    flow.send(Buffer.from('?'));
+    assert.equal(Buffer.from(await reply.promise).toString(), clientAddress.ipv4);
+    const peerAt = async (port: number) => await text(await loopback.socket(port));
+    assert.deepEqual(
+      [await peerAt(20_003), await peerAt(20_004), await peerAt(20_005)],
+      [clientAddress.ipv4, clientAddress.ipv6, '127.0.0.1'],
+    );
+    assert.equal(await shell('ip -o address'), ownAddresses);
+  });
+}
 
 test('a client connects to mapped ports, also while the server is replaced', options, async (t) => {
   const { home, networks, state, client, get } = await rig(t);

@@ -15,7 +15,7 @@ import type { Microvms } from '../microvm/microvms.ts';
 import { microvmLevel } from '../microvm/model/microvm.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
-import { type AttemptNetworks, containerClientAddress } from '../network/network-namespaces.ts';
+import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
 import { enterContainer, signalContainer } from '../oci/running-container.ts';
 import { availableOciFeatures } from '../oci/support.ts';
 import type {
@@ -441,15 +441,15 @@ export class ExecDriver implements Driver {
       try {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
-        // A microVM does not count as an image here, because QEMU already gives loopback connections an
-        // address in the guest's network.
-        const hasImage = launch.image !== undefined && launch.isolationLevel !== microvmLevel;
-        for (const { host, container } of launch.ports ?? [])
+        // Images expect that no client comes from loopback. A command gets loopback clients only from
+        // links and from the reverse proxy, which sends X-Forwarded-For.
+        const hasImage = launch.image !== undefined;
+        for (const { host, container, isPublished = false } of launch.ports ?? [])
           this.#options.networks?.mapPort(
             host,
             runner.pid,
             container,
-            launch.joinedNetwork?.address ?? (hasImage ? containerClientAddress : undefined),
+            launch.joinedNetwork?.address ?? (hasImage || isPublished ? loopbackTarget : undefined),
           );
         if (launch.links) await this.#link(runner, launch.links);
         this.#runtime.watch.wake();

@@ -81,6 +81,8 @@ test('a node rejects an assignment that breaks its policy', () => {
     [{}, 'submitter', host, /requires the operator role/],
     [{}, 'submitter', { network: true }, /cannot create a network.*requires the operator role/],
     [{}, 'submitter', { ports }, /cannot create a network/],
+    [{}, 'admin', { ports: { smtp: { publish: 25 } } }, /from 127\.0\.0\.1.*--host-network/],
+    [{}, 'admin', { ports: { smtp: { publish: 25 } }, ...host }, /^launch$/],
     [{}, 'admin', { links: { db: 5432 } }, /links do not work on the host network/],
     [{ network_features: ['outbound'] }, 'submitter', { network: true }, /^launch$/],
     [{ host_network: 'everyone' }, 'submitter', host, /^launch$/],

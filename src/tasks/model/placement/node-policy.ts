@@ -31,6 +31,7 @@ export interface NetworkDemand {
   readonly isOutboundInSandbox: boolean;
   readonly isOutboundInContainer: boolean;
   readonly hasPorts: boolean;
+  readonly isPublished: boolean;
   readonly hasLinks: boolean;
   /** Whether the task's ports must be reachable only through Muster, which excludes the host network. */
   readonly needsIsolation: boolean;
@@ -52,11 +53,20 @@ export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
   const { network, host_network: isHost = false, image } = spec;
   const hasPorts = spec.ports !== undefined;
   const hasLinks = spec.links !== undefined;
+  const isPublished = hasPorts && Object.values(spec.ports ?? {}).some((port) => port.publish);
   const needsIsolation = hasPorts && (spec.host_network === false || hasRestrictedPort(spec));
   if (spec.project_network !== undefined) {
     const isOutbound = network !== false && spec.project_network.internal !== true;
     const outbound = { isOutboundInSandbox: isOutbound, isOutboundInContainer: isOutbound };
-    return { isHost, ...outbound, hasPorts, hasLinks, needsIsolation, isInProject: true };
+    return {
+      isHost,
+      ...outbound,
+      hasPorts,
+      isPublished,
+      hasLinks,
+      needsIsolation,
+      isInProject: true,
+    };
   }
   if (!network && !isHost && !hasPorts && !hasLinks) return null;
   return {
@@ -65,6 +75,7 @@ export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
     isOutboundInSandbox: network ?? (hasPorts && image !== undefined),
     isOutboundInContainer: hasPorts || (network ?? hasLinks),
     hasPorts,
+    isPublished,
     hasLinks,
     needsIsolation,
   };
@@ -133,6 +144,10 @@ export function networkRefusal(
   if (network?.needsIsolation) {
     const remedy = isolationRemedy(network, level, policy.network_features);
     return `the ports would be open on the node's network, which bypasses --auth, --expose or the address of --publish: ${remedy}`;
+  }
+  if (network?.isPublished && !network.isHost) {
+    const remedy = isolationRemedy(network, level, policy.network_features);
+    return `clients of the published port would appear to come from 127.0.0.1, which many servers trust: ${remedy}; or accept that with --host-network`;
   }
   const refusal = hostNetworkRefusal(policy.host_network, hasRole(role, 'operator'));
   if (refusal === null || network?.isHost) return refusal;
