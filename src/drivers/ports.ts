@@ -154,6 +154,8 @@ export interface Launch {
   readonly volumes?: Readonly<Record<string, string>>;
   /** The names in `volumes` that must already exist. See `VolumeDirectories.assertExist`. */
   readonly existingVolumes?: readonly string[];
+  /** Refuse to start unless every `VOLUME` of the image has a mount. See `checkDeclaredVolumes`. */
+  readonly keepsImageVolumes?: boolean;
   /** Host directories and files, as mount path → host path without links. Requires a sandbox. */
   readonly mounts?: Readonly<Record<string, string>>;
   /** Options for `volumes` and `mounts`, by mount path. */

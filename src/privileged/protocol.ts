@@ -94,6 +94,7 @@ const launch = fields({
     ),
     volumes: Type.Record(AbsolutePath, Name),
     existingVolumes: Type.Array(Name),
+    keepsImageVolumes: Type.Boolean(),
     mounts: Type.Record(AbsolutePath, AbsolutePath),
     mountOptions: Type.Record(
       AbsolutePath,

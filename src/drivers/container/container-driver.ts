@@ -15,6 +15,7 @@ import {
   readProcessStat,
 } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
+import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
 import { imageCheckOf } from '../images/model/image-check.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
@@ -263,6 +264,7 @@ export class ContainerDriver implements Driver {
     const { directory, image, secrets, volumes = {} } = launch;
     const inspected = (await engine.inspect('image', image)) ?? throwImageNotFound(image);
     const { Architecture: architecture, Config: config } = inspected;
+    checkDeclaredVolumes(launch, Object.keys(config.Volumes ?? {}), true);
     const imageCheck = imageCheckOf(
       (await engine.storedConfig(inspected.Id)) ?? {
         Healthcheck: inspected.Healthcheck,

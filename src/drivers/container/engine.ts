@@ -35,6 +35,7 @@ export interface ImageConfig extends CheckConfig {
   readonly Entrypoint?: string[] | null;
   readonly Cmd?: string[] | null;
   readonly StopSignal?: string;
+  readonly Volumes?: Readonly<Record<string, unknown>> | null;
 }
 
 /** The fields of `inspect` responses that Muster reads. */

@@ -6,6 +6,7 @@ import { attemptVariable } from '../../lib/system/process-table.ts';
 import { assertContainerOptions } from '../container/launch-options.ts';
 import type { ContainerImage } from '../images/image-store.ts';
 import { resolveUser } from '../images/model/accounts.ts';
+import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { commandOf, environmentOf, signalNumber, stopSignalOf } from '../images/model/documents.ts';
 import { type ImageCheck, imageCheckOf } from '../images/model/image-check.ts';
 import { driverLimits } from '../limits.ts';
@@ -52,6 +53,7 @@ export async function prepareMicrovm(
   assertSupported(launch);
   const { config, accounts, root } = image ?? noImage;
   const settings = image?.config.config ?? {};
+  checkDeclaredVolumes(launch, Object.keys(settings.Volumes ?? {}));
   const command = commandOf(config, launch.command, launch.entrypoint);
   if (image && command.length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'the image has no default command', {

@@ -14,6 +14,7 @@ import {
 } from '../../lib/system/process-table.ts';
 import { assertContainerOptions, extraHostsOf, isPrivileged } from '../container/launch-options.ts';
 import { type ContainerUser, containerIdMax, resolveUser } from '../images/model/accounts.ts';
+import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import {
   commandOf,
   environmentOf,
@@ -115,6 +116,7 @@ export async function prepareContainer(request: ContainerRequest): Promise<Prepa
   const uid = required(request.uid, 'container');
   const hasHostRoot = isPrivileged(launch);
   const image = await host.images.useInContainer(launch.image, directory);
+  checkDeclaredVolumes(launch, Object.keys(image.config.config?.Volumes ?? {}));
   const { User: imageUser = '', WorkingDir: imageWorkdir, StopSignal } = image.config.config ?? {};
   const user = resolveUser(image.accounts, options.user ?? imageUser, options.group_add);
   if (!hasHostRoot) assertMapped(user);

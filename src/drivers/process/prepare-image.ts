@@ -2,9 +2,10 @@
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptRequest } from '../images/attempt-image.ts';
+import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { commandOf, environmentOf, stopSignalOf } from '../images/model/documents.ts';
 import { imageCheckOf } from '../images/model/image-check.ts';
-import { isWithin } from '../images/model/image-paths.ts';
+import { isWithin, normalise } from '../images/model/image-paths.ts';
 import { rootDirectory } from '../images/protocol.ts';
 import type { Launch } from '../ports.ts';
 import { imagesDirectory } from './host.ts';
@@ -35,6 +36,11 @@ export async function prepareImage(
     filePaths,
     volumes,
   });
+  // The rest of the image is read-only, so it cannot receive data.
+  const declared = Object.keys(config.config?.Volumes ?? {}).filter((path) =>
+    writableCopies.copied.some(([, copy]) => isWithin(normalise(path), copy)),
+  );
+  checkDeclaredVolumes(launch, declared);
   const args = commandOf(config, command, entrypoint);
   if (args.length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'the image has no default command', {

@@ -99,15 +99,8 @@ function handlersFor(directory: string): Handlers<typeof imageOperations> {
 function documentsOf(root: ImageRoot, config: ImageConfig): ContainerDocuments {
   const accounts = parseAccounts(root.text('/etc/passwd'), root.text('/etc/group'));
   root.ensure('/etc/hostname', 'file');
-  const { User = '', Volumes } = config.config ?? {};
-  const volumes = Object.keys(Volumes ?? {})
-    .slice(0, volumesMax)
-    .map((path) => [path, {}] as const);
-  const settings = {
-    ...commandSettingsOf(config).config,
-    User,
-    Volumes: Object.fromEntries(volumes),
-  };
+  const { User = '' } = config.config ?? {};
+  const settings = { ...commandSettingsOf(config).config, User };
   return { config: { config: settings }, accounts };
 }
 
@@ -122,7 +115,21 @@ function commandSettingsOf({ config }: ImageConfig): ImageConfig {
     Healthcheck = null,
     Shell = null,
   } = config ?? {};
-  return { config: { Env, Entrypoint, Cmd, WorkingDir, StopSignal, Healthcheck, Shell } };
+  const volumes = Object.keys(config?.Volumes ?? {})
+    .slice(0, volumesMax)
+    .map((path) => [path, {}] as const);
+  return {
+    config: {
+      Env,
+      Entrypoint,
+      Cmd,
+      WorkingDir,
+      StopSignal,
+      Healthcheck,
+      Shell,
+      Volumes: Object.fromEntries(volumes),
+    },
+  };
 }
 
 /**

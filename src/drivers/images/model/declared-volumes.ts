@@ -1,0 +1,74 @@
+/**
+ * Keeps a service from starting while a `VOLUME` path of its image has no persistent storage. Only the
+ * node can read every image, including built and private ones. Its refusal lists the paths, and the
+ * controller reads them from the attempt's reason to add volumes.
+ */
+import { MusterError } from '../../../lib/errors.ts';
+import { isWithin, normalise } from './image-paths.ts';
+
+/** Kernel file systems, and directories whose content programs expect to lose at a reboot. */
+const volatilePath = /^(?:\/(?:dev|proc|sys|run|var\/run|var\/lock)(?:\/|$)|(?:\/var)?\/tmp$|$)/;
+
+/** The controller matches this text, so a change requires a new `linkVersion`. */
+const refusal = 'the image declares a VOLUME that needs storage';
+const refusalPattern = new RegExp(`${refusal}: (/\\S*(?: /\\S*)*) \\(`);
+
+/** The fields of a launch that are relevant here. */
+interface Mounts {
+  readonly keepsImageVolumes?: boolean;
+  readonly volumes?: object;
+  readonly mounts?: object;
+  readonly files?: readonly string[];
+  readonly container?: {
+    readonly tmpfs?: object;
+    readonly host_paths?: readonly { readonly target: string }[];
+  };
+}
+
+/**
+ * Throws UNAVAILABLE if the data in one of the declared paths would be deleted with the attempt.
+ * @param isEngine Docker and Podman create a temporary volume even for a path inside another mount.
+ */
+export function checkDeclaredVolumes(
+  launch: Mounts,
+  declared: readonly string[],
+  isEngine = false,
+): void {
+  if (!launch.keepsImageVolumes) return;
+  const {
+    volumes,
+    mounts,
+    files = [],
+    container: { tmpfs, host_paths: hostPaths = [] } = {},
+  } = launch;
+  const targets = [
+    ...Object.keys({ ...volumes, ...mounts, ...tmpfs }),
+    ...files,
+    ...hostPaths.map(({ target }) => target),
+  ];
+  const isMounted = (path: string) =>
+    targets.some((target) => (isEngine ? path === target : isWithin(path, target)));
+  const paths = [...new Set(declared.map(normalise))].filter(
+    (path) => !volatilePath.test(path) && !isMounted(path),
+  );
+  if (paths.length === 0) return;
+  const list = paths.map((path) => encodeURI(path.toWellFormed())).join(' ');
+  throw new MusterError('UNAVAILABLE', refusal, {
+    details: `${list} (mount a volume or a shared directory there, or a tmpfs to discard the data)`,
+  });
+}
+
+/** Returns the paths for which `checkDeclaredVolumes` refused an attempt, given the attempt's reason. */
+export function refusedVolumePaths(reason: string | null): readonly string[] {
+  try {
+    return (
+      refusalPattern
+        .exec(reason ?? '')?.[1]
+        ?.split(' ')
+        .map(decodeURI) ?? []
+    );
+  } catch {
+    // The percent-encoding is malformed.
+    return [];
+  }
+}
