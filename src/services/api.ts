@@ -119,6 +119,18 @@ export const adopt = Type.Boolean({
   description: 'take over services and volumes that belong to another Compose project, or to none',
 });
 
+export const allowStorageChange = Type.Boolean({
+  description: 'replace or remove mounts that hold data; the data is neither copied nor deleted',
+});
+
+const storageConsent = optional({
+  allow_storage_change: allowStorageChange,
+  per_replica_volumes: Type.Boolean({
+    description:
+      'allow several replicas, each with separate volumes; the service keeps this setting',
+  }),
+});
+
 const { command, ...optionalFields } = TaskSpec.properties;
 const SpecChange = Type.Object({ ...optionalFields, command: Type.Optional(command) }, closed);
 
@@ -167,6 +179,7 @@ export const services = defineEndpoints('services', {
       ...optional(GatewaySettings.properties),
       spec: refTo(Spec),
       adopt: Type.Optional(adopt),
+      ...storageConsent,
       dry_run: Type.Optional(
         Type.Boolean({
           description: 'validate the request without starting or changing anything',
@@ -186,7 +199,11 @@ export const services = defineEndpoints('services', {
     description:
       'Omitted fields keep their values. Environment variables, resources and requirements are merged by key.',
     role: 'owner',
-    input: { id: Id, ...optional({ change: SpecChange, ...GatewaySettings.properties }) },
+    input: {
+      id: Id,
+      ...optional({ change: SpecChange, ...GatewaySettings.properties }),
+      ...storageConsent,
+    },
     output: refTo(Service),
     audit: ({ id }) => ({ action: 'service.update', subject: id }),
   }),
@@ -194,7 +211,12 @@ export const services = defineEndpoints('services', {
     route: 'POST /services/:id/scale',
     summary: 'Set the number of replicas of a service',
     role: 'owner',
-    input: { id: Id, replicas: Type.Optional(replicas), each_node: Type.Optional(eachNode) },
+    input: {
+      id: Id,
+      replicas: Type.Optional(replicas),
+      each_node: Type.Optional(eachNode),
+      per_replica_volumes: storageConsent.per_replica_volumes,
+    },
     output: refTo(Service),
     audit: ({ id, replicas: count, each_node: isEach }) => ({
       action: 'service.scale',
@@ -210,7 +232,11 @@ export const services = defineEndpoints('services', {
       'Deploys the given version, or the latest previous version that worked, under a new version number. ' +
       'The replaced version joins the history, so a second rollback undoes the first.',
     role: 'owner',
-    input: { id: Id, version: Type.Optional(Version) },
+    input: {
+      id: Id,
+      version: Type.Optional(Version),
+      allow_storage_change: storageConsent.allow_storage_change,
+    },
     output: refTo(Service),
     audit: ({ id, version }) => ({
       action: 'service.rollback',

@@ -8,8 +8,10 @@ import {
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
+import { isBelowOwnerQuota } from '../platform/store/controller/collection.ts';
 import type { FileOperations } from '../tasks/controller/files.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
+import { taskLimits } from '../tasks/limits.ts';
 import { services as serviceEndpoints } from './api.ts';
 import { projects as projectEndpoints } from './compose/api.ts';
 import { ProjectOperations } from './compose/controller/projects.ts';
@@ -47,6 +49,7 @@ export function servicesModule(
     random,
     wake: () => later().queue.wake(),
     addressOf: (nodeId) => later().queue.addressOf(nodeId),
+    mayCreateVolumes: (owner) => isBelowOwnerQuota(volumes.all, owner, taskLimits.volumesMax),
     publishRoutes() {
       later().queue.links.nodeIds.forEach(sendRoutes);
       onRoutesChanged();

@@ -1,4 +1,4 @@
-/** End-to-end tests of the `HEALTHCHECK` of an image in a Compose project, on each container runtime. */
+/** End-to-end tests of the `HEALTHCHECK` and `VOLUME` of an image in a Compose project, on each runtime. */
 import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -23,7 +23,7 @@ const app = {
   depends_on: { db: { condition: 'service_healthy' } },
 };
 
-describe('the health check of an image', () => {
+describe('the health check and the volumes of an image', () => {
   let bed: TestBed;
   useTestBed(async (created) => {
     bed = created;
@@ -39,22 +39,22 @@ describe('the health check of an image', () => {
     await untilOnline(node, 1);
     const file = join(bed.directory, `${name}.yaml`);
     await writeFile(file, JSON.stringify({ name: 'shop', services: { db, app } }));
-    return { node, env, deploy: ['deploy', '-f', file] };
+    return { node, env, file, deploy: ['deploy', '-f', file] };
   }
 
   for (const runtime of Object.keys(runtimes)) {
-    test(`runs with ${runtime}, also after a daemon restart`, {
+    test(`work with ${runtime}, also after a daemon restart and an update`, {
       skip: runtimeSkipReason(runtime),
     }, async (t) => {
       if (!needsBusybox(t)) return;
-      const archive = await makeImage(t, { config: { Healthcheck } });
+      const archive = await makeImage(t, { config: { Healthcheck, Volumes: { '/state': {} } } });
       const command = [
         'sh',
         '-c',
         'until [ -e /etc/go ]; do sleep 0.1; done; touch /etc/up; sleep 1000',
       ];
       const db = { ...base, command, healthcheck: { interval: '500ms' } };
-      const { node, env, deploy } = await start(runtime, runtime, archive, db);
+      const { node, env, file, deploy } = await start(runtime, runtime, archive, db);
       const untilShown = (pattern: RegExp) =>
         until(`the project matches ${pattern}`, async () => {
           const { services } = await node.json<ProjectView>('projects', 'show', 'shop');
@@ -74,7 +74,17 @@ describe('the health check of an image', () => {
       await untilShown(/app running null\ndb running/);
       await node.expect('attach', 'shop-db', '--', 'rm', '/etc/up');
       await untilShown(/db failing .*not up/);
-      await node.expect('projects', 'remove', 'shop', '--yes');
+
+      await node.expect('attach', 'shop-db', '--', 'touch', '/state/rows');
+      const updated = { ...base, healthcheck: { disable: true } };
+      await writeFile(
+        file,
+        JSON.stringify({ name: 'shop', services: { db: updated, app: updated } }),
+      );
+      await node.expect(...deploy);
+      assert.match(await node.expect('attach', 'shop-db', '--', 'ls', '/state'), /rows/);
+      await node.expect('projects', 'remove', 'shop', '--yes', '--volumes');
+      assert.deepEqual(await node.json('volumes', 'list'), []);
       await node.powerOff();
     });
   }

@@ -381,7 +381,28 @@ s.test(s.SimpleHTTPRequestHandler, port=80)`;
     await controller.expect('projects', 'remove', 'wiki', '--yes');
     await controller.expect('projects', 'remove', 'shop', '--yes', '--volumes');
     const names = (await controller.json<VolumeView[]>('volumes', 'list')).map(({ name }) => name);
-    assert.deepEqual(names, ['wiki_data']);
+    // The data of the bind mount ./db remains, as it does under Docker.
+    assert.match(names.join(' '), /^shop_db-\w{8} wiki_data$/);
     assert.deepEqual(await controller.json('secrets', 'list'), []);
+  });
+
+  test('a bind mount changes its storage only with consent, even after its project was removed', async () => {
+    const file = { services: { app: { command: idle(), volumes: ['./data:/data'] } } };
+    const flags = ['--on', 'controller'];
+    const directory = join(bed.directory, 'album');
+    async function assertRefused(pattern: RegExp) {
+      await until(`the plan matches ${pattern}`, async () =>
+        pattern.test((await deploy('album', file, [...flags, '--dry-run'])).stdout),
+      );
+      await controller.expect('projects', 'remove', 'album', '--yes', '--volumes');
+      assert.match((await deploy('album', file, flags)).stderr, pattern);
+      await deployed('album', file, [...flags, '--allow-storage-change']);
+      await deployed('album', file, flags);
+    }
+    await deployed('album', file, flags);
+    await controller.expect('shares', 'create', directory, '--write');
+    await assertRefused(/the data of \.\/data is in the volume album_data-/);
+    await controller.expect('shares', 'remove', directory);
+    await assertRefused(/\.\/data would return to the volume album_data-/);
   });
 });

@@ -87,7 +87,9 @@ describe('volumes', () => {
     await deploy('one');
     await deploy('two');
     // Each replica has its own volume, which survives updates.
-    await controller.expect('services', 'scale', 'db', '2');
+    const split = await controller.muster(['services', 'scale', 'db', '2']);
+    assert.match(split.stderr, /2 replicas would split the data of db/);
+    await controller.expect('services', 'scale', 'db', '2', '--per-replica-volumes');
     await deploy('three');
     const second = ['run', '--volume', 'data.2:/data', '--', 'cat', '/data/log'];
     await controller.expect('services', 'scale', 'db', '1');

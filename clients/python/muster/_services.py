@@ -70,8 +70,10 @@ class Service:
         self.poll()
         return [Task(self._api, self._api.json("GET", "/tasks/" + segment(each["id"]))) for each in self.info["tasks"]]
 
-    def scale(self, replicas: int) -> "Service":
-        return self._change("scale", {"replicas": replicas})
+    def scale(self, replicas: int, *, per_replica_volumes: bool = False) -> "Service":
+        """Sets the replica count. ``per_replica_volumes`` allows each replica to get separate volumes."""
+        consent = {"per_replica_volumes": True} if per_replica_volumes else {}
+        return self._change("scale", {"replicas": replicas, **consent})
 
     def restart(self) -> "Service":
         """Replaces the replicas one at a time."""

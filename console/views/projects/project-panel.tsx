@@ -225,7 +225,7 @@ function ProjectVolumes({ project }: ProjectProps) {
   const { data, error, refresh } = useEndpoint('GET /volumes', {});
   if (data.value === null) return <LoadingOrError error={error.value} />;
   const own = (name: string) => project.volumes.find((volume) => volume.name === name);
-  const volumes = data.value.filter(({ name }) => own(name));
+  const volumes = data.value.filter(({ name }) => own(name) ?? project.bind_volumes.includes(name));
   if (volumes.length === 0) return <p class="muted">The project has no volumes.</p>;
   return (
     <>

@@ -33,7 +33,17 @@ import { logSourcesOf, printReplicaLogs, type ReplicaLogOptions } from './replic
 
 type Arguments = readonly string[];
 
-interface DeployOptions extends RunOptions, ComposeOptions, GatewayFlags {
+interface StorageFlags {
+  readonly allowStorageChange?: boolean;
+  readonly perReplicaVolumes?: boolean;
+}
+
+const storageFields = ({ allowStorageChange, perReplicaVolumes }: StorageFlags) => ({
+  ...(allowStorageChange && { allow_storage_change: true }),
+  ...(perReplicaVolumes && { per_replica_volumes: true }),
+});
+
+interface DeployOptions extends RunOptions, StorageFlags, ComposeOptions, GatewayFlags {
   readonly replicas?: number | 'each';
   readonly health?: string;
   readonly publish?: readonly string[];
@@ -68,6 +78,7 @@ export async function deploy(
     ...replicaCountFields(replicas),
     ...(adopt && { adopt }),
     ...gatewayFields(options),
+    ...storageFields(options),
   };
   const service = await client.request('POST /services', input);
   await printPolicyWarnings(cli, service);
@@ -81,7 +92,7 @@ export async function updateService(
 ): Promise<number> {
   const { command, ...others } = await serviceSpec(cli, words, options);
   const changes = { ...others, ...(words.length > 0 && { command }) };
-  const settings = gatewayFields(options);
+  const settings = { ...gatewayFields(options), ...storageFields(options) };
   if (Object.keys({ ...changes, ...settings }).length === 0) {
     throw new MusterError('INVALID_ARGUMENT', 'no changes specified', {
       suggestion: `specify what to change, for example: muster services update ${id} --memory 1g`,
@@ -185,7 +196,11 @@ export async function showService(cli: Cli, [id = '']: Arguments): Promise<void>
   );
 }
 
-export async function scaleService(cli: Cli, [id = '', count = '']: Arguments): Promise<number> {
+export async function scaleService(
+  cli: Cli,
+  [id = '', count = '']: Arguments,
+  flags: StorageFlags,
+): Promise<number> {
   if (!/^(\d{1,9}|each)$/.test(count)) {
     throw new MusterError('INVALID_ARGUMENT', `invalid replica count '${count.slice(0, 64)}'`, {
       suggestion: `use a number or "each": muster services scale ${id} 3`,
@@ -193,17 +208,21 @@ export async function scaleService(cli: Cli, [id = '', count = '']: Arguments): 
   }
   const client = await cli.client();
   const input = replicaCountFields(count === 'each' ? count : Number(count));
-  const service = await client.request('POST /services/:id/scale', { id, ...input });
+  const service = await client.request('POST /services/:id/scale', {
+    id,
+    ...input,
+    ...storageFields(flags),
+  });
   return await showUntilReady(cli, client, service);
 }
 
 export async function rollBack(
   cli: Cli,
   [id = '']: Arguments,
-  { to: version }: { readonly to?: number },
+  { to: version, ...flags }: StorageFlags & { readonly to?: number },
 ): Promise<number> {
   const client = await cli.client();
-  const input = { id, ...(version !== undefined && { version }) };
+  const input = { id, ...(version !== undefined && { version }), ...storageFields(flags) };
   return await showUntilReady(
     cli,
     client,

@@ -23,6 +23,15 @@ import { serviceLimits } from '../limits.ts';
 
 const replicasRange = { min: 0, max: serviceLimits.serviceReplicasMax };
 
+const perReplicaVolumes = [
+  '--per-replica-volumes',
+  'allow several replicas, each with separate volumes',
+] as const;
+const allowStorageChange = [
+  '--allow-storage-change',
+  'replace or remove mounts that hold data, without copying it',
+] as const;
+
 /** Defines `deploy`, `forward`, `services` and `projects`. */
 export function define(program: MusterCommand, run: Run): void {
   defineDeploy(program, run);
@@ -43,7 +52,9 @@ export function define(program: MusterCommand, run: Run): void {
 
   leaf(services, 'scale <service> <replicas>', 'set the number of replicas', [
     ['muster services scale web 3', 'replicas are spread across nodes'],
-  ]).remoteAction(run(async () => (await actions()).scaleService));
+  ])
+    .option(...perReplicaVolumes)
+    .remoteAction(run(async () => (await actions()).scaleService));
 
   const update = leaf(
     services,
@@ -114,6 +125,7 @@ function defineRollback(services: MusterCommand, run: Run): void {
     ['muster services rollback web --to 3', 'for versions, see: muster services show web'],
   ])
     .number('--to <version>', 'version to roll back to', { min: 1, max: 1_000_000_000 })
+    .option(...allowStorageChange)
     .remoteAction(run(async () => (await import('./actions.ts')).rollBack));
 }
 
@@ -175,6 +187,8 @@ function defineService(command: MusterCommand): void {
       'no',
     ])
     .duration('--grace <duration>', 'grace period between SIGTERM and SIGKILL (default: 10s)')
+    .option(...perReplicaVolumes)
+    .option(...allowStorageChange)
     .option('-d, --detach', 'do not wait until the service is ready');
   defineGatewayFlags(command);
   definePlacementFlags(command);

@@ -13,7 +13,7 @@ import {
 } from '../../platform/http/api/endpoint.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { FileRef } from '../../tasks/model/spec.ts';
-import { adopt, Service } from '../api.ts';
+import { adopt, allowStorageChange, Service } from '../api.ts';
 import { serviceLimits } from '../limits.ts';
 import { serviceStates } from '../model/service.ts';
 
@@ -42,6 +42,10 @@ export const Project = namedObject('Project', {
       }),
     }),
   ),
+  bind_volumes: Type.Array(Type.String(), {
+    description:
+      'the volumes that hold the data of bind mounts; they outlive the project, so `volumes` omits them',
+  }),
   secrets: Texts,
   created_at: Time,
   deployed_at: Time,
@@ -189,6 +193,7 @@ const source = {
     }),
     allow_untrusted: Type.Boolean({ description: 'allow untrusted nodes' }),
     adopt,
+    allow_storage_change: allowStorageChange,
   }),
 };
 

@@ -32,6 +32,7 @@ import {
 } from '../compose/controller/conflicts.ts';
 import { type ComposeProject, inProject, isSameProject } from '../compose/model/project.ts';
 import { withoutRevokedVersions } from '../grants/controller.ts';
+import { inheritImageVolumes } from '../model/image-volumes.ts';
 import {
   checkPublishAddresses,
   checkPublishedPorts,
@@ -50,6 +51,7 @@ import {
   stateOf,
   withNewVersion,
 } from '../model/service.ts';
+import { checkDataNotSplit, checkStorageKept } from '../model/storage-changes.ts';
 import type { Volumes } from '../volumes/controller.ts';
 import {
   checkAdmittedUsers,
@@ -86,7 +88,7 @@ export interface ServiceOperationsDeps {
   readonly hosts: ServiceHosts;
   readonly acme: Pick<AcmeCertificates, 'problemOf'>;
   readonly services: Services;
-  readonly volumes: Pick<Volumes, 'find' | 'assign'>;
+  readonly volumes: Pick<Volumes, 'find' | 'findUsed' | 'assign'>;
   readonly tasks: TaskOperations;
   readonly identities: Pick<Identities, 'hasUser'>;
   readonly clock: Clock;
@@ -150,13 +152,19 @@ export class ServiceOperations {
       // Keep the pinned digest unless the change specifies an image.
       const image = await this.#imageFor(caller, spec, change.image, service);
       const next = this.#withSpec(this.#findAuthorised(caller, id), spec, image);
-      return await this.#save(withGatewaySettings(next, settings), { caller, commit });
+      return await this.#save(
+        this.#withStorageChecked(withGatewaySettings(next, settings), settings),
+        { caller, commit },
+      );
     },
-    scale: async ({ id, replicas, each_node: isEach }, { caller, commit }) =>
-      await this.#save(scaled(this.#findOperable(caller, id), replicas, isEach), {
-        caller,
-        commit,
-      }),
+    scale: async ({ id, replicas, each_node: isEach, ...consent }, { caller, commit }) =>
+      await this.#save(
+        this.#withStorageChecked(scaled(this.#findOperable(caller, id), replicas, isEach), consent),
+        {
+          caller,
+          commit,
+        },
+      ),
     restart: async ({ id }, { caller, commit }) => {
       const service = this.#findOperable(caller, id);
       return await this.#save(withNewVersion(service, service.spec, service.image ?? null), {
@@ -164,7 +172,7 @@ export class ServiceOperations {
         commit,
       });
     },
-    rollback: async ({ id, version }, { caller, commit }) => {
+    rollback: async ({ id, version, ...consent }, { caller, commit }) => {
       const known = this.#findAuthorised(caller, id);
       const [last] = known.earlier;
       const isLast = version === undefined || version === last?.generation;
@@ -176,8 +184,12 @@ export class ServiceOperations {
       const { spec, image = null } = versionOf(known, version);
       // Validate the old version again, because its input files or secrets may have been deleted.
       await this.#checked(caller, known.name, spec, known);
-      const next = withNewVersion(this.#findAuthorised(caller, id), spec, image);
-      return await this.#save(next, { caller, commit });
+      const next = withNewVersion(
+        this.#findAuthorised(caller, id),
+        inheritImageVolumes(spec, known),
+        image,
+      );
+      return await this.#save(this.#withStorageChecked(next, consent), { caller, commit });
     },
     stop: async ({ id }, { caller, commit }) =>
       await this.#save({ ...this.#findOperable(caller, id), isStopped: true }, { caller, commit }),
@@ -228,7 +240,10 @@ export class ServiceOperations {
         ...withGatewaySettings(withoutRevokedVersions(this.#deps.tasks, next), request),
         isAsleep: false,
       };
-      const { member: _, ...service } = inProject(scaled(routed, replicas, isEach), project);
+      const { member: _, ...service } = this.#withStorageChecked(
+        inProject(scaled(routed, replicas, isEach), project),
+        request,
+      );
       if (!adopt) checkVolumeProjects(this.#deps, service, project, batch?.externalVolumes);
       this.#checkRecord(caller, service, batch);
       const { volumes } = this.#deps;
@@ -277,7 +292,7 @@ export class ServiceOperations {
     known: ServiceRecord | undefined,
     batch?: ProjectBatch,
   ): Promise<TaskSpec> {
-    const named: TaskSpec = { ...requested, name, lifetime: 'service' };
+    const named = inheritImageVolumes({ ...requested, name, lifetime: 'service' }, known);
     // An unchanged spec must not become a new version, whichever key or node sends it.
     const isUnchanged = isDeepStrictEqual(named, known?.spec);
     const spec = isUnchanged ? named : this.#deps.tasks.restricted(caller, named, known);
@@ -408,6 +423,19 @@ export class ServiceOperations {
     return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };
   }
 
+  /** Applies the storage options of a request. Throws if the service would lose storage without consent. */
+  #withStorageChecked(
+    service: ServiceRecord,
+    request: Pick<DeployRequest, 'allow_storage_change' | 'per_replica_volumes'>,
+  ): ServiceRecord {
+    const { services, volumes } = this.#deps;
+    const stored = services.find(service.name);
+    if (stored && !request.allow_storage_change)
+      checkStorageKept(stored, service.spec, (name) => volumes.findUsed(name) !== undefined);
+    const { per_replica_volumes: hasPerReplicaVolumes } = request;
+    return hasPerReplicaVolumes === undefined ? service : { ...service, hasPerReplicaVolumes };
+  }
+
   /** Stores a change that leaves the service in its current Compose project. */
   async #save(
     service: ServiceRecord,
@@ -423,6 +451,7 @@ export class ServiceOperations {
   /** The checks that every change to a service must pass. */
   #checkRecord(caller: AuthenticatedCaller, service: ServiceRecord, batch?: ProjectBatch): void {
     rejectEachNodeVolumes(service);
+    checkDataNotSplit(service, this.#deps.services.find(service.name));
     if (!service.isStopped && service.replicas > 0) {
       for (const spec of replicaSpecs(service)) this.#deps.tasks.checkStart(caller, service, spec);
     }
@@ -618,8 +647,9 @@ function mergedSpec(spec: TaskSpec, change: Partial<TaskSpec>): TaskSpec {
     const value = change[name];
     return value === undefined ? [] : [[name, { ...known[name], ...value }] as const];
   });
-  const changedNames = mountedVolumesOf(change);
-  const kept = volumesOf(spec).filter(({ name }) => !changedNames.includes(name));
+  const kept = volumesOf(spec).filter(
+    ({ name, target }) => !volumesOf(change).some((it) => it.name === name || it.target === target),
+  );
   const volumes = change.volumes && { volumes: [...kept, ...volumesOf(change)] };
   return { ...spec, ...change, ...Object.fromEntries(merged), ...volumes };
 }
@@ -644,7 +674,7 @@ function rejectEachNodeVolumes({ spec, isEach }: ServiceRecord): void {
   if (name === undefined || !isEach) return;
   throw new MusterError('INVALID_ARGUMENT', 'a service that runs on each node cannot use volumes', {
     details: `the volume ${name} is stored on a single node`,
-    suggestion: 'set a replica count instead; each replica then gets its own volume',
+    suggestion: 'set a replica count instead, with --per-replica-volumes',
   });
 }
 

@@ -61,6 +61,7 @@ class ServiceCluster {
       wake() {},
       addressOf: () => undefined,
       publishRoutes() {},
+      mayCreateVolumes: () => true,
     });
     await this.#services.start();
   }

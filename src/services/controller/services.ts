@@ -4,6 +4,7 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
+import { refusedVolumePaths } from '../../drivers/images/model/declared-volumes.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { relayedGateway } from '../../gateway/model/relay.ts';
 import {
@@ -58,6 +59,7 @@ import type { ProjectRecord } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 import { chooseEvictions, type Evictable, evictableBy } from '../model/gpu-eviction.ts';
 import { IdleTimers } from '../model/idle-timers.ts';
+import { addImageVolumes } from '../model/image-volumes.ts';
 import { isRoutedPort, publishedPortsOf } from '../model/published-ports.ts';
 import { Rebalancer, type SpreadTargets } from '../model/rebalancer.ts';
 import {
@@ -77,6 +79,7 @@ import {
   type ServiceRecord,
   specForReplicaNumber,
 } from '../model/service.ts';
+import { storageOf } from '../model/storage-changes.ts';
 import { projectRoutesOf, replicaEquivalents } from './project-routes.ts';
 
 /** Delay before retrying replicas that did not fit in the task queue. */
@@ -94,6 +97,8 @@ export interface ServicesDeps {
   addressOf(nodeId: string): string | undefined;
   /** Sends the routing table to the nodes. Called whenever the table changes. */
   publishRoutes(): void;
+  /** Whether the owner is below the quota of volumes. */
+  mayCreateVolumes(owner: string): boolean;
 }
 
 /**
@@ -388,6 +393,7 @@ export class Services implements Reconciler {
       this.#due.set(id, this.#startedMs + defaultTiming.reconnectMs);
       return;
     }
+    if (this.#provideImageVolumes(tasks, service, out)) return;
     const hasReady = tasks.membersOf(id).some((task) => isUsable(task, at.wallMs));
     const { isAsleep, checkAfterMs } = this.#idleTimers.decide(service, hasReady, at.nowMs);
     if (isAsleep !== (service.isAsleep ?? false)) {
@@ -501,6 +507,28 @@ export class Services implements Reconciler {
       if (record.cancelReason === null && lacksIsolation(service, record.spec))
         out.stop.push({ taskId: record.id, reason: 'the service now needs an isolated network' });
     }
+  }
+
+  /** Adds the volumes for which a node has refused a replica. Returns whether the replica is replaced. */
+  #provideImageVolumes(tasks: Dispatcher, service: ServiceRecord, out: ReconcileResult): boolean {
+    for (const { record, previousAttemptEnd } of tasks.membersOf(service.id)) {
+      if (record.cancelReason !== null || record.group?.generation !== service.generation) continue;
+      if (record.state === 'running') continue;
+      const paths = refusedVolumePaths(record.reason ?? previousAttemptEnd).filter(
+        (path) => !storageOf(record.spec).has(path),
+      );
+      if (paths.length === 0 || !this.#deps.mayCreateVolumes(service.owner)) continue;
+      const next = addImageVolumes(service, paths, () => this.newId());
+      if (next === undefined) continue;
+      out.steps.push(this.#services.put(next.name, next));
+      out.stop.push({
+        taskId: record.id,
+        reason: 'replaced by a replica with the volumes that its image declares',
+      });
+      this.#again.set(service.id, 0);
+      return true;
+    }
+    return false;
   }
 
   /** Marks a replica that should move to an emptier node. Returns null if the service is not spread. */

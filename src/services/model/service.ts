@@ -77,6 +77,10 @@ export interface ServiceRecord extends ServiceVersion {
   readonly requestId?: string;
   /** The node that has the host directories to which the replicas write. See `dataNodeOf`. */
   readonly dataNode?: { readonly nodeId: string; readonly sources: readonly string[] };
+  /** The volumes in the spec that Muster added for `VOLUME` paths of the image. */
+  readonly imageVolumes?: readonly string[];
+  /** The user has requested separate volumes for each replica. */
+  readonly hasPerReplicaVolumes?: boolean;
   /** Use `gatewaySettingsOf`, which supplies the defaults. */
   readonly gateway?: GatewaySettings;
   /** The service has reached its idle timeout, and runs no replicas until a client arrives. */

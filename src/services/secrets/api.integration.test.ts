@@ -92,7 +92,12 @@ test('an operator can update a service that uses resources its owner may no long
   for (const name of ['books', 'books.2']) {
     assert.equal(await asAnn('tasks', { ...baseSpec, volumes: { [name]: '/data' } }), 201);
   }
-  const ledger = { name: 'ledger', spec: { ...baseSpec, volumes }, replicas: 2 };
+  const ledger = {
+    name: 'ledger',
+    spec: { ...baseSpec, volumes },
+    replicas: 2,
+    per_replica_volumes: true,
+  };
   assert.equal(await call('POST', 'services', ledger, operator), 200);
   const demoted = { json: { role: 'submitter' } };
   assert.equal((await local.call('POST', '/api/v1/users/ann/role', demoted)).status, 200);

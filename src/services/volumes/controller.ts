@@ -30,6 +30,8 @@ export interface VolumeRecord {
   readonly project?: ComposeProject;
   /** True until an attempt has started with the volume. Until then, its directory may not exist. */
   readonly isUnused?: boolean;
+  /** The volume held the data of a Compose bind mount, which has since moved to other storage. */
+  readonly isSuperseded?: boolean;
 }
 
 /** A `--cache` directory, shared by one account's tasks on one node. */
@@ -93,6 +95,20 @@ export class Volumes {
 
   find(name: string): VolumeRecord | undefined {
     return this.#volumes.get(name);
+  }
+
+  /** Like `find`, but only for a volume that can hold data. */
+  findUsed(name: string): VolumeRecord | undefined {
+    const volume = this.find(name);
+    return volume?.isUnused ? undefined : volume;
+  }
+
+  /** Returns steps that set `isSuperseded` on volumes of a project, by their names. */
+  markSuperseded(values: ReadonlyMap<string, boolean>, project: ComposeProject): readonly Step[] {
+    return [...values].flatMap(([name, isSuperseded]) => {
+      const volume = this.find(name);
+      return volume ? this.#volumes.put(name, { ...volume, project, isSuperseded }) : [];
+    });
   }
 
   /** The caches that have not expired. Nodes delete expired ones in `VolumeDirectories.evictCaches`. */

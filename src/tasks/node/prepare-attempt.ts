@@ -421,6 +421,7 @@ function launchOf(
     network,
     devices: access.devices,
     ...(existingVolumes && { existingVolumes }),
+    ...(image !== undefined && spec.lifetime === 'service' && { keepsImageVolumes: true }),
     ...(spec.caches && { caches: cachesOf(preparation.assignment) }),
     ...(workdir !== undefined && { workdir: posix.resolve('/work', workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),

@@ -212,10 +212,19 @@ export function checkOwnerQuota(
   owner: string,
   countMax: number,
 ): void {
+  if (isBelowOwnerQuota(all, owner, countMax)) return;
   const own = all.filter((one) => one.owner === owner).length;
-  if (all.length < countMax && own < countMax / 2) return;
   throw new MusterError('RESOURCE_EXHAUSTED', `there are too many ${what}`, {
     details: `${all.length} ${what} exist and you own ${own}; the limit is ${countMax} in total and half of that per owner`,
     suggestion: `remove one: muster ${what} remove NAME`,
   });
+}
+
+/** Whether `checkOwnerQuota` would pass. */
+export function isBelowOwnerQuota(
+  all: readonly { readonly owner: string }[],
+  owner: string,
+  countMax: number,
+): boolean {
+  return all.length < countMax && all.filter((one) => one.owner === owner).length < countMax / 2;
 }

@@ -35,6 +35,7 @@ const fields = {
 const projectView = sparseViewOf<ProjectView>('name', {
   ...fields,
   volumes: { value: (it) => listed(it.volumes.map(({ name }) => name)) },
+  bind_volumes: { title: 'bind mounts', value: (it) => listed(it.bind_volumes) },
   secrets: { value: (it) => listed(it.secrets) },
   owner: {},
   created_at: { title: 'created', as: ago },
@@ -167,7 +168,11 @@ export async function removeProject(
   { yes, volumes: withData = false }: { readonly yes?: boolean; readonly volumes?: boolean },
 ): Promise<number> {
   const client = await cli.client();
-  const { services, volumes } = await client.request('GET /projects/:id', { id });
+  const {
+    services,
+    volumes,
+    bind_volumes: binds,
+  } = await client.request('GET /projects/:id', { id });
   const data = listed(volumes.flatMap(({ name, is_copy }) => (is_copy ? [] : name)));
   const deletion = withData && data !== null ? `, and delete the data in ${data}` : '';
   const question = `Permanently remove the project ${id} and its ${services.length} services${deletion}?`;
@@ -175,6 +180,10 @@ export async function removeProject(
   await cli.showRemoved('project', projectView, await deleteProject(client, id, withData));
   if (!withData && data !== null)
     await cli.note('muster: the volumes remain; to delete one, run: muster volumes remove NAME');
+  for (const name of binds)
+    await cli.note(
+      `muster: the data of a bind mount remains; to delete it, run: muster volumes remove ${name}`,
+    );
   return 0;
 }
 

@@ -12,6 +12,7 @@ export interface ComposeOptions extends GatewayFlags {
   readonly envFile?: readonly string[];
   readonly dryRun?: boolean;
   readonly adopt?: boolean;
+  readonly allowStorageChange?: boolean;
   readonly node?: string;
   readonly detach?: boolean;
   readonly allowPrivileged?: boolean;
@@ -98,7 +99,10 @@ export function defineProjects(program: MusterCommand, run: Run): void {
     ['muster projects remove shop', 'keep its volumes'],
     ['muster projects remove shop --volumes', 'also delete its volumes and their data'],
   ])
-    .option('--volumes', 'also delete the project’s volumes, except external ones')
+    .option(
+      '--volumes',
+      'also delete the project’s volumes, except external ones and the data of bind mounts',
+    )
     .option('-y, --yes', 'skip the confirmation prompt')
     .remoteAction(run(async () => (await actions()).removeProject));
 }

@@ -24,13 +24,16 @@ import type { TaskSpec } from '../../../tasks/model/spec.ts';
 import { mountedVolumesOf, volumesOf, writesToShare } from '../../../tasks/model/storage-spec.ts';
 import type { ProjectBatch } from '../../controller/operations.ts';
 import { serviceLimits } from '../../limits.ts';
+import { inheritImageVolumes } from '../../model/image-volumes.ts';
 import {
   gatewaySettingsOf,
   type ServiceRecord,
   usesSecret,
   withNewVersion,
 } from '../../model/service.ts';
+import { storageChangeError } from '../../model/storage-changes.ts';
 import type { projects as endpoints, ProjectPlanView } from '../api.ts';
+import { bindVolumeChanges } from '../model/bind-volumes.ts';
 import { resolvePath } from '../model/loader/paths.ts';
 import type { Value } from '../model/loader/value.ts';
 import { type Permission, type Placement, placeProject } from '../model/placement.ts';
@@ -66,6 +69,8 @@ export class Deployment {
   readonly #project: ComposeProject;
   readonly #placement: Placement;
   readonly #permissions: Permission[] = [];
+  /** See `bindVolumeChanges`. */
+  readonly #superseded: ReadonlyMap<string, boolean>;
 
   constructor(deps: ProjectDeps, request: Request, caller: AuthenticatedCaller) {
     this.#deps = deps;
@@ -104,6 +109,7 @@ export class Deployment {
     applyGatewayOptions(this.#scope, structuredClone(request.gateway ?? {}) as ServiceOptions);
     reportGatewayGaps(this.#scope, (service) => deps.services.find(service)?.gateway);
     this.#placement = this.#place();
+    this.#superseded = this.#checkBinds();
     this.#permissions.push(...this.#privileges(), ...this.#placement.permissions);
   }
 
@@ -170,7 +176,11 @@ export class Deployment {
         this.#placement.services.flatMap(({ copies }) => copies),
       ),
     };
-    const related = [...secretSteps, ...prepared.flatMap((one) => one.related)];
+    const related = [
+      ...secretSteps,
+      ...prepared.flatMap((one) => one.related),
+      ...this.#deps.volumes.markSuperseded(this.#superseded, this.#project),
+    ];
     const changes = { saved, removed: this.#obsolete(), related };
     await services.saveProject(name, project, changes, commit.withAuditFields({ subject: name }));
     return plan;
@@ -243,7 +253,11 @@ export class Deployment {
           .inProject(project.name)
           .some(({ member, spec }) => member?.isColocated && writesToShare(spec, 'local')),
       selector,
-      adjust: (spec) => (allow_untrusted ? { ...spec, allow_untrusted } : spec),
+      adjust: (spec) =>
+        inheritImageVolumes(
+          allow_untrusted ? { ...spec, allow_untrusted } : spec,
+          services.find(spec.name ?? ''),
+        ),
       surroundings: {
         hash,
         gatewayPorts: new Set([
@@ -254,8 +268,7 @@ export class Deployment {
         buildContext: (key) => (Object.hasOwn(contexts, key) ? contexts[key] : undefined),
         storedOptions: (name) => services.find(name)?.gateway,
         existingSeed(name) {
-          const volume = volumes.find(name);
-          if (volume === undefined || volume.isUnused === true) return undefined;
+          if (volumes.findUsed(name) === undefined) return undefined;
           return current.find((mount) => mount.name === name)?.seed ?? [];
         },
         // Earlier versions of Muster did not prefix the volumes of a project.
@@ -267,6 +280,32 @@ export class Deployment {
         },
       },
     });
+  }
+
+  /** Reports the bind mounts that would get other storage, or the same path on another node. */
+  #checkBinds(): ReadonlyMap<string, boolean> {
+    const { services, volumes, tasks } = this.#deps;
+    const { node, services: placed } = this.#placement;
+    const { name: project } = this.#project;
+    const isOperator = hasRole(this.#caller.principal.role, 'operator');
+    const { conflicts, superseded } = bindVolumeChanges(this.#scope, placed, {
+      spec: (name) => services.find(name)?.spec,
+      volume: (name) => {
+        const volume = volumes.findUsed(name);
+        if (volume?.project?.name !== project) return undefined;
+        return isOperator || tasks.isOwner(this.#caller, volume) ? volume : undefined;
+      },
+    });
+    if (this.#request.allow_storage_change) return superseded;
+    for (const { at, error } of conflicts) this.#report(at, error);
+    const isMoved = node !== null && node.id !== services.findProject(project)?.nodeId;
+    for (const { name, member, spec } of services.inProject(project)) {
+      const leavesNode = isMoved || placed.some((it) => it.draft.name === name && !it.isColocated);
+      if (!leavesNode || !member?.isColocated || !writesToShare(spec, 'local')) continue;
+      const details = 'it writes to a directory of its node, and could start on another node';
+      this.#report(this.#scope.project.root, storageChangeError(name, details));
+    }
+    return superseded;
   }
 
   #privileges(): Permission[] {
@@ -364,6 +403,8 @@ export class Deployment {
           name,
           spec: checked,
           adopt: this.#request.adopt ?? false,
+          allow_storage_change: this.#request.allow_storage_change ?? false,
+          per_replica_volumes: draft.hasPerReplicaVolumes ?? false,
         };
         return operations
           .prepare(request, this.#caller, batch)

@@ -13,7 +13,7 @@ export interface ProjectDeps {
   readonly services: Services;
   readonly operations: ServiceOperations;
   readonly secrets: Secrets;
-  readonly volumes: Pick<Volumes, 'find'>;
+  readonly volumes: Pick<Volumes, 'find' | 'findUsed' | 'markSuperseded'>;
   readonly tasks: TaskOperations;
   readonly files: Pick<FileOperations, 'storeBlob'>;
   readonly queue: { readonly dispatcher: DispatcherView };

@@ -10,7 +10,9 @@ import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
 import { type ServiceRecord, type ServiceState, withNewVersion } from '../../model/service.ts';
 import type { projects as endpoints, ProjectView } from '../api.ts';
+import { isBindVolume } from '../model/bind-volumes.ts';
 import type { ProjectRecord } from '../model/project.ts';
+import { volumeNamesOf } from './conflicts.ts';
 import type { ProjectDeps } from './project-deps.ts';
 
 /** A project has the first of these states that any of its services has. */
@@ -152,6 +154,16 @@ export class ProjectOperations {
     const { operations, volumes, secrets, queue } = this.#deps;
     const { name, owner, nodeId, copies } = project;
     const views = await operations.detailedViews(records);
+    const ofImages = records.flatMap((service) =>
+      volumeNamesOf(service).filter((volume) =>
+        service.imageVolumes?.some((one) => volume.startsWith(one)),
+      ),
+    );
+    const own = [...new Set([...project.volumes, ...ofImages])].filter(
+      (volume) => volumes.find(volume)?.project?.name === name,
+    );
+    const specs = records.map(({ spec }) => spec);
+    const binds = own.filter((volume) => !copies.includes(volume) && isBindVolume(volume, specs));
     return {
       name,
       state:
@@ -162,9 +174,10 @@ export class ProjectOperations {
         key: records[at]?.member?.key ?? service.name,
         service,
       })),
-      volumes: project.volumes
-        .filter((volume) => volumes.find(volume)?.project?.name === name)
+      volumes: own
+        .filter((volume) => !binds.includes(volume))
         .map((volume) => ({ name: volume, is_copy: copies.includes(volume) })),
+      bind_volumes: binds,
       secrets: project.secrets.filter((secret) => secrets.find(secret) !== undefined),
       created_at: isoTime(project.createdAt),
       deployed_at: isoTime(project.deployedAt),

@@ -14,7 +14,7 @@ import { pathWithin } from './loader/paths.ts';
 import { contextInput } from './translate/deploy.ts';
 import type { Bind, Draft, Scope, ServiceOptions } from './translate/draft.ts';
 import { routedPortOf } from './translate/gateway.ts';
-import { pathVolumeName } from './translate/names.ts';
+import { pathVolumeName, shownPath } from './translate/names.ts';
 
 export interface Surroundings {
   /** Returns the source with which the node mounts a host path, or undefined if it does not share it. */
@@ -76,10 +76,7 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
       mode,
     };
   });
-  const shown = (path: string) => {
-    const inside = pathWithin(source.directory, path);
-    return inside === undefined ? path : `./${inside}`;
-  };
+  const shown = (path: string) => shownPath(source.directory, path);
   const isCopiedDirectory = (bind: Bind) => {
     const local = source.describe(bind.source);
     const isCopied =
@@ -212,8 +209,6 @@ export function completeSpec(draft: Draft, scope: Scope, around: Surroundings): 
   };
   const report = () => {
     for (const one of reports) one();
-    if (volumes.some((mount) => !mount.read_only) && draft.replicas !== 1 && draft.replicas !== 0)
-      draft.at.note('each replica gets volumes of its own');
     if (spec.command.length > 0 || spec.image !== undefined) reportInvalidSpec(draft, spec);
   };
   return { draft, spec, uploads, copies, report };

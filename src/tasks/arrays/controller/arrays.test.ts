@@ -289,6 +289,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
     wake() {},
     addressOf: () => undefined,
     publishRoutes() {},
+    mayCreateVolumes: () => true,
   });
   const times = { cron: '* * * * *', zone: 'UTC', overlap: 'allow', missed: 'run' } as const;
   await schedules.add({ ...common, ...times, isPaused: false }, commitWith());

@@ -62,6 +62,7 @@ export interface Draft {
   /** Terms of a node selector. A service that has any is placed on its own. */
   readonly constraints: string[];
   isStartFirst: boolean;
+  hasPerReplicaVolumes?: boolean;
 }
 
 /** The state that the services of a project share during translation. */

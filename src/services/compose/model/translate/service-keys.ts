@@ -112,8 +112,16 @@ const readDevices: KeyReader = (value, draft) => {
 
 /** Muster's own settings of a service. `port` is read by `orderPorts`. */
 const readExtension: KeyReader = (value, draft) => {
-  const fields = value.fields('name', 'node', 'port', 'gpu_memory', ...gatewayKeys);
+  const fields = value.fields(
+    'name',
+    'node',
+    'port',
+    'gpu_memory',
+    'per_replica_volumes',
+    ...gatewayKeys,
+  );
   assign(draft, 'name', fields.name?.text());
+  assign(draft, 'hasPerReplicaVolumes', fields.per_replica_volumes?.boolean());
   readGatewayKeys(fields, draft);
   const selector = fields.node?.text();
   if (selector !== undefined) draft.constraints.push(selector);
