@@ -2,6 +2,7 @@
 
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
+import { isContainerImage } from '../../images/image-store.ts';
 import type {
   AttemptKey,
   Driver,
@@ -107,7 +108,9 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
 
 /** Gives a container the name of its service as the default host name. */
 function withHostname(launch: Launch, { names: [name = ''] }: ProjectNetwork): Launch {
-  if (launch.image === undefined) return launch;
+  // At level 2, an image that is not unpacked for runc runs in bubblewrap, which rejects container settings.
+  const isBubblewrap = launch.isolationLevel === 2 && !isContainerImage(launch.image);
+  if (launch.image === undefined || isBubblewrap) return launch;
   return {
     ...launch,
     container: { hostname: name.slice(0, hostnameLengthMax), ...launch.container },
