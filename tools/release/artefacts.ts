@@ -33,8 +33,14 @@ export const artefacts: Readonly<Record<string, Artefact>> = {
   deb: {
     platforms: debianPlatforms,
     async build({ platforms: selected, scratch, output }) {
-      for (const platform of selected)
-        await buildDebianPackage(platform, join(scratch, platform), output);
+      for (const platform of selected) {
+        const executablePath = join(root, 'dist', executableFileName(platform));
+        await buildDebianPackage(
+          { platform, version, executablePath },
+          join(scratch, platform),
+          output,
+        );
+      }
     },
   },
   // The image build runs programs of the base image, so it supports only this machine's architecture.

@@ -2,16 +2,21 @@
 import { chmod, mkdir, readFile, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { gzipSync } from 'node:zlib';
-import { executableFileName, type Platform } from '../../src/lib/executable.ts';
-import { version } from '../../src/lib/version.ts';
+import type { Platform } from '../../src/lib/executable.ts';
 import { readRepositoryUrl } from './repository.ts';
 import { root, run } from './run.ts';
 
 export const debianPlatforms: readonly Platform[] = ['linux-x64', 'linux-arm64'];
 
+interface PackageContents {
+  readonly platform: Platform;
+  readonly version: string;
+  readonly executablePath: string;
+}
+
 /** Assembles the package in the new directory `tree`, and writes the .deb file into `output`. */
 export async function buildDebianPackage(
-  platform: Platform,
+  { platform, version, executablePath }: PackageContents,
   tree: string,
   output: string,
 ): Promise<void> {
@@ -26,7 +31,7 @@ export async function buildDebianPackage(
   // A tilde sorts a pre-release before its release.
   const debianVersion = version.replaceAll('-', '~');
   const architecture = platform === 'linux-x64' ? 'amd64' : 'arm64';
-  const executable = await read(`dist/${executableFileName(platform)}`);
+  const executable = await readFile(executablePath);
   const homepage = readRepositoryUrl(root);
   const fields = [
     `Version: ${debianVersion}`,
