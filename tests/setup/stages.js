@@ -375,4 +375,16 @@ export const stages = [
     // A single test may use half of this, and the longest takes 30 minutes by design.
     minutesMax: 90,
   },
+  {
+    name: 'machines',
+    about: 'one acceptance scenario on every supported kind of machine',
+    tests: ['tests/machines'],
+    isOptIn: true,
+    startsMuster: true,
+    root: true,
+    needs: ['busybox', 'curl', 'iproute2', 'mmdebstrap', 'systemd-container', 'util-linux'],
+    // Only the virtual machines use these.
+    wants: ['e2fsprogs', 'kmod', 'qemu-system-arm', 'qemu-system-x86'],
+    minutesMax: 60,
+  },
 ];

@@ -19,14 +19,15 @@ const intervalMsMax = 1000;
 /**
  * Polls until `check` returns a value other than false or undefined, and resolves with that value.
  * If `check` throws (for example, while a node is down), polling continues. Rejects after
- * `timeoutMs` with the description, and the last error as its cause.
+ * `limitMs` with the description, and the last error as its cause.
  */
 export async function until<T>(
   description: string,
   check: () => Promise<T | false | undefined> | T | false | undefined,
+  limitMs = timeoutMs,
 ): Promise<T> {
   const startedMs = performance.now();
-  const deadline = startedMs + timeoutMs;
+  const deadline = startedMs + limitMs;
   for (;;) {
     let failure: unknown;
     const pollStartMs = performance.now();
@@ -38,7 +39,7 @@ export async function until<T>(
     }
     const nowMs = performance.now();
     if (nowMs > deadline) {
-      throw new Error(`timed out after ${timeoutMs / 1000} s waiting until: ${description}`, {
+      throw new Error(`timed out after ${limitMs / 1000} s waiting until: ${description}`, {
         cause: failure,
       });
     }

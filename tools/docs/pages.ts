@@ -7,6 +7,7 @@ import { configPage } from './config-page.ts';
 import { licensesPage } from './licenses-page.ts';
 import { limitsPage } from './limits-page.ts';
 import { metricsPage } from './metrics-page.ts';
+import { platformsPage } from './platforms-page.ts';
 import { policyFieldsPage } from './policy-fields-page.ts';
 import { statesPage } from './states-page.ts';
 
@@ -22,6 +23,7 @@ interface GeneratedPage {
  * `tests/tidy` fails if a page differs from its generator's output.
  */
 export const generatedPages: readonly GeneratedPage[] = [
+  { path: 'docs/getting-started/platforms.md', generate: platformsPage },
   { path: 'docs/reference/commands.md', generate: commandsPage },
   { path: 'docs/reference/compose.md', generate: composePage },
   { path: 'docs/reference/config.md', generate: configPage },

@@ -1,0 +1,15 @@
+# A web application and its database, without settings that only some runtimes support.
+name: shop
+services:
+  db:
+    image: 127.0.0.1:5000/shop:1
+    command: [database]
+    volumes: ['data:/data']
+  web:
+    image: 127.0.0.1:5000/shop:1
+    # As PID 1, httpd would ignore SIGTERM and delay every stop.
+    command: [sh, -c, 'trap exit TERM; httpd -f -p 8000 -h /www & wait']
+    ports: ['8080:8000']
+    depends_on: [db]
+volumes:
+  data:

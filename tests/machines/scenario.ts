@@ -1,0 +1,207 @@
+/** The acceptance scenario: what the owner of a machine does, from installing Muster to removing it. */
+import assert from 'node:assert/strict';
+import { image } from './support/image.ts';
+import type { Step } from './support/machine-kind.ts';
+import type { Owner } from './support/owner.ts';
+import { versions } from './support/release.ts';
+
+export const scenario: Readonly<Record<Step, (owner: Owner) => Promise<void>>> = {
+  install,
+  task,
+  image: runImage,
+  auth,
+  compose,
+  backup,
+  volumeBackup,
+  reboot,
+  upgrade,
+  uninstall,
+};
+
+const apt = 'DEBIAN_FRONTEND=noninteractive apt-get -qy';
+
+/** The commands of docs/getting-started/install.md and docs/guides/upgrade.md. */
+const installations = {
+  executable: {
+    units: '/etc/systemd/system',
+    install: 'install /srv/release/current /usr/local/bin/muster',
+    upgrade: 'muster upgrade /srv/release/next',
+  },
+  package: {
+    units: '/etc/systemd/system',
+    install: `${apt} install /srv/release/current/*.deb`,
+    upgrade: `${apt} install /srv/release/next/*.deb`,
+  },
+  user: {
+    units: '~/.config/systemd/user',
+    install: 'install -D /srv/release/current ~/.local/bin/muster',
+    upgrade: 'muster upgrade /srv/release/next',
+  },
+};
+
+async function install(owner: Owner): Promise<void> {
+  await owner.run(installations[owner.kind.installation].install);
+  await owner.run('muster daemon install');
+  await owner.untilUp();
+  assert.match(await owner.run('muster daemon status'), /STATE +active[^]*AT BOOT +enabled/);
+  owner.apiKey = await owner.run('muster keys create --name test --role admin --quiet');
+}
+
+async function task(owner: Owner): Promise<void> {
+  await owner.run('echo hello >in');
+  const output = await owner.request(
+    `muster run --retries 0 --input in -- sh -c 'tr a-z A-Z <in; [ ! -e /srv/guest ] || echo unconfined'`,
+  );
+  assert.match(output, /^HELLO$/m);
+  if (owner.kind.host === 'vm') {
+    const killed = await owner.attempt('muster run --memory 32m -- tail /dev/zero');
+    assert.equal(killed.status, 137, killed.output);
+    assert.match(killed.output, /OOM killed: the attempt used more than its 32 MiB of memory/);
+  }
+  if ((await owner.attempt('command -v bwrap')).status === 0)
+    assert.ok(
+      !/^unconfined$/m.test(output),
+      'bubblewrap is installed, but the task had no sandbox',
+    );
+}
+
+async function runImage(owner: Owner): Promise<void> {
+  const output = await owner.request(
+    `muster run --retries 0 --image ${image} -- cat /etc/greeting`,
+  );
+  assert.match(output, /^in the image$/m);
+  if (owner.kind.engine) assert.match(await owner.run(`${owner.kind.engine} images`), /shop/);
+}
+
+async function auth(owner: Owner): Promise<void> {
+  // Like most applications, this one listens on every address.
+  const server = 'echo private notes >index.html; exec /usr/local/lib/busybox httpd -f -p $PORT';
+  await owner.request(`muster deploy notes --port http --auth -- sh -c '${server}'`);
+  await checkAuth(owner);
+}
+
+async function checkAuth(owner: Owner): Promise<void> {
+  const url = `https://notes.local:${owner.kind.installation === 'user' ? 8443 : 443}`;
+  await owner.machine.until('the gateway admits the API key', async () => {
+    assert.equal((await owner.curl('--oauth2-bearer', owner.apiKey, url)).output, 'private notes');
+    return true;
+  });
+  assert.match((await owner.curl('--include', url)).output, /^HTTP\S+ 401/);
+  const listeners = await owner.run('/usr/local/lib/busybox netstat -ltn');
+  const ports = new Set(listeners.match(/(?<=:)\d+(?= )/g));
+  assert.ok(ports.delete('23'), `the test's own shell is not listed:\n${listeners}`);
+  for (const port of ports) {
+    const { output } = await owner.curl(`http://notes.local:${port}`);
+    assert.ok(!output.includes('private notes'), `port ${port} serves the LAN without sign-in`);
+  }
+}
+
+async function compose(owner: Owner): Promise<void> {
+  await owner.request('muster deploy -f /srv/guest/compose.yaml');
+  assert.equal(await query(owner, 'SET+saved+apples'), 'OK');
+  assert.equal(await query(owner, 'SAVE'), 'OK');
+  if (owner.kind.engine) assert.match(await owner.run(`${owner.kind.engine} ps`), /database/);
+}
+
+/** Sends a Redis command from the LAN, through the published port and the project's network. */
+async function query(owner: Owner, command: string): Promise<string> {
+  const send = async (text: string) =>
+    (await owner.curl(`http://box:8080/cgi-bin/query?${text}`)).output;
+  await owner.machine.until('the application reaches its database', async () => {
+    assert.equal(await send('PING'), 'PONG');
+    return true;
+  });
+  return await send(command);
+}
+
+async function backup(owner: Owner): Promise<void> {
+  await owner.run('echo correct-horse | muster secrets set RESTIC_PASSWORD');
+  await owner.request('muster backup backup');
+  // The restored controller is not started, because it would replace the running one.
+  await owner.run(`MUSTER_HOME=$PWD/restored muster restore backup --force
+    grep -q RESTIC_PASSWORD restored/store.sqlite
+    for key in ca/ca.key secrets/key; do /usr/local/lib/busybox cmp restored/$key ${owner.home}/$key; done`);
+}
+
+async function volumeBackup(owner: Owner): Promise<void> {
+  await owner.request(
+    `muster run --retries 0 --volume files:/data -- sh -c 'echo precious >/data/file'`,
+  );
+  await owner.request('muster volumes export files >files.tar');
+  assert.notEqual(await owner.run('wc -c <files.tar'), '0', 'the exported archive is empty');
+  assert.equal(await owner.run('tar -xOf files.tar'), 'precious');
+  await owner.request('muster volumes backup files --to box');
+  await owner.run('muster volumes restore files --into copy');
+  assert.match(await owner.run('muster run --volume copy:/data -- cat /data/file'), /^precious$/m);
+}
+
+async function checkServices(owner: Owner): Promise<void> {
+  const secrets = await owner.list<{ name: string }>('secrets');
+  assert.deepEqual(
+    secrets.map(({ name }) => name),
+    ['RESTIC_PASSWORD'],
+  );
+  if (owner.completed.has('auth')) await checkAuth(owner);
+  if (owner.completed.has('compose')) assert.equal(await query(owner, 'GET+saved'), 'apples');
+}
+
+async function reboot(owner: Owner): Promise<void> {
+  const hasDatabase = owner.completed.has('compose');
+  if (hasDatabase) assert.equal(await query(owner, 'SET+unsaved+pears'), 'OK');
+  await owner.machine.reboot();
+  await owner.untilUp();
+  await checkServices(owner);
+  if (hasDatabase)
+    assert.equal(
+      await query(owner, 'GET+unsaved'),
+      'pears',
+      'the database was killed before it saved',
+    );
+}
+
+async function upgrade(owner: Owner): Promise<void> {
+  const finishTask = owner.completed.has('task') ? await startLongTask(owner) : undefined;
+  await owner.request(installations[owner.kind.installation].upgrade);
+  await owner.untilUp();
+  await owner.machine.until('the node reports the new version', async () => {
+    const [node] = await owner.list<{ version: string }>('nodes');
+    return node?.version === versions.next;
+  });
+  await finishTask?.();
+  await checkServices(owner);
+}
+
+/** Returns a function that lets the task finish, and checks that it was not interrupted. */
+async function startLongTask(owner: Owner): Promise<() => Promise<void>> {
+  const id = await owner.run(`muster run --quiet --detach -- sh -c 'mkfifo go; cat go'`);
+  const find = `find ${owner.home}/attempts -type p -name go`;
+  const pipe = await owner.machine.until(
+    'the task runs',
+    async () => (await owner.run(find)) || undefined,
+  );
+  return async () => {
+    await owner.run(`echo whole | timeout 60 tee ${pipe}; muster tasks wait ${id}`);
+    assert.match(await owner.run(`muster tasks show ${id}`), /^ATTEMPT +1$[^]*^STDOUT +6 B$/m);
+  };
+}
+
+async function uninstall(owner: Owner): Promise<void> {
+  const { units } = installations[owner.kind.installation];
+  const unitIsGone = `[ ! -e ${units}/muster.service ] && ! ${owner.systemctl} cat muster`;
+  // Under emulation, another start of the daemon would take minutes.
+  if (owner.kind.host !== 'vm') {
+    await owner.run(`muster daemon uninstall; ${unitIsGone}`);
+    await owner.run('muster daemon install');
+    await owner.untilUp();
+  }
+  await owner.run(`muster uninstall --data --force --yes; ${unitIsGone}`);
+  if (owner.kind.installation === 'package') await owner.run(`${apt} remove muster`);
+  await owner.run(`[ ! -e ${owner.home} ] && ! command -v muster`);
+  await owner.machine.until('no process of Muster or its services is left', async () => {
+    const processes = await owner.run('/usr/local/lib/busybox ps -o args');
+    assert.deepEqual(processes.match(/.*(muster|httpd|redis|slirp4netns|bwrap).*/g), null);
+    return true;
+  });
+  assert.doesNotMatch(await owner.run('cat /proc/mounts'), /^\S+ \S*muster/m);
+  if (owner.kind.engine) assert.equal(await owner.run(`${owner.kind.engine} ps --all --quiet`), '');
+}
