@@ -379,7 +379,6 @@ export const stages = [
     name: 'machines',
     about: 'one acceptance scenario on every supported kind of machine',
     tests: ['tests/machines'],
-    isOptIn: true,
     startsMuster: true,
     root: true,
     needs: ['busybox', 'curl', 'iproute2', 'mmdebstrap', 'systemd-container', 'util-linux'],

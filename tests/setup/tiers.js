@@ -93,6 +93,7 @@ export const tiers = {
     subsets: {
       machines: only(['machines/debian-bare', 'machines/debian-package', 'machines/no-root']),
     },
+    unusedPackages: ['kmod', 'qemu-system-arm'],
   },
   machines: { command: 'npm run test:machines', stages: ['machines'] },
   peers: { command: 'npm run test:peers', stages: ['peers', 'large-peers'] },
