@@ -8,6 +8,7 @@ import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
+import { servingPort } from '../tasks/node/hooks/host-ports.ts';
 import type { Worker } from '../tasks/node/worker.ts';
 import type { ControllerTarget } from '../tasks/ports/controller-client.ts';
 import { CertificatePrefetch } from './node/certificate-prefetch.ts';
@@ -53,7 +54,7 @@ export function gatewayModule(
   const gateway: NodeGateway = new NodeGateway({
     store: gatewayStore,
     consoleRedirect,
-    servingPort: (key, routedPort) => worker.servingPort(key, routedPort),
+    servingPort: (key, routedPort) => servingPort(worker, key, routedPort),
     clock,
     log,
     version,

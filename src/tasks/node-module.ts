@@ -4,7 +4,6 @@ import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.t
 import type { LendingState } from '../cluster/lending/model/rules.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { policyOf } from '../cluster/nodes/node/registration.ts';
-import type { AttemptKey } from '../drivers/ports.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { toMusterError } from '../lib/errors.ts';
 import { isEphemeral, textOf } from '../platform/config/model/config.ts';
@@ -14,9 +13,11 @@ import type { NodeModule } from '../platform/node/module.ts';
 import { taskLimits } from './limits.ts';
 import type { CurrentLending } from './model/executor.ts';
 import { allowedLevels } from './model/isolation-settings.ts';
-import { RetainedFileSender } from './node/collect-outcome.ts';
+import type { AttemptHook } from './node/attempt-hook.ts';
+import { needsInput } from './node/hooks/inputs.ts';
+import { cacheOf } from './node/launch-spec.ts';
 import { LiveFiles } from './node/live-files.ts';
-import { cacheOf } from './node/prepare-attempt.ts';
+import { RetainedFileSender } from './node/retained-files.ts';
 import { Worker } from './node/worker.ts';
 import type { ControllerClient } from './ports/controller-client.ts';
 
@@ -28,38 +29,34 @@ const cacheSweepMs = 3600 * 1000;
 const ephemeralFailureDelayMs = 250;
 
 interface TasksDeps {
+  readonly hooks: readonly AttemptHook[];
   readonly link: LinkClient;
   readonly client: ControllerClient;
   readonly lending: Lending;
   readonly metricsSampler: MetricsSampler;
-  /** Called when a result of `Worker.servingPort` may have changed. */
+  /** Called when an attempt starts or stops accepting requests. */
   onServingChanged(): void;
 }
 
 export function tasksModule(
-  { config, clock, log, identity, membership, telemetry }: NodeContext,
+  { config, clock, log, membership }: NodeContext,
   adapters: NodeWorkerDeps,
-  { link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
+  { hooks, link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache, environments } = adapters;
   const worker = new Worker({
+    hooks,
     driver,
     gpus,
     directories,
-    environments,
     failureDelayMs: isEphemeral(config) ? ephemeralFailureDelayMs : 0,
     replicaStore: adapters.replicaStore,
     onServingChanged,
     files: client,
-    transferCap: adapters.transferCap,
-    ports: adapters.ownPorts,
     clock,
     log,
-    identity,
-    forwardOutput: telemetry.forwardOutput,
     nodeName: () => membership().node.name,
     baseEnv: adapters.baseEnv,
-    regionFiles: adapters.regionFiles,
     lend: (capabilities) => ({
       ...lentNow(lending.state),
       drivers: new Set([capabilities.driver]),
@@ -67,16 +64,6 @@ export function tasksModule(
       policy: policyOf(config, capabilities, membership().node.roles),
       graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
     }),
-    secretsOf: (key) => fetchSecrets(link, key),
-    checkpoints: {
-      fetch: ({ taskId: task_id, attempt }) =>
-        link.request('checkpoint_request', { task_id, attempt }),
-      async save({ taskId: task_id, attempt }, report) {
-        await link.request('checkpoint_save_request', { task_id, attempt, ...report });
-      },
-    },
-    requestRegionAccess: ({ taskId: task_id, attempt }, region) =>
-      link.request('region_access_request', { task_id, attempt, ...region }),
     sharedDirectory: (mount, isForEngine) =>
       adapters.sharedDirectories.find(mount, lending.state.rules, isForEngine),
     onDiskUnwritable: () => void metricsSampler.reportNow(),
@@ -86,7 +73,7 @@ export function tasksModule(
   const live = new LiveFiles({ directories, clock }, (key) => worker.directoryOf(key));
   const retained = new RetainedFileSender({ directories, files: client, log }, live);
   const applyLending = () => worker.updateLending(lentNow(lending.state));
-  const isNeeded = (sha256: string) => worker.needsInput(sha256);
+  const isNeeded = (sha256: string) => needsInput(worker.savedReplicas.all, sha256);
   let cancelSweep: (() => void) | undefined;
 
   function scheduleSweep(): void {
@@ -145,17 +132,6 @@ export function tasksModule(
     endWorkloads: () => worker.endAll(),
   };
   return { ...module, worker, applyLending };
-}
-
-async function fetchSecrets(
-  link: LinkClient,
-  { taskId, attempt }: AttemptKey,
-): Promise<Readonly<Record<string, string>>> {
-  const { values } = await link.request('secrets_request', { task_id: taskId, attempt });
-  const decoded = Object.entries(values).map(
-    ([name, value]) => [name, Buffer.from(value, 'base64').toString()] as const,
-  );
-  return Object.fromEntries(decoded);
 }
 
 /** Converts the lending state to the form that the executor uses. */

@@ -5,6 +5,7 @@ import { once } from 'node:events';
 import { mkdir, readdir, utimes, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
+import { attemptHooks, type HookDeps } from '../../src/daemon/node/attempt-hooks.ts';
 import { LoopbackPorts } from '../../src/drivers/network/loopback-ports.ts';
 import { AttemptNetworks } from '../../src/drivers/network/network-namespaces.ts';
 import { ExecDriver } from '../../src/drivers/process/exec-driver.ts';
@@ -50,36 +51,47 @@ class Rig {
     const signal = driver.signal.bind(driver);
     driver.signal = async (...signalArgs) =>
       this.isUnkillable ? undefined : signal(...signalArgs);
-    this.worker = new Worker({
+    const shared = {
       driver,
       directories: new FileAttemptDirectories({ root, clock }),
-      environments: new FileEnvironments(`${root}/environments`, clock),
-      replicaStore: replicaFilesIn(`${root}/replicas`, 'test'),
-      onServingChanged: () => {},
-      gpus: { access: () => ({ devices: [], env: {} }) },
-      ports: new LoopbackPorts(createSystemRandom(), new AttemptNetworks(root)),
       // No task in these tests transfers files to or from a controller.
       files: {} as WorkerDeps['files'],
       clock,
       log,
-      identity: { nodeId: 'test', sign: () => new Uint8Array(64) },
       nodeName: () => 'test',
-      baseEnv: { PATH: '/usr/local/bin:/usr/bin:/bin' },
-      secretsOf: async () => ({}),
-      checkpoints: { fetch: async () => ({ files: [], links: [] }), save: async () => {} },
-      sharedDirectory: async ({ source }) => ({ path: source }),
-      regionFiles: async () => ({
-        fetch: async () => {},
-        store: (...args) => this.store(...args),
-      }),
-      requestRegionAccess: async () => ({
+    };
+    const responses: Readonly<Record<string, object>> = {
+      checkpoint_request: { files: [], links: [] },
+      region_access_request: {
         node: 'nas',
         node_id: 'nas',
         host: 'nas',
         port: 9999,
         ticket: '',
         ca_pem: '',
+      },
+    };
+    const hooks = attemptHooks({
+      ...shared,
+      environments: new FileEnvironments(`${root}/environments`, clock),
+      ports: new LoopbackPorts(createSystemRandom(), new AttemptNetworks(root)),
+      identity: { nodeId: 'test', sign: () => new Uint8Array(64) },
+      forwardOutput: null,
+      // The tasks of these tests read no other response.
+      link: { request: async (kind: string) => responses[kind] ?? {} } as HookDeps['link'],
+      regionFiles: async () => ({
+        fetch: async () => {},
+        store: (...args) => this.store(...args),
       }),
+    });
+    this.worker = new Worker({
+      ...shared,
+      hooks,
+      replicaStore: replicaFilesIn(`${root}/replicas`, 'test'),
+      onServingChanged: () => {},
+      gpus: { access: () => ({ devices: [], env: {} }) },
+      baseEnv: { PATH: '/usr/local/bin:/usr/bin:/bin' },
+      sharedDirectory: async ({ source }) => ({ path: source }),
       lend: ({ isolationLevels }) => ({
         capacity: { milliCpus: 1e9, memoryBytes: 2 ** 50 },
         closedReason: null,

@@ -208,7 +208,7 @@ export const backEdges: readonly BackEdge[] = [
   {
     from: 'tasks',
     reason: 'A task can read its input from a region and write its output to one.',
-    imports: ['memory/limits.ts', 'memory/ports.ts'],
+    imports: ['memory/limits.ts'],
   },
   {
     from: 'tasks',

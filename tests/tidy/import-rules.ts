@@ -34,7 +34,7 @@ const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/\/model\/|\/(limits|link-messages)\.ts$|^src\/lib\/[^/]+$/, 'model'],
   [/\/ports(\/|\.ts$)/, 'ports'],
   [/\/controller(\/|(-module)?\.ts$)/, 'controller'],
-  [/\/node(\/|(-module)?\.ts$)/, 'node'],
+  [/\/node(\/|(-module)?\.ts$)|\/attempt-hook\.ts$/, 'node'],
   [/\/routes(\/|\.ts$)/, 'routes'],
   [/^src\/(platform\/http|gateway\/proxy|memory\/server|cluster\/gossip\/agent-rpc)\//, 'routes'],
   [/^src\/(daemon|privileged)\/|\/(main|memberlist)\.ts$/, 'wiring'],

@@ -21,6 +21,7 @@ import { volumeJobsModule } from '../../services/volumes/node-module.ts';
 import { sleepModule } from '../../sleep/node-module.ts';
 import { tasksModule } from '../../tasks/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
+import { attemptHooks } from './attempt-hooks.ts';
 
 export type WorkerAdapters = NodeWorkerDeps & { readonly providers: Providers };
 
@@ -69,7 +70,19 @@ export function createWorkerModules(
     measuring,
     onChanged: () => tasks.applyLending(),
   });
+  const hooks = attemptHooks({
+    ...adapters,
+    clock: context.clock,
+    log: context.log,
+    identity: context.identity,
+    forwardOutput: context.telemetry.forwardOutput,
+    nodeName: () => context.membership().node.name,
+    ports: adapters.ownPorts,
+    files: client,
+    link,
+  });
   const tasks = tasksModule(context, adapters, {
+    hooks,
     link,
     client,
     metricsSampler: measuring,

@@ -93,7 +93,7 @@ async function setup(t: TestContext) {
       },
       clock: { ...clock, wallNow: () => clock.wallNow() + aheadMs.value },
       log: { debug: silent, info: silent, warn: silent, error: silent },
-      send: () => true,
+      reportProgress: silent,
     },
     assignment,
     directory,

@@ -1,34 +1,41 @@
 /**
- * Restores an attempt's checkpoint before its launch, and saves it periodically and after its exit.
+ * Saves an attempt's checkpoint periodically and after its exit.
  *
  * Invariants: one save of an attempt runs at a time. A save replaces the stored checkpoint completely or not
  * at all. A save that fails or is skipped is reported to the controller.
  */
 import { posix } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
-import type { DriverExit } from '../../drivers/ports.ts';
+import type { AttemptKey, DriverExit } from '../../drivers/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { KeyedSlots } from '../../lib/slots.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
 import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
-import type { FileRef } from '../model/spec.ts';
-import { isUnreachableError, pauseBeforeRetry } from '../node/feed-stdin.ts';
+import { isUnreachableError, pauseBeforeRetry } from '../node/waiting.ts';
 import type { WorkerDeps } from '../node/worker-deps.ts';
 import type { Snapshot } from '../ports/attempt-directories.ts';
 import {
   type CheckpointContent,
   contentProblem,
   defaultIntervalMs,
-  directoriesOf,
   findTornFile,
   type Link,
 } from './model/checkpoint.ts';
 
-type Deps = Pick<WorkerDeps, 'directories' | 'files' | 'checkpoints' | 'clock' | 'log' | 'send'>;
-
-interface SaverDeps extends Deps {
+export interface SaverDeps extends Pick<WorkerDeps, 'directories' | 'files' | 'clock' | 'log'> {
+  /** Both calls reject with NOT_FOUND unless the attempt is current, or with UNAVAILABLE. */
+  readonly checkpoints: {
+    fetch(key: AttemptKey): Promise<CheckpointContent>;
+    save(
+      key: AttemptKey,
+      report: Omit<DataOf<'checkpoint_save_request'>, 'task_id' | 'attempt'>,
+    ): Promise<void>;
+  };
+  /** Sends a line for the task's status to the controller. */
+  reportProgress(message: string): void;
   /** Limits concurrent saves by account, so that one account cannot occupy all snapshots of the node. */
   readonly saveSlots: KeyedSlots;
 }
@@ -40,32 +47,6 @@ const triesMax = 5;
 /** Bounds of the backoff between the tries of a periodic save. */
 const retryMsMin = 1000;
 const retryMsMax = 30_000;
-
-/** Creates the checkpoint directory, and returns the stored files that belong in the working directory. */
-export async function restoreLayout(
-  { checkpoints, directories }: Deps,
-  assignment: Assignment,
-  directory: string,
-): Promise<readonly FileRef[]> {
-  const { checkpoint, image } = assignment.spec;
-  if (checkpoint === undefined) return [];
-  const { path } = checkpoint;
-  const content = await checkpoints.fetch(assignment);
-  // Root owns the working directory of a container, whichever user the image runs as.
-  const sharedBits = image === undefined ? 0 : 0o666;
-  await directories.placeLayout(directory, {
-    path,
-    isReplaced: !isEmpty(content),
-    directories: directoriesOf(content),
-    links: content.links,
-    mode: 0o755 | sharedBits,
-  });
-  return content.files.map((file) => ({
-    ...file,
-    path: `${path}/${file.path}`,
-    mode: (file.mode ?? 0o644) | sharedBits,
-  }));
-}
 
 /** The task is writing to the directory, so a later try may succeed. */
 class BusyError extends MusterError {
@@ -98,7 +79,6 @@ export class CheckpointSaver {
   #snapshotId: number | undefined;
   #saving: Promise<void> = Promise.resolve();
   #cancelTimer = () => {};
-  #isStarted = false;
   #isStopped = false;
 
   /** @param startedAt When the process started, in wall-clock ms. */
@@ -111,10 +91,9 @@ export class CheckpointSaver {
     this.#storedAt = startedAt;
   }
 
-  /** Starts the periodic saves. Idempotent. */
+  /** Starts the periodic saves. */
   start(): void {
-    if (!this.#isStarted) this.#schedule(this.#intervalMs);
-    this.#isStarted = true;
+    this.#schedule(this.#intervalMs);
   }
 
   /** Ends the periodic saves, including one that is in progress. */
@@ -287,7 +266,6 @@ export class CheckpointSaver {
     readonly content?: CheckpointContent;
     readonly problem?: string;
   }): Promise<void> {
-    const { taskId, attempt } = this.#assignment;
     const kept = new Set(report.content?.files.map(({ sha256 }) => sha256));
     const abandoned = [...this.#uploaded.difference(kept)].slice(0, taskLimits.snapshotFilesMax);
     await this.#deps.checkpoints
@@ -301,10 +279,7 @@ export class CheckpointSaver {
     const { problem = null } = report;
     const message = problem ?? (this.#problem ? 'the checkpoint is being saved again' : null);
     if (message !== null && problem !== this.#problem && !this.#isStopped)
-      this.#deps.send({
-        message_type: 'task_progress',
-        data: { task_id: taskId, attempt, message },
-      });
+      this.#deps.reportProgress(message);
     this.#problem = problem;
   }
 
@@ -354,6 +329,6 @@ function relativeLink({ path, target }: Link, roots: readonly string[]): Link {
   return { path, target: posix.relative(parent, posix.resolve(parent, target)) || '.' };
 }
 
-function isEmpty({ files, links }: Record<'files' | 'links', readonly unknown[]>): boolean {
+export function isEmpty({ files, links }: Record<'files' | 'links', readonly unknown[]>): boolean {
   return files.length + links.length === 0;
 }

@@ -1,94 +1,78 @@
 /**
- * The worker: runs this node's attempts. The pure `Executor` makes the decisions, and this file
- * performs the I/O.
+ * The worker: runs this node's attempts. The pure `Executor` makes the decisions, this file
+ * performs them with the driver, and features add their steps as hooks (see attempt-hook.ts).
  *
  * An attempt is launched (or adopted from a previous daemon), starts, exits, has its outcome
  * collected, and is retired once the controller acknowledges the result. Attempts keep running when
  * the daemon stops. An error in one attempt does not affect the others.
  */
 
-import { type Duplex, Readable } from 'node:stream';
+import { Readable } from 'node:stream';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
-import { type ErrorCode, MusterError, toMusterError } from '../../lib/errors.ts';
-import { KeyedSlots } from '../../lib/slots.ts';
+import { type ErrorCode, type MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
-import { CheckpointSaver } from '../checkpoints/node.ts';
-import { taskLimits } from '../limits.ts';
 import type { Assignment } from '../model/assignment.ts';
 import { type CurrentLending, Executor, type ExecutorCommand } from '../model/executor.ts';
 import type { AttemptSummary } from '../model/link-messages.ts';
 import {
   canRestartLocally,
-  type Fetched,
+  fetchedValues,
   type LocalReplicaStatus,
+  reusableValues,
   type SavedReplica,
 } from '../model/local-restart.ts';
-import type { AttemptOutcome, Readiness } from '../model/outcome.ts';
+import type { Readiness } from '../model/outcome.ts';
 import { noResources } from '../model/placement/candidate.ts';
 import { demandOf, levelsOf } from '../model/placement/demand.ts';
 import { chooseLevel, chooseNetwork, networkDemandOf } from '../model/placement/node-policy.ts';
-import { reportsReadiness } from '../model/port-spec.ts';
 import { taskTitle } from '../model/records.ts';
-import { setupSpecOf } from '../model/setup.ts';
-import { inputOfImage } from '../model/spec.ts';
-import { blobsOf, mountedVolumesOf } from '../model/storage-spec.ts';
+import type { TaskSpec } from '../model/spec.ts';
+import { mountedVolumesOf } from '../model/storage-spec.ts';
 import type {
   LogRange,
   LogStream,
   Pauses,
+  RetainedParts,
   UnfinishedAttempt,
 } from '../ports/attempt-directories.ts';
-import { wantsReceipt } from '../receipts/model/statement.ts';
-import { type EndedAttempt, withReceipt } from '../receipts/node.ts';
-import { collectOutcome } from './collect-outcome.ts';
-import { EnvironmentBuilder } from './environment-builder.ts';
-import { HealthWatch, ProgressWatch } from './health-checks.ts';
-import { prepareAttempt } from './prepare-attempt.ts';
+import { type Attempt, InitFailure, type Prepared } from './attempt-hook.ts';
+import { type AttemptReport, readReport, reasonLengthMax } from './attempt-report.ts';
+import { HookRunner } from './hook-runner.ts';
+import { launchSpecOf } from './launch-spec.ts';
 import { SavedReplicas } from './saved-replicas.ts';
 import { TransferTimer } from './transfer-timer.ts';
+import { throwIfAborted } from './waiting.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 /** The I/O state of an attempt, from its assignment until it is retired. */
 interface ActiveAttempt {
   assignment: Assignment;
-  /** The health checker of a running attempt that has ports or a health command. */
-  health: HealthWatch | null;
-  progress: ProgressWatch | null;
-  checkpoint: CheckpointSaver | null;
-  /** Whether gateways may send requests to the attempt's ports. */
+  directory: string | null;
+  /** The last readiness that a hook has reported. */
+  readiness: Readiness | null;
+  /** Whether gateways may send requests to the attempt. */
   isServing: boolean;
   /** Whether the attempt is saved for a restart once it has been launched. */
   isRestartable: boolean;
-  directory: string | null;
   readonly timer: TransferTimer;
   /** Aborted to cancel the launch before the process has started. */
   readonly abort: AbortController;
-  /** Aborted to stop waiting for output uploads. Null until the process has exited. */
+  /** Aborted when the task's command exits or the worker stops. */
+  readonly finished: AbortController;
+  /** Aborted to stop waiting for uploads. Null until the process has exited. */
   uploadAbort: AbortController | null;
   readonly ended: PromiseWithResolvers<void>;
-  /** Whether the result contains all of stdout and stderr. */
-  isOutputComplete: boolean;
-  /** Whether some declared outputs are missing or exist only on this node. */
-  hasMissingOutputs: boolean;
-  /** When the process started, on the monotonic clock. This may predate the current daemon. */
+  /** The files to keep when the attempt is retired. */
+  retained: RetainedParts;
+  /** When the first process started, on the monotonic clock. This may predate the current daemon. */
   startedMs: number;
-  /** Whether the executor knows of a process of the attempt, which may be its setup command. */
-  hasStarted: boolean;
+  /** The last of the attempt's commands that has started. */
+  started: 'none' | 'init' | 'main';
   pauses: Pauses;
   /** Serialises pause and resume operations. */
   pausing: Promise<void>;
-  /** Receives the exit of the setup command. Null unless that command is the attempt's process. */
-  onSetupExit: ((exit: DriverExit) => void) | null;
-}
-
-/** Ends the preparation of an attempt whose setup command did not succeed. */
-class SetupFailure extends Error {
-  readonly exit: DriverExit;
-
-  constructor(exit: DriverExit) {
-    super('the setup command failed');
-    this.exit = exit;
-  }
+  /** Receives the exit of an init command. Null unless such a command is the attempt's process. */
+  onInitExit: ((exit: DriverExit) => void) | null;
 }
 
 /**
@@ -110,10 +94,9 @@ const endAllTimeoutMs = 20_000;
 /** Manages the directories, inputs, processes, outputs and results of this node's attempts. */
 export class Worker {
   readonly #deps: WorkerDeps;
-  readonly #activeAttempts = new Map<string, ActiveAttempt>();
+  readonly #attempts = new Map<string, ActiveAttempt>();
   readonly #saved: SavedReplicas;
-  readonly #builder: EnvironmentBuilder;
-  readonly #saveSlots = new KeyedSlots(taskLimits.accountSnapshotsMax);
+  readonly #hooks: HookRunner;
   #executor: Executor | null = null;
   #capabilities: DriverCapabilities | null = null;
   #cancelTimer: () => void = () => {};
@@ -126,7 +109,7 @@ export class Worker {
   constructor(deps: WorkerDeps) {
     this.#deps = deps;
     this.#saved = new SavedReplicas(deps.replicaStore, deps.log);
-    this.#builder = new EnvironmentBuilder(deps);
+    this.#hooks = new HookRunner(deps.hooks, deps.log);
   }
 
   /** Probes the driver's capabilities and adopts the attempts of a previous daemon. */
@@ -165,13 +148,9 @@ export class Worker {
     this.#isStopped = true;
     this.#stopping.abort();
     this.#cancelTimer();
-    for (const { health, progress, checkpoint } of this.#activeAttempts.values()) {
-      checkpoint?.stop();
-      health?.stop();
-      progress?.stop();
-    }
+    for (const { finished } of this.#attempts.values()) finished.abort();
     // Otherwise, an attempt that should be paused would run until the next daemon starts.
-    await Promise.all([...this.#activeAttempts.values()].map(({ pausing }) => pausing));
+    await Promise.all([...this.#attempts.values()].map(({ pausing }) => pausing));
     await this.#saved.idle();
     await this.#deps.driver.stop();
     this.#deps.directories.stop();
@@ -190,7 +169,7 @@ export class Worker {
     this.#handle({ type: 'lent', lent });
     const timeout = Promise.withResolvers<void>();
     const cancel = clock.after(endAllTimeoutMs, timeout.resolve);
-    const exits = [...this.#activeAttempts.values()].map(async ({ assignment, ended }) => {
+    const exits = [...this.#attempts.values()].map(async ({ assignment, ended }) => {
       // The executor resends a signal that could not be delivered.
       await driver.signal(assignment, 'SIGKILL').catch(() => undefined);
       await ended.promise;
@@ -231,14 +210,14 @@ export class Worker {
   attempts(): DataOf<'register'>['attempts'] {
     const attempts = this.#executor?.attempts() ?? [];
     return attempts.map((attempt) => {
-      const { health } = this.#activeAttempts.get(attempt.task_id) ?? {};
-      return health?.readiness ? { ...attempt, readiness: health.readiness } : attempt;
+      const { readiness } = this.#attempts.get(attempt.task_id) ?? {};
+      return readiness ? { ...attempt, readiness } : attempt;
     });
   }
 
   /** Handles an `attempt_list_request`. */
   summaries(): AttemptSummary[] {
-    return [...this.#activeAttempts.values()].map(({ assignment: { taskId, attempt, spec } }) => {
+    return [...this.#attempts.values()].map(({ assignment: { taskId, attempt, spec } }) => {
       const { milliCpus, memoryBytes } = demandOf(spec).resources;
       const title = taskTitle(spec);
       return { task_id: taskId, attempt, title, milli_cpus: milliCpus, memory_bytes: memoryBytes };
@@ -250,56 +229,35 @@ export class Worker {
    * start.
    */
   running(): readonly AttemptKey[] {
-    return [...this.#activeAttempts.values()]
+    return [...this.#attempts.values()]
       .filter(({ directory }) => directory !== null)
       .map(({ assignment: { taskId, attempt } }) => ({ taskId, attempt }));
   }
 
   /** The directory of an attempt whose process has started and that is not retired yet. */
   directoryOf(key: AttemptKey): string | undefined {
-    const { directory = null, hasStarted = false } = this.#find(key) ?? {};
-    return hasStarted && directory !== null ? directory : undefined;
+    const { directory = null, started = 'none' } = this.#find(key) ?? {};
+    return started !== 'none' && directory !== null ? directory : undefined;
   }
 
   /** The state of this node's replicas. */
   replicas(): readonly LocalReplicaStatus[] {
     return (this.#executor?.replicas() ?? []).map((status) => {
-      const readiness = this.#find(status.assignment)?.health?.readiness;
+      const readiness = this.#find(status.assignment)?.readiness;
       if (status.state !== 'running' || readiness?.is_ready !== false) return status;
       return { ...status, state: 'starting', reason: readiness.reason ?? null };
     });
   }
 
-  /**
-   * Returns the host port to use for a route that names `port`, or undefined if the attempt is not
-   * ready for requests. The two differ if the port was taken when the node restarted the attempt.
-   */
-  servingPort(key: AttemptKey, port: number): number | undefined {
-    const { assignment: { ports = {} } = {}, isServing = false } = this.#find(key) ?? {};
-    const allocations = [...(this.#saved.find(key)?.earlierPorts ?? []), ports];
-    const [name] = allocations.flatMap(Object.entries).findLast(([, used]) => used === port) ?? [];
-    return isServing && name !== undefined ? ports[name] : undefined;
+  find(
+    key: AttemptKey,
+  ): Readonly<Pick<ActiveAttempt, 'assignment' | 'directory' | 'isServing'>> | undefined {
+    return this.#find(key);
   }
 
-  /** Whether the restart of a replica needs this cached input file. */
-  needsInput(sha256: string): boolean {
-    return this.#saved.all.some(({ assignment: { spec } }) => {
-      const archive = spec.image === undefined ? undefined : inputOfImage(spec.image);
-      return blobsOf(spec).some((input) => input.sha256 === sha256 && input.path !== archive);
-    });
-  }
-
-  /** Connects to a named port of a running attempt. Rejects with NOT_FOUND or UNAVAILABLE. */
-  async connect(to: { task_id: string; attempt: number; port: string }): Promise<Duplex> {
-    const { assignment, directory = null } =
-      this.#find({ taskId: to.task_id, attempt: to.attempt }) ?? {};
-    const { ports = {} } = assignment ?? {};
-    const port = Object.hasOwn(ports, to.port) ? ports[to.port] : undefined;
-    if (port === undefined)
-      throw new MusterError('NOT_FOUND', 'the attempt no longer listens on that port');
-    const problem = await this.#deps.ports.findPortConflict([port], directory ?? '');
-    if (problem !== null) throw new MusterError('UNAVAILABLE', problem);
-    return await this.#deps.ports.connect(port);
+  /** The replicas that this node restarts while it has no controller. */
+  get savedReplicas(): Pick<SavedReplicas, 'all' | 'find'> {
+    return this.#saved;
   }
 
   connected(): void {
@@ -369,7 +327,7 @@ export class Worker {
       case 'keep_stopped':
         return this.#keepStopped(command);
       case 'signal':
-        this.#activeAttempts.get(command.taskId)?.abort.abort();
+        this.#attempts.get(command.taskId)?.abort.abort();
         return void driver.signal(command, command.signal).catch(report);
       case 'save_ending': {
         const directory = this.#find(command)?.directory;
@@ -382,7 +340,7 @@ export class Worker {
       case 'resume':
         return this.#setPaused(command, command.type === 'pause', report);
       case 'retire':
-        return void this.#retire(command).catch(report);
+        return void this.#retire(keyOf(command)).catch(report);
     }
   }
 
@@ -399,199 +357,153 @@ export class Worker {
   }
 
   #track(assignment: Assignment): ActiveAttempt {
-    const activeAttempts: ActiveAttempt = {
+    const attempt: ActiveAttempt = {
       assignment,
-      health: null,
-      progress: null,
-      checkpoint: null,
+      directory: null,
+      readiness: null,
       isServing: false,
       isRestartable: canRestartLocally(assignment.spec),
-      directory: null,
       timer: new TransferTimer(this.#deps.clock),
       abort: new AbortController(),
+      finished: new AbortController(),
       uploadAbort: null,
       ended: Promise.withResolvers<void>(),
-      isOutputComplete: false,
-      hasMissingOutputs: false,
+      retained: { output: true, work: false },
       startedMs: this.#deps.clock.now(),
-      hasStarted: false,
+      started: 'none',
       pauses: { totalMs: 0, ranMs: null },
       pausing: Promise.resolve(),
-      onSetupExit: null,
+      onInitExit: null,
     };
-    this.#activeAttempts.set(assignment.taskId, activeAttempts);
-    return activeAttempts;
+    this.#attempts.set(assignment.taskId, attempt);
+    return attempt;
+  }
+
+  /** The attempt as hooks see it. */
+  #viewOf({ assignment, timer, ended }: ActiveAttempt, directory: string): Attempt {
+    const reportProgress = (message: string) => this.#sendProgress(assignment, { message });
+    return { assignment, directory, timer, ended: ended.promise, reportProgress };
+  }
+
+  #sendProgress(
+    { taskId, attempt }: AttemptKey,
+    progress: Pick<DataOf<'task_progress'>, 'message' | 'readiness'>,
+  ): void {
+    const data = { task_id: taskId, attempt, ...progress };
+    this.#deps.send({ message_type: 'task_progress', data });
   }
 
   async #launch(assigned: Assignment, restarts = 0): Promise<void> {
-    const { taskId, attempt, spec } = assigned;
-    if (restarts > 0)
-      this.#deps.log.info('restarting a replica without the controller', {
-        name: spec.name,
-        taskId,
-        attempt,
-        restarts,
-      });
-    else this.#deps.log.info('starting an attempt', logFieldsOf(assigned));
-    this.#lastActivityAt = this.#deps.clock.wallNow();
+    const { log, clock, directories } = this.#deps;
+    const { taskId, spec } = assigned;
+    if (restarts > 0) {
+      const fields = { name: spec.name, taskId, attempt: assigned.attempt, restarts };
+      log.info('restarting a replica without the controller', fields);
+    } else log.info('starting an attempt', logFieldsOf(assigned));
+    this.#lastActivityAt = clock.wallNow();
     const saved = this.#saved.find(assigned);
-    let assignment = saved?.assignment ?? assigned;
-    const { directory = null } = this.#find(assigned) ?? {};
-    const activeAttempts = this.#track(assignment);
-    activeAttempts.directory = directory;
+    const { directory: earlierDirectory = null } = this.#find(assigned) ?? {};
+    const attempt = this.#track(saved?.assignment ?? assigned);
+    attempt.directory = earlierDirectory;
     try {
-      const { isolationLevel, network } = this.#isolationOf(assignment);
-      const fetched = reusableValues(saved, isolationLevel);
-      if (assignment.rendezvous?.rank === 0)
-        await this.#checkMasterPort(taskId, assignment.rendezvous.port);
-      if (spec.ports)
-        assignment = {
-          ...assignment,
-          ports: await this.#choosePorts(assignment, network !== 'host'),
-        };
-      activeAttempts.assignment = assignment;
-      activeAttempts.directory = await this.#deps.directories.create(assignment);
-      await this.#forwardOutput(activeAttempts, activeAttempts.directory);
-      const used = await prepareAttempt(this.#deps, {
-        assignment,
-        directory: activeAttempts.directory,
+      const { isolationLevel, network } = this.#isolationOf(spec);
+      const reused = reusableValues(saved, isolationLevel);
+      const others = () =>
+        [...this.#attempts.values()].filter((it) => it !== attempt).map((it) => it.assignment);
+      attempt.assignment = await this.#hooks.reserve(attempt.assignment, { network, others });
+      attempt.directory = await directories.create(attempt.assignment);
+      const prepared = await this.#prepareAndLaunch(
+        attempt,
+        attempt.directory,
         isolationLevel,
-        network,
-        fetched,
-        timer: activeAttempts.timer,
-        abort: activeAttempts.abort.signal,
-        stopping: this.#stopping.signal,
-        leaseLeftMs: () => this.#executor?.leaseLeftMs(this.#deps.clock.now(), assignment) ?? 0,
-        builder: this.#builder,
-        setupNetwork:
-          spec.setup === undefined
-            ? network
-            : this.#isolationOf({ ...assignment, spec: setupSpecOf(spec) }).network,
-        superviseSetup: (launch) => this.#superviseSetup(activeAttempts, launch),
-      });
-      if (!activeAttempts.isRestartable) return;
-      const existingVolumes = mountedVolumesOf(spec);
+        reused,
+      );
+      if (!attempt.isRestartable) return;
       this.#saved.save({
-        ...used,
-        assignment: { ...assignment, existingVolumes },
+        ...fetchedValues(prepared),
+        assignment: { ...attempt.assignment, existingVolumes: mountedVolumesOf(spec) },
         isolationLevel,
         restarts,
       });
     } catch (error) {
-      if (error instanceof SetupFailure) await this.#setupFailed(activeAttempts, error.exit);
-      else this.#launchFailed(assignment, toMusterError(error));
+      if (error instanceof InitFailure) await this.#initFailed(attempt, error.exit);
+      else this.#launchFailed(attempt.assignment, toMusterError(error));
     }
   }
 
-  async #superviseSetup(activeAttempts: ActiveAttempt, launch: () => Promise<void>): Promise<void> {
-    const { promise, resolve } = Promise.withResolvers<DriverExit>();
-    activeAttempts.onSetupExit = resolve;
-    try {
-      await launch();
-      const exit = await promise;
-      // Do not rely on the exit code alone, because a command that handles SIGTERM can exit with 0
-      // before it has finished.
-      const isComplete = !exit.interrupted && !activeAttempts.abort.signal.aborted;
-      if (exit.exitCode !== 0 || exit.reason !== undefined || !isComplete)
-        throw new SetupFailure(exit);
-    } finally {
-      activeAttempts.onSetupExit = null;
-    }
-  }
-
-  /** Reports the exit and the output of a setup command as the attempt's result. */
-  async #setupFailed(activeAttempts: ActiveAttempt, exit: DriverExit): Promise<void> {
-    const { assignment, directory } = activeAttempts;
-    if (directory === null || this.#isStopped) return;
-    this.#handle({ type: 'exited', ...assignment });
-    const cause =
-      exit.reason ?? (exit.signal ? `killed by ${exit.signal}` : `exit code ${exit.exitCode}`);
-    const collected = await collectOutcome(
-      this.#deps,
-      { ...assignment, spec: { command: ['sh'], network: true } },
-      directory,
-      { ...exit, reason: `the setup command failed: ${cause}` },
-      this.#stopping.signal,
-    );
-    activeAttempts.isOutputComplete = collected.isOutputComplete;
-    this.#ended(assignment, activeAttempts, collected.outcome, exit.interrupted);
-  }
-
-  /** Rejects with UNAVAILABLE if the port is taken. The job then starts again with another port. */
-  async #checkMasterPort(taskId: string, port: number): Promise<void> {
-    // Also check the assignments, because rank 0 of another job may have this port but not be listening
-    // yet.
-    const isPromised = [...this.#activeAttempts.values()].some(
-      ({ assignment: { taskId: other, rendezvous } }) =>
-        other !== taskId && rendezvous?.rank === 0 && rendezvous.port === port,
-    );
-    if (!isPromised && (await this.#deps.ports.isFree(port))) return;
-    throw new MusterError('UNAVAILABLE', `MASTER_PORT ${port} is already in use on this node`);
-  }
-
-  /**
-   * Allocates the host ports. A restarted replica keeps its ports if possible, because the routes of all
-   * gateways name them.
-   */
-  async #choosePorts(
-    { spec: { ports = {} }, ports: previous }: Assignment,
-    hasOwnNetwork: boolean,
-  ) {
-    const allocator = this.#deps.ports;
-    // With its own network namespace, the program keeps its port numbers, so any host port will do.
-    if (hasOwnNetwork) {
-      const anyPorts = Object.fromEntries(Object.keys(ports).map((name) => [name, {}]));
-      return previous ?? (await allocator.choose(anyPorts, this.#portsInUse()));
-    }
-    if (previous === undefined) return await allocator.choose(ports);
-    const same = Object.fromEntries(
-      Object.entries(previous).map(([name, number]) => [name, { number }]),
-    );
-    return await allocator.choose(same).catch(() => allocator.choose(ports));
-  }
-
-  /** Starts to forward what a replica writes from now on, if the node is configured to. Never rejects. */
-  async #forwardOutput({ assignment, ended }: ActiveAttempt, directory: string): Promise<void> {
-    const { forwardOutput, directories, log } = this.#deps;
-    const { taskId, attempt, spec } = assignment;
-    if (!forwardOutput || spec.lifetime !== 'service') return;
-    try {
-      for (const stream of ['stdout', 'stderr'] as const) {
-        const range = { offsetBytes: 0, tailBytes: 0, ended: ended.promise };
-        const { body } = await directories.readLog(directory, stream, range);
-        forwardOutput({ service: spec.name ?? taskId, taskId, attempt, stream }, body);
+  /** Runs the `prepare` hooks, and then launches the task's command. */
+  async #prepareAndLaunch(
+    attempt: ActiveAttempt,
+    directory: string,
+    isolationLevel: number,
+    reused: Prepared,
+  ): Promise<Prepared> {
+    const { driver, clock } = this.#deps;
+    const { assignment } = attempt;
+    const abort = attempt.abort.signal;
+    const launch = async (spec: TaskSpec, fetched: Prepared) => {
+      throwIfAborted(abort);
+      const settings = await launchSpecOf(this.#deps, {
+        ...{ directory, isolationLevel, fetched },
+        assignment: { ...assignment, spec },
+        network: this.#networkOf(spec, isolationLevel),
+        leaseLeftMs: () => this.#executor?.leaseLeftMs(clock.now(), assignment) ?? 0,
+      });
+      await driver.launch(settings);
+      // If the attempt was stopped during the launch, signal it again: the first signal may have
+      // arrived before the process existed.
+      if (abort.aborted) await driver.signal(settings.key, 'SIGTERM');
+    };
+    const runInit = async (spec: TaskSpec, fetched: Prepared) => {
+      const { promise: exit, resolve } = Promise.withResolvers<DriverExit>();
+      attempt.onInitExit = resolve;
+      try {
+        await launch(spec, fetched);
+        return await exit;
+      } finally {
+        attempt.onInitExit = null;
       }
-    } catch (error) {
-      const problem = toMusterError(error).message;
-      log.warn('failed to forward the output of a replica', { taskId, attempt, problem });
-    }
+    };
+    const view = this.#viewOf(attempt, directory);
+    const prepared = await this.#hooks.prepare({ ...view, isolationLevel, abort, runInit }, reused);
+    await launch(assignment.spec, prepared);
+    this.#hooks.launched({ ...view, finished: attempt.finished.signal });
+    return prepared;
+  }
+
+  /** Reports the exit and the output of an init command as the attempt's result. */
+  async #initFailed(attempt: ActiveAttempt, exit: DriverExit): Promise<void> {
+    const { directory } = attempt;
+    if (directory === null || this.#isStopped) return;
+    this.#handle({ type: 'exited', ...attempt.assignment });
+    // The task's own command, network and outputs have no part in this failure.
+    const assignment = { ...attempt.assignment, spec: { command: ['sh'], network: true } };
+    const exited = { assignment, directory, exit, isUnfinished: false };
+    const report = await readReport(this.#deps.directories, exited);
+    await this.#ended(attempt, directory, report, exit);
   }
 
   #keepStopped(key: AttemptKey): void {
-    const activeAttempts = this.#find(key);
-    if (activeAttempts) activeAttempts.isRestartable = false;
+    const attempt = this.#find(key);
+    if (attempt) attempt.isRestartable = false;
     this.#saved.remove(key);
   }
 
-  #setServing(activeAttempts: ActiveAttempt, isServing: boolean): void {
-    if (activeAttempts.isServing === isServing) return;
-    activeAttempts.isServing = isServing;
+  #setServing(attempt: ActiveAttempt, isServing: boolean): void {
+    if (attempt.isServing === isServing) return;
+    attempt.isServing = isServing;
     this.#deps.onServingChanged();
   }
 
-  #portsInUse(): ReadonlySet<number> {
-    const all = [...this.#activeAttempts.values()];
-    return new Set(all.flatMap(({ assignment: { ports = {} } }) => Object.values(ports)));
+  /** The isolation level and the network for which the executor admitted the task. */
+  #isolationOf(spec: TaskSpec) {
+    const isolationLevel = chooseLevel(this.#capabilities?.isolationLevels ?? [], levelsOf(spec));
+    return { isolationLevel, network: this.#networkOf(spec, isolationLevel) };
   }
 
-  /** The isolation level and the network for which the executor admitted the assignment. */
-  #isolationOf({ spec }: Assignment) {
-    const { isolationLevels = [], networkFeatures = [] } = this.#capabilities ?? {};
-    const isolationLevel = chooseLevel(isolationLevels, levelsOf(spec));
-    return {
-      isolationLevel,
-      network: chooseNetwork(networkDemandOf(spec), isolationLevel, networkFeatures),
-    };
+  #networkOf(spec: TaskSpec, isolationLevel: number) {
+    const { networkFeatures = [] } = this.#capabilities ?? {};
+    return chooseNetwork(networkDemandOf(spec), isolationLevel, networkFeatures);
   }
 
   #launchFailed(assignment: Assignment, problem: MusterError): void {
@@ -601,108 +513,81 @@ export class Worker {
       problem: problem.message,
     });
     const lost = retryableCodes.has(problem.code);
-    const reason = [problem.message, problem.details].filter(Boolean).join(': ').slice(0, 4000);
+    const reason = [problem.message, problem.details]
+      .filter(Boolean)
+      .join(': ')
+      .slice(0, reasonLengthMax);
     // Report a full or read-only disk immediately. Otherwise the node would keep receiving tasks
     // until its next heartbeat.
     if (problem.code === 'STORAGE_FULL' || !this.#deps.directories.isWritable)
       this.#deps.onDiskUnwritable();
-    this.#activeAttempts.get(taskId)?.ended.resolve();
+    this.#attempts.get(taskId)?.ended.resolve();
     this.#handle({ type: 'unprepared', taskId, attempt, reason, lost });
   }
 
-  #find({ taskId, attempt }: AttemptKey): ActiveAttempt | undefined {
-    const activeAttempts = this.#activeAttempts.get(taskId);
-    return activeAttempts?.assignment.attempt === attempt ? activeAttempts : undefined;
+  #find(key: AttemptKey): ActiveAttempt | undefined {
+    const attempt = this.#attempts.get(key.taskId);
+    return attempt?.assignment.attempt === key.attempt ? attempt : undefined;
   }
 
-  #started(key: AttemptKey, startedAtWallMs: number, ageMs: number): void {
-    const activeAttempts = this.#find(key);
-    if (!activeAttempts) return;
-    const { taskId, attempt } = key;
-    const { spec } = activeAttempts.assignment;
-    const isSetup = activeAttempts.onSetupExit !== null;
-    // Do not report a service or terminal as started during its setup command, or it would receive
-    // requests or input too early.
-    const isConcealed = isSetup && (spec.terminal === true || spec.lifetime === 'service');
-    // The attempt may have been paused between its setup command and its own command.
-    const followsSetup = activeAttempts.hasStarted;
-    if (followsSetup && activeAttempts.pauses.ranMs !== null)
-      void this.#logErrors(key, this.#deps.driver.setPaused(key, true));
-    if (!followsSetup) activeAttempts.startedMs = this.#deps.clock.now() - ageMs;
-    activeAttempts.hasStarted = true;
-    const { totalMs, ranMs } = activeAttempts.pauses;
-    const runningForMs = ranMs ?? Math.max(0, ageMs - totalMs);
-    const isPaused = ranMs !== null;
-    const state = { startedAtWallMs, runningForMs, isPaused, isConcealed };
-    this.#handle({ type: 'started', taskId, attempt, ...state });
-    if (isSetup) return;
-    this.#saverOf(activeAttempts, startedAtWallMs)?.start();
-    if (reportsReadiness(activeAttempts.assignment.spec))
-      activeAttempts.health = this.#watchHealth(activeAttempts, ageMs);
-    else if (activeAttempts.directory !== null)
-      activeAttempts.progress = this.#watchProgress(key, activeAttempts.directory);
-  }
-
-  #saverOf(active: ActiveAttempt, startedAt: number): CheckpointSaver | null {
-    const { assignment, directory } = active;
-    if (assignment.spec.checkpoint === undefined || directory === null) return null;
-    const deps = { ...this.#deps, saveSlots: this.#saveSlots };
-    active.checkpoint ??= new CheckpointSaver(deps, assignment, directory, startedAt);
-    return active.checkpoint;
-  }
-
-  #watchProgress({ taskId, attempt }: AttemptKey, directory: string): ProgressWatch {
-    const { send } = this.#deps;
-    return new ProgressWatch(this.#deps, directory, (message) => {
-      send({ message_type: 'task_progress', data: { task_id: taskId, attempt, message } });
+  #started(key: AttemptKey, startedAt: number, ageMs: number): void {
+    const attempt = this.#find(key);
+    if (!attempt) return;
+    const { assignment, directory, started: earlier, pauses } = attempt;
+    const { spec } = assignment;
+    const isInit = attempt.onInitExit !== null;
+    attempt.started = isInit ? 'init' : 'main';
+    const isPaused = pauses.ranMs !== null;
+    if (earlier === 'none') attempt.startedMs = this.#deps.clock.now() - ageMs;
+    // The attempt may have been paused between an init command and its own command.
+    else if (isPaused) void this.#logErrors(key, this.#deps.driver.setPaused(key, true));
+    this.#handle({
+      type: 'started',
+      ...key,
+      startedAtWallMs: startedAt,
+      runningForMs: pauses.ranMs ?? Math.max(0, ageMs - pauses.totalMs),
+      isPaused,
+      // Do not report a service or terminal as started during an init command, or it would receive
+      // requests or input too early.
+      isConcealed: isInit && (spec.terminal === true || spec.lifetime === 'service'),
     });
-  }
-
-  #watchHealth(activeAttempts: ActiveAttempt, ageMs: number): HealthWatch {
-    const { assignment, directory } = activeAttempts;
-    const { clock, ports, driver, send } = this.#deps;
-    const { taskId, attempt } = assignment;
-    const changed = (readiness: Readiness) => {
-      this.#setServing(activeAttempts, readiness.is_ready);
-      const data = { task_id: taskId, attempt, readiness };
-      send({ message_type: 'task_progress', data });
-    };
-    const failed = (reason: string) => this.#handle({ type: 'unhealthy', taskId, attempt, reason });
-    return new HealthWatch(
-      { clock, ports, driver, directory: directory ?? '', changed, failed },
-      assignment,
-      ageMs,
-    );
+    if (isInit || earlier === 'main' || directory === null) return;
+    this.#hooks.started({
+      ...this.#viewOf(attempt, directory),
+      ...{ startedAt, ageMs, finished: attempt.finished.signal },
+      reportReadiness: (readiness) => {
+        attempt.readiness = readiness;
+        this.#setServing(attempt, readiness.is_ready);
+        this.#sendProgress(key, { readiness });
+      },
+      fail: (reason) => this.#handle({ type: 'unhealthy', ...key, reason }),
+    });
   }
 
   #setPaused(key: AttemptKey, isPaused: boolean, report: (error: unknown) => void): void {
     const { clock, driver, directories } = this.#deps;
-    const activeAttempts = this.#activeAttempts.get(key.taskId);
-    if (!activeAttempts || activeAttempts.directory === null) return;
-    const { directory, pauses } = activeAttempts;
-    const ageMs = clock.now() - activeAttempts.startedMs;
+    const attempt = this.#attempts.get(key.taskId);
+    if (!attempt || attempt.directory === null) return;
+    const { directory, pauses } = attempt;
+    const ageMs = clock.now() - attempt.startedMs;
     const totalMs = pauses.ranMs === null ? pauses.totalMs : Math.max(0, ageMs - pauses.ranMs);
     const next = { totalMs, ranMs: isPaused ? Math.max(0, ageMs - totalMs) : null };
-    activeAttempts.pauses = next;
+    attempt.pauses = next;
     // Persist first, because a daemon that adopts a stopped process must know that it is paused.
-    activeAttempts.pausing = activeAttempts.pausing
+    attempt.pausing = attempt.pausing
       .then(() => directories.savePauses(directory, next))
       .then(() => driver.setPaused(key, isPaused))
       .catch(report);
   }
 
-  async #adopt({
-    assignment,
-    directory,
-    pauses,
-    isInSetup,
-    ending,
-  }: UnfinishedAttempt): Promise<void> {
-    const activeAttempts = this.#track(assignment);
-    activeAttempts.directory = directory;
-    activeAttempts.pauses = pauses;
-    // Keep the routes of an adopted attempt until its first health check.
-    activeAttempts.isServing = true;
+  async #adopt(found: UnfinishedAttempt): Promise<void> {
+    const { driver } = this.#deps;
+    const { assignment, directory, pauses, ending } = found;
+    const attempt = this.#track(assignment);
+    attempt.directory = directory;
+    attempt.pauses = pauses;
+    // Keep the routes of an adopted attempt until a hook reports its readiness.
+    attempt.isServing = true;
     const saved = this.#saved.find(assignment);
     this.#handle({
       type: 'adopted',
@@ -710,34 +595,31 @@ export class Worker {
       ...(saved && { restarts: saved.restarts }),
       ...(ending && { ending }),
     });
-    let reason = 'the daemon stopped before the process was started';
-    await this.#forwardOutput(activeAttempts, directory);
-    if (isInSetup) {
-      // The steps after a setup command cannot be resumed, so the attempt is replaced.
-      activeAttempts.isServing = false;
-      activeAttempts.onSetupExit = () =>
-        this.#launchFailed(
-          assignment,
-          new MusterError('UNAVAILABLE', 'the daemon restarted during the setup command'),
-        );
+    const refusal = await this.#hooks
+      .adopt(this.#viewOf(attempt, directory), found)
+      .then(() => null, toMusterError);
+    if (refusal) {
+      attempt.isServing = false;
+      // As for an init command, the exit of this process is not the task's result.
+      attempt.onInitExit = () => this.#launchFailed(assignment, refusal);
     }
+    let reason = 'the daemon stopped before the process was started';
     try {
-      if ((await this.#deps.driver.adopt(assignment, directory)) === 'running')
-        return isInSetup ? await this.#deps.driver.signal(assignment, 'SIGKILL') : undefined;
+      if ((await driver.adopt(assignment, directory)) === 'running')
+        return refusal ? await driver.signal(assignment, 'SIGKILL') : undefined;
     } catch (error) {
       reason = `the attempt could not be adopted after a daemon restart: ${toMusterError(error).message}`;
     }
-    const { taskId, attempt } = assignment;
-    this.#setServing(activeAttempts, false);
-    activeAttempts.ended.resolve();
-    this.#handle({ type: 'unprepared', taskId, attempt, reason, lost: true });
+    this.#setServing(attempt, false);
+    attempt.ended.resolve();
+    this.#handle({ type: 'unprepared', ...keyOf(assignment), reason, lost: true });
   }
 
   /** Adopts a saved replica if its attempt directory, which is never synced, was lost in a power cut. */
   #adoptWithoutDirectory({ assignment, restarts }: SavedReplica): void {
     const { taskId, attempt } = assignment;
     if (this.#find(assignment)) return;
-    if (this.#activeAttempts.has(taskId)) return this.#saved.remove(assignment);
+    if (this.#attempts.has(taskId)) return this.#saved.remove(assignment);
     this.#track(assignment).ended.resolve();
     this.#handle({ type: 'adopted', assignment, restarts });
     this.#handle({
@@ -753,88 +635,65 @@ export class Worker {
     const { failureDelayMs = 0, clock } = this.#deps;
     if (failureDelayMs > 0 && exit.exitCode !== 0 && !this.#isHandingBack)
       await new Promise<void>((resolve) => clock.after(failureDelayMs, resolve));
-    const activeAttempts = this.#find(key);
-    if (activeAttempts?.onSetupExit) return activeAttempts.onSetupExit(exit);
-    activeAttempts?.health?.stop();
-    activeAttempts?.progress?.stop();
-    activeAttempts?.checkpoint?.stop();
-    if (!activeAttempts || activeAttempts.directory === null || this.#isStopped) return;
-    this.#setServing(activeAttempts, false);
+    const attempt = this.#find(key);
+    if (attempt?.onInitExit) return attempt.onInitExit(exit);
+    attempt?.finished.abort();
+    if (!attempt || attempt.directory === null || this.#isStopped) return;
+    const { assignment, directory, timer } = attempt;
+    this.#setServing(attempt, false);
     this.#handle({ type: 'exited', ...key });
-    activeAttempts.uploadAbort = new AbortController();
-    const { assignment, directory, timer } = activeAttempts;
-    const stopping = AbortSignal.any([this.#stopping.signal, activeAttempts.uploadAbort.signal]);
-    const collectionMs = this.#deps.clock.now();
-    const isUnfinished = this.#executor?.isUnfinished(key, exit.endedAt - exit.startedAt) ?? false;
-    const ended = {
-      ...exit,
-      isUnfinished,
-      checkpoint: this.#saverOf(activeAttempts, exit.startedAt),
+    attempt.uploadAbort = new AbortController();
+    const exited = {
+      ...this.#viewOf(attempt, directory),
+      exit,
+      isUnfinished: this.#executor?.isUnfinished(key, exit.endedAt - exit.startedAt) ?? false,
+      abort: AbortSignal.any([this.#stopping.signal, attempt.uploadAbort.signal]),
     };
-    const collected = await collectOutcome(this.#deps, assignment, directory, ended, stopping);
-    activeAttempts.isOutputComplete = collected.isOutputComplete;
-    activeAttempts.hasMissingOutputs = collected.hasMissingOutputs;
-    const { outputs } = collected.outcome;
-    const outputBytes = outputs?.reduce((sum, file) => sum + file.size_bytes, 0);
-    if (outputBytes !== undefined) timer.add('outputs', collectionMs, outputBytes);
-    const outcome = {
-      ...collected.outcome,
-      ...(assignment.trace?.isSampled && { transfers: timer.transfers }),
-    };
-    const isSigned = wantsReceipt(assignment.spec) && !exit.interrupted && !isUnfinished;
-    const result = isSigned
-      ? await this.#signed({ assignment, directory, exit, outcome })
-      : outcome;
-    this.#ended(key, activeAttempts, result, exit.interrupted);
+    const report = await this.#hooks.exited(
+      exited,
+      await readReport(this.#deps.directories, exited),
+    );
+    const traced = assignment.trace?.isSampled && { transfers: timer.transfers };
+    const outcome = { ...report.outcome, ...traced };
+    await this.#ended(attempt, directory, { ...report, outcome }, exit);
   }
 
-  /** A failure to make the receipt must not lose the result. */
-  async #signed(ended: EndedAttempt): Promise<AttemptOutcome> {
-    return await withReceipt(this.#deps, ended).catch((error: unknown) => {
-      const problem = toMusterError(error).message;
-      this.#deps.log.warn('failed to make a receipt', { taskId: ended.assignment.taskId, problem });
-      return ended.outcome;
-    });
-  }
-
-  #ended(
-    key: AttemptKey,
-    activeAttempts: ActiveAttempt,
-    outcome: AttemptOutcome,
-    interrupted: boolean,
-  ): void {
-    this.#lastActivityAt = this.#deps.clock.wallNow();
-    activeAttempts.ended.resolve();
+  async #ended(
+    attempt: ActiveAttempt,
+    directory: string,
+    { outcome, isOutputComplete, keepsWork }: AttemptReport,
+    { interrupted }: DriverExit,
+  ): Promise<void> {
+    const { directories, clock, log } = this.#deps;
+    const { assignment } = attempt;
+    // If the disk is nearly full, delete the working directory now, because storing the result may
+    // need space on the same disk.
+    if (outcome.outputs === undefined && !keepsWork && !(await directories.reclaimSpace()))
+      await directories.clearWork(directory);
+    attempt.retained = { output: !isOutputComplete, work: keepsWork };
+    this.#lastActivityAt = clock.wallNow();
+    attempt.ended.resolve();
     const { exit_code: exitCode, signal } = outcome;
-    this.#deps.log.info('an attempt ended', {
-      ...logFieldsOf(activeAttempts.assignment),
+    log.info('an attempt ended', {
+      ...logFieldsOf(assignment),
       ...(signal === undefined ? { exitCode } : { signal }),
     });
-    const { taskId, attempt } = key;
-    this.#handle({ type: 'ended', taskId, attempt, outcome, interrupted });
+    this.#handle({ type: 'ended', ...keyOf(assignment), outcome, interrupted });
   }
 
-  async #retire({ taskId, attempt }: AttemptKey): Promise<void> {
-    this.#keepStopped({ taskId, attempt });
-    const activeAttempts = this.#find({ taskId, attempt });
-    if (!activeAttempts) return;
-    this.#activeAttempts.delete(taskId);
-    if (activeAttempts.directory === null) return;
-    await this.#deps.directories.retire(
-      { taskId, attempt },
-      { output: !activeAttempts.isOutputComplete, work: activeAttempts.hasMissingOutputs },
-    );
+  async #retire(key: AttemptKey): Promise<void> {
+    this.#keepStopped(key);
+    const attempt = this.#find(key);
+    if (!attempt) return;
+    this.#attempts.delete(key.taskId);
+    if (attempt.directory !== null) await this.#deps.directories.retire(key, attempt.retained);
   }
 
   /** Deletes all files of an attempt whose task was deleted. Never rejects. */
   async forget(key: AttemptKey): Promise<void> {
-    const activeAttempts = this.#find(key);
-    // If the attempt is still tracked, its result is not acknowledged yet. Set these flags so that
-    // `#retire` keeps none of its files.
-    if (activeAttempts) {
-      activeAttempts.isOutputComplete = true;
-      activeAttempts.hasMissingOutputs = false;
-    }
+    const attempt = this.#find(key);
+    // If the attempt is still tracked, its result is not acknowledged yet, and `#retire` will follow.
+    if (attempt) attempt.retained = { output: false, work: false };
     await this.#deps.directories.delete(key).catch((error: unknown) => {
       const problem = toMusterError(error).message;
       this.#deps.log.warn('failed to delete the retained files of a task', { ...key, problem });
@@ -869,6 +728,10 @@ export class Worker {
   }
 }
 
+function keyOf({ taskId, attempt }: AttemptKey): AttemptKey {
+  return { taskId, attempt };
+}
+
 function logFieldsOf({ taskId, attempt, requestId, trace }: AttemptKey & Partial<Assignment>) {
   return {
     ...(requestId !== undefined && { requestId }),
@@ -876,18 +739,4 @@ function logFieldsOf({ taskId, attempt, requestId, trace }: AttemptKey & Partial
     attempt,
     ...(trace && { traceId: trace.traceId }),
   };
-}
-
-/**
- * Returns the values of a replica's last launch that apply at this isolation level. Throws UNAVAILABLE
- * if the level is weaker than before, as when the container engine has not started yet after a reboot.
- */
-function reusableValues(saved: SavedReplica | undefined, isolationLevel: number): Fetched {
-  if (saved === undefined) return {};
-  if (isolationLevel === saved.isolationLevel) return saved;
-  // Each driver has its own images, so the image id does not apply at another level.
-  if (isolationLevel > saved.isolationLevel) return saved.secrets ? { secrets: saved.secrets } : {};
-  throw new MusterError('UNAVAILABLE', `isolation level ${saved.isolationLevel} is not available`, {
-    details: 'run muster doctor on the node',
-  });
 }

@@ -3,6 +3,7 @@
 import { toMusterError } from '../../lib/errors.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
+import { connectToPort } from '../node/hooks/host-ports.ts';
 import type { Worker } from '../node/worker.ts';
 import type { ControllerClient } from '../ports/controller-client.ts';
 import { serveConnection } from './node/port-forwarding.ts';
@@ -30,7 +31,8 @@ export function terminalsModule(
       terminal_request: (request) => terminals.serve(request),
       connection_request(request) {
         const dial = () => client.openChannel('connections', request.connection_id);
-        void serveConnection(dial, () => worker.connect(request)).catch((error: unknown) => {
+        const connect = () => connectToPort(worker, adapters.ownPorts, request);
+        void serveConnection(dial, connect).catch((error: unknown) => {
           log.debug('a forwarded connection failed', { problem: toMusterError(error).message });
         });
       },

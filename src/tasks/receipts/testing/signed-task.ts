@@ -4,7 +4,7 @@ import { assignedSpec, type TaskRecord } from '../../model/records.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import type { AttemptDirectories } from '../../ports/attempt-directories.ts';
 import { newRecord, success } from '../../testing/cluster.ts';
-import { withReceipt } from '../node.ts';
+import { withReceipt } from '../attempt-hook.ts';
 
 const { privateKey, publicKey } = generateKeyPairSync('ed25519');
 const rawKey = Buffer.from(publicKey.export({ format: 'jwk' }).x ?? '', 'base64url');
@@ -24,11 +24,12 @@ export async function signedTask(spec: Partial<TaskSpec> = {}): Promise<TaskReco
       imageIdOf: async () => `sha256:${'c'.repeat(64)}`,
     } as unknown as AttemptDirectories,
   };
-  const outcome = await withReceipt(deps, {
+  const attempt = {
     assignment: { taskId: task.id, attempt: 1, spec: assignedSpec(task), leaseMs: 0 },
     directory: '',
     exit: { startedAt: 1000, endedAt: 2000 },
-    outcome: { ...success, outputs: [{ path: 'out', sha256: 'b'.repeat(64), size_bytes: 1 }] },
-  });
+  };
+  const outputs = [{ path: 'out', sha256: 'b'.repeat(64), size_bytes: 1 }];
+  const outcome = await withReceipt(deps, attempt, { ...success, outputs });
   return { ...task, state: 'completed', attempt: 1, nodeId: signingNode.id, outcome };
 }

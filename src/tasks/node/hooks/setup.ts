@@ -6,13 +6,66 @@
  * A task's command therefore cannot change what later tasks get.
  */
 import type { Readable } from 'node:stream';
-import { MusterError } from '../../lib/errors.ts';
-import { formatSize } from '../../lib/size.ts';
-import { KeyedSlots } from '../../lib/slots.ts';
-import { taskLimits } from '../limits.ts';
-import type { WorkerDeps } from './worker-deps.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { formatSize } from '../../../lib/size.ts';
+import { KeyedSlots } from '../../../lib/slots.ts';
+import { taskLimits } from '../../limits.ts';
+import { setupIdentities, setupSpecOf } from '../../model/setup.ts';
+import type { AttemptDirectories } from '../../ports/attempt-directories.ts';
+import type { Environments } from '../../ports/environments.ts';
+import {
+  type AttemptHook,
+  InitFailure,
+  type Prepared,
+  type PreparingAttempt,
+} from '../attempt-hook.ts';
 
-export interface EnvironmentRequest {
+interface Deps {
+  readonly directories: AttemptDirectories;
+  readonly environments: Environments;
+}
+
+/** @param fileHooks The hooks that fill the working directory. They run again after the setup command. */
+export function setupHook(deps: Deps, fileHooks: readonly AttemptHook[]): AttemptHook {
+  const builder = new EnvironmentBuilder(deps);
+  return {
+    name: 'setup',
+    async prepare(attempt, prepared) {
+      const { assignment, directory, isolationLevel, abort, reportProgress } = attempt;
+      const { spec, account = '', role } = assignment;
+      if (spec.setup === undefined) return;
+      const { image: imageId, dependencyDigest = '' } = prepared;
+      const facts = { account, role, isolationLevel, imageId, dependencyDigest };
+      await builder.provide({
+        ...{ directory, abort, reportProgress },
+        identities: setupIdentities(spec, facts),
+        runSetup: () => runSetup(attempt, prepared),
+        async resetDirectory() {
+          await deps.directories.create(assignment);
+          for (const hook of fileHooks) await hook.prepare?.(attempt, prepared);
+        },
+      });
+    },
+    async adopt(_attempt, { isInSetup }) {
+      // The steps after a setup command cannot be resumed, so the attempt is replaced.
+      if (isInSetup)
+        throw new MusterError('UNAVAILABLE', 'the daemon restarted during the setup command');
+    },
+  };
+}
+
+async function runSetup(attempt: PreparingAttempt, prepared: Prepared): Promise<void> {
+  const exit = await attempt.runInit(setupSpecOf(attempt.assignment.spec), prepared);
+  // Do not rely on the exit code alone, because a command that handles SIGTERM can exit with 0
+  // before it has finished.
+  const isComplete = !exit.interrupted && !attempt.abort.aborted;
+  if (exit.exitCode === 0 && exit.reason === undefined && isComplete) return;
+  const cause =
+    exit.reason ?? (exit.signal ? `killed by ${exit.signal}` : `exit code ${exit.exitCode}`);
+  throw new InitFailure(exit, `the setup command failed: ${cause}`);
+}
+
+interface EnvironmentRequest {
   readonly directory: string;
   readonly identities: { readonly byLockFiles: string; readonly byAllFiles: string };
   readonly abort: AbortSignal;
@@ -23,9 +76,7 @@ export interface EnvironmentRequest {
   resetDirectory(): Promise<void>;
 }
 
-type Deps = Pick<WorkerDeps, 'directories' | 'environments'>;
-
-export class EnvironmentBuilder {
+class EnvironmentBuilder {
   readonly #deps: Deps;
   /** One lock per environment that is being built. */
   readonly #locks = new KeyedSlots(1);

@@ -1,9 +1,34 @@
 /** Streams a task's stdin from the controller to its process, and reconnects when interrupted. */
 import type { Readable, Writable } from 'node:stream';
-import { type MusterError, toMusterError } from '../../lib/errors.ts';
-import type { Clock } from '../../lib/ports/clock.ts';
-import type { Assignment } from '../model/assignment.ts';
-import type { WorkerDeps } from './worker-deps.ts';
+import type { Driver } from '../../../drivers/ports.ts';
+import { toMusterError } from '../../../lib/errors.ts';
+import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Log } from '../../../lib/ports/log.ts';
+import type { Assignment } from '../../model/assignment.ts';
+import type { ControllerFiles } from '../../ports/controller-client.ts';
+import type { AttemptHook } from '../attempt-hook.ts';
+import { isUnreachableError, pauseBeforeRetry } from '../waiting.ts';
+
+interface Deps {
+  readonly driver: Pick<Driver, 'stdin' | 'signal'>;
+  readonly files: Pick<ControllerFiles, 'openStdin'>;
+  readonly clock: Clock;
+  readonly log: Log;
+}
+
+export function stdinHook(deps: Deps): AttemptHook {
+  return {
+    name: 'stdin',
+    launched({ assignment, finished }) {
+      const { taskId, attempt, spec } = assignment;
+      if (spec.stdin !== 'stream') return;
+      void feedStdin(deps, assignment, finished).catch((error: unknown) => {
+        const problem = toMusterError(error).message;
+        deps.log.debug('standard input ended early', { taskId, attempt, problem });
+      });
+    },
+  };
+}
 
 /**
  * Feeds stdin to the attempt's process. After a disconnect, this function retries and skips the
@@ -12,7 +37,7 @@ import type { WorkerDeps } from './worker-deps.ts';
  * returns without finishing, and the next daemon finds the attempt's stdin interrupted.
  */
 export async function feedStdin(
-  deps: WorkerDeps,
+  deps: Deps,
   assignment: Assignment,
   stopping: AbortSignal,
 ): Promise<void> {
@@ -31,10 +56,7 @@ export async function feedStdin(
 }
 
 /** Opens the stdin stream. Resolves with null if the controller is unreachable. */
-async function open(
-  { driver, files }: WorkerDeps,
-  assignment: Assignment,
-): Promise<Readable | null> {
+async function open({ driver, files }: Deps, assignment: Assignment): Promise<Readable | null> {
   try {
     return await files.openStdin(assignment.taskId, assignment.attempt);
   } catch (error) {
@@ -73,24 +95,4 @@ async function copyStream(
   } catch {
     return { fedBytes, isComplete: false };
   }
-}
-
-/** Delay between retries to reach the controller. */
-const retryMs = 2000;
-
-/** Whether the error means that the controller is unreachable, so that a retry may succeed. */
-export function isUnreachableError({ code }: MusterError): boolean {
-  return code === 'UNAVAILABLE' || code === 'TIMEOUT';
-}
-
-/** Waits for the retry delay, or until `stopping` aborts. */
-export async function pauseBeforeRetry(clock: Clock, stopping: AbortSignal): Promise<void> {
-  if (stopping.aborted) return;
-  const { promise, resolve } = Promise.withResolvers<void>();
-  const stop = () => resolve();
-  const cancel = clock.after(retryMs, resolve);
-  stopping.addEventListener('abort', stop, { once: true });
-  await promise;
-  stopping.removeEventListener('abort', stop);
-  cancel();
 }

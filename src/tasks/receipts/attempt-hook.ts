@@ -1,34 +1,52 @@
 /** Signs the receipt of an attempt on the node that ran it. */
 import { createHash, createHmac, randomBytes } from 'node:crypto';
-import type { DriverExit } from '../../drivers/ports.ts';
-import type { Assignment } from '../model/assignment.ts';
+import type { NodeIdentity } from '../../cluster/identity/ports.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../model/outcome.ts';
 import { inputOfImage } from '../model/spec.ts';
-import type { WorkerDeps } from '../node/worker-deps.ts';
+import type { AttemptHook, ExitedAttempt } from '../node/attempt-hook.ts';
+import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 import { signedBytes } from './model/envelope.ts';
-import { statementText } from './model/statement.ts';
+import { statementText, wantsReceipt } from './model/statement.ts';
 
-export interface EndedAttempt {
-  readonly assignment: Assignment;
-  readonly directory: string;
-  readonly exit: Pick<DriverExit, 'startedAt' | 'endedAt'>;
-  readonly outcome: AttemptOutcome;
+interface Deps {
+  readonly directories: Pick<AttemptDirectories, 'saveImageId' | 'imageIdOf' | 'readLog'>;
+  readonly identity: Pick<NodeIdentity, 'nodeId' | 'sign'>;
 }
 
-type Deps = Pick<WorkerDeps, 'directories' | 'identity'>;
+interface EndedAttempt extends Pick<ExitedAttempt, 'assignment' | 'directory'> {
+  readonly exit: Pick<ExitedAttempt['exit'], 'startedAt' | 'endedAt'>;
+}
+
+export function receiptHook(deps: Deps): AttemptHook {
+  return {
+    name: 'receipt',
+    async prepare({ assignment, directory }, { image }) {
+      if (image !== undefined && wantsReceipt(assignment.spec))
+        await deps.directories.saveImageId(directory, image);
+    },
+    async exited(attempt, report) {
+      const { assignment, exit, isUnfinished } = attempt;
+      if (!wantsReceipt(assignment.spec) || exit.interrupted || isUnfinished) return report;
+      return { ...report, outcome: await withReceipt(deps, attempt, report.outcome) };
+    },
+  };
+}
 
 /** Returns the outcome with a receipt. Rejects if the attempt's standard output cannot be read. */
-export async function withReceipt(deps: Deps, ended: EndedAttempt): Promise<AttemptOutcome> {
-  const { assignment, exit, outcome } = ended;
+export async function withReceipt(
+  deps: Deps,
+  { assignment, directory, exit }: EndedAttempt,
+  outcome: AttemptOutcome,
+): Promise<AttemptOutcome> {
   const { taskId, attempt, spec } = assignment;
   // An image file is an input, so the receipt has its digest already.
   const isFromRegistry = spec.image !== undefined && inputOfImage(spec.image) === null;
-  const imageId = isFromRegistry ? await deps.directories.imageIdOf(ended.directory) : undefined;
+  const imageId = isFromRegistry ? await deps.directories.imageIdOf(directory) : undefined;
   const [imageSha256] = /[0-9a-f]{64}/.exec(imageId ?? '') ?? [];
   const facts: ReceiptFacts = {
     started_at: Math.max(0, Math.round(exit.startedAt)),
     ended_at: Math.max(0, Math.round(exit.endedAt)),
-    stdout_sha256: await stdoutSha256(deps, ended),
+    stdout_sha256: await stdoutSha256(deps, directory, outcome),
     ...(imageSha256 !== undefined && { image_sha256: imageSha256 }),
     salt: randomBytes(16).toString('hex'),
   };
@@ -41,7 +59,7 @@ export async function withReceipt(deps: Deps, ended: EndedAttempt): Promise<Atte
   return { ...outcome, receipt: { ...facts, signature: signature.toString('base64') } };
 }
 
-async function stdoutSha256({ directories }: Deps, { directory, outcome }: EndedAttempt) {
+async function stdoutSha256({ directories }: Deps, directory: string, outcome: AttemptOutcome) {
   const hash = createHash('sha256');
   const tail = Buffer.from(outcome.stdout?.tail_base64 ?? '', 'base64');
   if (tail.length === (outcome.stdout?.size_bytes ?? 0)) return hash.update(tail).digest('hex');

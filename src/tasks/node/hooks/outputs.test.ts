@@ -2,26 +2,33 @@
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
-import { MusterError } from '../../lib/errors.ts';
-import { createSystemClock } from '../../lib/system/clock.ts';
-import { taskLimits } from '../limits.ts';
-import { collectOutcome } from './collect-outcome.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { createSystemClock } from '../../../lib/system/clock.ts';
+import { taskLimits } from '../../limits.ts';
+import type { ExitedAttempt } from '../attempt-hook.ts';
+import { readReport } from '../attempt-report.ts';
+import { TransferTimer } from '../transfer-timer.ts';
+import { outputsHook } from './outputs.ts';
 
 /**
  * Collects the outcome of an attempt, by default a successful one. The casts allow partial stubs.
  */
-function collect(deps: object, stopping: AbortSignal, spec: object = {}, ended: object = {}) {
-  type Arguments = Parameters<typeof collectOutcome>;
-  const fullSpec = { command: ['x'], outputs: ['out'], ...spec };
-  const assignment = { taskId: 'a', attempt: 1, spec: fullSpec };
-  const exit = { exitCode: 0, startedAt: 0, endedAt: 1, isolationLevel: 0, usage: {}, ...ended };
-  return collectOutcome(
-    { nodeName: () => 'nas', ...deps } as unknown as Arguments[0],
-    assignment as unknown as Arguments[1],
-    '/directory',
-    exit as unknown as Arguments[3],
-    stopping,
+async function collect(stubs: object, abort: AbortSignal, spec: object = {}, ended: object = {}) {
+  const defaults = { nodeName: () => 'nas', clock: createSystemClock() };
+  const deps = { ...defaults, ...stubs } as Parameters<typeof outputsHook>[0];
+  const attempt = {
+    assignment: { taskId: 'a', attempt: 1, spec: { command: ['x'], outputs: ['out'], ...spec } },
+    directory: '/directory',
+    exit: { exitCode: 0, startedAt: 0, endedAt: 1, isolationLevel: 0, usage: {}, ...ended },
+    timer: new TransferTimer(deps.clock),
+    abort,
+  } as unknown as ExitedAttempt;
+  const report = await outputsHook(deps).exited?.(
+    attempt,
+    await readReport(deps.directories, attempt),
   );
+  assert.ok(report);
+  return report;
 }
 
 test('an output that cannot be stored is reported, and the others are still stored', async () => {

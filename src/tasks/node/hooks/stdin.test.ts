@@ -3,10 +3,9 @@ import assert from 'node:assert/strict';
 import { PassThrough, Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { test } from 'node:test';
-import { MusterError } from '../../lib/errors.ts';
-import type { Assignment } from '../model/assignment.ts';
-import { feedStdin } from './feed-stdin.ts';
-import type { WorkerDeps } from './worker-deps.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import type { Assignment } from '../../model/assignment.ts';
+import { feedStdin } from './stdin.ts';
 
 // `feedStdin` reads only these fields.
 const assignment = { taskId: 'a', attempt: 1 } as unknown as Assignment;
@@ -36,7 +35,7 @@ function setUp(responses: readonly (() => Readable)[]) {
         return respond();
       },
     },
-  } as unknown as WorkerDeps;
+  } as unknown as Parameters<typeof feedStdin>[0];
   return { parts: deps, target, signals };
 }
 

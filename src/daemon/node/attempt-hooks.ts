@@ -1,0 +1,60 @@
+/** The ordered list of attempt hooks. See src/tasks/node/attempt-hook.ts. */
+
+import type { Log } from '../../lib/ports/log.ts';
+import { regionInputsHook, regionOutputsHook } from '../../memory/attempt-hook.ts';
+import { logForwardingHook } from '../../observability/export/attempt-hook.ts';
+import type { LinkClient } from '../../platform/link/node.ts';
+import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import { secretsHook } from '../../services/secrets/attempt-hook.ts';
+import { checkpointHook } from '../../tasks/checkpoints/attempt-hook.ts';
+import type { AttemptHook } from '../../tasks/node/attempt-hook.ts';
+import { healthHook } from '../../tasks/node/hooks/health.ts';
+import { portsHook } from '../../tasks/node/hooks/host-ports.ts';
+import { imageHook } from '../../tasks/node/hooks/image.ts';
+import { inputsHook } from '../../tasks/node/hooks/inputs.ts';
+import { outputsHook } from '../../tasks/node/hooks/outputs.ts';
+import { progressHook } from '../../tasks/node/hooks/progress.ts';
+import { setupHook } from '../../tasks/node/hooks/setup.ts';
+import { stdinHook } from '../../tasks/node/hooks/stdin.ts';
+import { syncHook } from '../../tasks/node/hooks/sync.ts';
+import type { ControllerFiles } from '../../tasks/ports/controller-client.ts';
+import { receiptHook } from '../../tasks/receipts/attempt-hook.ts';
+
+/** Everything that the hooks need. Each hook declares the part that it uses. */
+export interface HookDeps
+  extends Pick<NodeContext, 'clock'>,
+    Pick<
+      NodeWorkerDeps,
+      'driver' | 'directories' | 'environments' | 'transferCap' | 'regionFiles'
+    > {
+  readonly log: Log;
+  readonly identity: Pick<NodeContext['identity'], 'nodeId' | 'sign'>;
+  readonly forwardOutput: NodeContext['telemetry']['forwardOutput'];
+  readonly ports: NodeWorkerDeps['ownPorts'];
+  readonly link: Pick<LinkClient, 'request'>;
+  readonly files: ControllerFiles;
+  nodeName(): string;
+}
+
+export function attemptHooks(deps: HookDeps): readonly AttemptHook[] {
+  // Synced files come last, because placing an input could follow their symbolic links.
+  const fileHooks = [inputsHook(deps), regionInputsHook(deps), syncHook(deps)];
+  return [
+    portsHook(deps),
+    logForwardingHook(deps),
+    ...fileHooks,
+    imageHook(deps),
+    secretsHook(deps),
+    setupHook(deps, fileHooks),
+    stdinHook(deps),
+    healthHook(deps),
+    progressHook(deps),
+    outputsHook(deps),
+    regionOutputsHook(deps),
+    // After setup, so that a checkpoint never becomes part of a cached environment. After the outputs,
+    // because saving it deletes replaced files, which an output may equal.
+    checkpointHook(deps),
+    // Last, because it signs the outcome.
+    receiptHook(deps),
+  ];
+}

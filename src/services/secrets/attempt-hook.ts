@@ -1,0 +1,19 @@
+/** Fetches the values of an attempt's secrets from the controller. */
+import type { LinkClient } from '../../platform/link/node.ts';
+import type { AttemptHook } from '../../tasks/node/attempt-hook.ts';
+
+export function secretsHook({ link }: { readonly link: Pick<LinkClient, 'request'> }): AttemptHook {
+  return {
+    name: 'secrets',
+    async prepare({ assignment: { taskId, attempt, spec } }, prepared) {
+      if (spec.secrets === undefined || prepared.secrets !== undefined) return undefined;
+      const { values } = await link.request('secrets_request', { task_id: taskId, attempt });
+      const encoded = new Map(Object.entries(values));
+      const secrets = Object.entries(spec.secrets).map(
+        ([name, target]) =>
+          [target, Buffer.from(encoded.get(name) ?? '', 'base64').toString()] as const,
+      );
+      return { secrets: Object.fromEntries(secrets) };
+    },
+  };
+}
