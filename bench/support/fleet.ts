@@ -65,7 +65,11 @@ async function serve(size: FleetSize): Promise<Ready> {
   };
 }
 
-function startNode({ queue, controller }: TestCluster, nodeIndex: number, gpuCount: number): void {
+function startNode(
+  { nodeDirectory, controller }: TestCluster,
+  nodeIndex: number,
+  gpuCount: number,
+): void {
   const id = nodeIndex.toString(16).padStart(32, '0');
   const session = {
     id: nodeIndex + 1,
@@ -73,7 +77,7 @@ function startNode({ queue, controller }: TestCluster, nodeIndex: number, gpuCou
     send() {},
     close() {},
   };
-  queue.memberChanged({
+  nodeDirectory.update({
     id,
     name: `node-${nodeIndex}`,
     roles: ['worker', 'memory'],
@@ -87,7 +91,7 @@ function startNode({ queue, controller }: TestCluster, nodeIndex: number, gpuCou
     draining: false,
     localRole: 'operator',
   });
-  queue.register(id, session, registration(id, gpuCount));
+  nodeDirectory.register(id, session, registration(id, gpuCount));
   const sendHeartbeat = () => {
     const envelope = { sender_id: id, target_id: controller.id, message_id: '', timestamp: '' };
     const data = {
@@ -98,7 +102,7 @@ function startNode({ queue, controller }: TestCluster, nodeIndex: number, gpuCou
     } as const;
     // A draft plus its envelope is a complete message.
     const message = { ...envelope, message_type: 'heartbeat', data } as LinkMessage;
-    queue.message(id, session.id, message);
+    nodeDirectory.message(id, session.id, message);
   };
   // Stagger the heartbeats, because real nodes are not synchronised.
   setTimeout(() => setInterval(sendHeartbeat, 1000), (nodeIndex * 37) % 1000);

@@ -1,4 +1,5 @@
 /** The controller process for the `noop-link` benchmark. */
+
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -15,8 +16,9 @@ import { parsePostgresUrl } from '../../src/platform/store/model/postgres-url.ts
 import type { Store } from '../../src/platform/store/ports.ts';
 import { createPostgresStore } from '../../src/platform/store/postgres/store.ts';
 import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
-import { Queue } from '../../src/tasks/controller/queue.ts';
+import type { Queue } from '../../src/tasks/controller/queue.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
+import { createScheduler } from '../../src/tasks/testing/scheduler.ts';
 import { createThrowawayAuthority } from '../../tests/support/throwaway-authority.ts';
 import { replicateThroughEtcd } from './etcd-store.ts';
 
@@ -67,8 +69,9 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
       body: { id: node.nodeId, name: 'worker', state: 'active', draining: false, addresses: [] },
     },
   ]);
-  const queue = new Queue({ store, clock, random: createSystemRandom() });
-  await queue.start();
+  const scheduler = createScheduler({ store, clock, random: createSystemRandom() });
+  await scheduler.start();
+  const { queue, links, nodeDirectory: peers } = scheduler;
   const listener = new TlsListener({
     host: '127.0.0.1',
     port: 0,
@@ -81,9 +84,19 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
   const envelope = new LinkEnvelope({ senderId: controller.nodeId, boot: 'bench' });
   const onMetrics = () => {};
   const registered = () => [];
-  const deps = { listener, queue, envelope, clock, log, onMetrics, registered, handlers: {} };
-  const links = new LinkServer(deps);
-  await links.start();
+  const deps = {
+    listener,
+    links,
+    peers,
+    envelope,
+    clock,
+    log,
+    onMetrics,
+    registered,
+    handlers: {},
+  };
+  const server = new LinkServer(deps);
+  await server.start();
   const worker = fork(new URL('../noop-worker.ts', import.meta.url));
   worker.send({ ...node, port: listener.port });
   await once(worker, 'message');
@@ -94,7 +107,7 @@ async function measure(warmUpCount: number, count: number): Promise<NoopFigures>
   delays.disable();
   const figures = { tasksPerSecond: count / seconds, delayMs: delays.percentile(99) / 1e6 };
   worker.kill();
-  await links.stop();
+  await server.stop();
   await queue.stop();
   await store.close();
   rmSync(directory, { recursive: true });

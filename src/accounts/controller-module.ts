@@ -4,7 +4,6 @@ import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
 import { canonicalAddress } from '../lib/ip-address.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import type { Queue } from '../tasks/controller/queue.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
 import { keys as keyEndpoints } from './api/keys.ts';
 import { sessions as sessionEndpoints } from './api/sessions.ts';
@@ -40,12 +39,18 @@ interface AccountsDeps {
   onCredentialsChanged(this: void): void;
   /** Returns the name of a service that admits this user by name. */
   serviceAdmitting(this: void, user: string): string | undefined;
-  later(): { readonly queue: Queue };
+  readonly onLimitsChanged: () => void;
 }
 
 export function accountsModule(
   context: ControllerContext & AccountsAdapters,
-  { ca, enrolment, onCredentialsChanged: onChange, serviceAdmitting, later }: AccountsDeps,
+  {
+    ca,
+    enrolment,
+    onCredentialsChanged: onChange,
+    serviceAdmitting,
+    onLimitsChanged,
+  }: AccountsDeps,
 ) {
   const { store, clock, random, node, passwords, hostAccounts, consoleOrigin } = context;
   const audit = new Audit(store, clock);
@@ -146,7 +151,7 @@ export function accountsModule(
         .add(auditEndpoints, auditOperations(store))
         .add(keyEndpoints, keyOperations({ keys, identities }))
         .add(sessionEndpoints, sessionOperations({ sessions, identities, consoleOrigin }))
-        .add(userEndpoints, userOperations({ ...later(), users, sessions, identities })),
+        .add(userEndpoints, userOperations({ onLimitsChanged, users, sessions, identities })),
   };
   return {
     ...module,

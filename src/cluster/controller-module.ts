@@ -3,21 +3,22 @@
 import type { Alerts } from '../observability/alerts/controller/alerts.ts';
 import type { Events } from '../observability/events/controller.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import type { Queue } from '../tasks/controller/queue.ts';
 import type { Retention } from '../tasks/controller/retention.ts';
 import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
 import { type ControllerView, cluster as clusterEndpoints, type StatusView } from './api.ts';
-import { clusterOperations } from './controller.ts';
+import { clusterOperations, type TaskSummary } from './controller.ts';
 import type { ControllersView } from './controllers/api.ts';
 import type { LocalControllerHandle } from './identity/ports.ts';
+import type { NodeDirectory } from './nodes/controller/directory.ts';
 import type { ClusterCa } from './pki/controller.ts';
 
 interface ClusterDeps {
   readonly ca: ClusterCa;
   readonly alerts: Alerts;
   readonly events: Events;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly tasks: TaskSummary;
   readonly retention: Retention;
   readonly uploads: Uploads;
   controllers(): readonly ControllerView[];
@@ -30,7 +31,7 @@ export function clusterModule(
   deps: ClusterDeps,
 ) {
   const { clock, boot, cluster, node, blobs } = context;
-  const { alerts, events, queue } = deps;
+  const { alerts, events, tasks } = deps;
   const operations = clusterOperations({ ...deps, clock, cluster, node, blobs });
   const startedMs = clock.now();
   /**
@@ -40,8 +41,7 @@ export function clusterModule(
   const instance: LocalControllerHandle = {
     running: () => ({ boot, uptime_ms: Math.round(clock.now() - startedMs) }),
     get isIdle() {
-      const [task] = queue.dispatcher.activeTasks();
-      return task === undefined;
+      return tasks.isIdle;
     },
     onCloneDetected(at) {
       const { id, name } = node();

@@ -1,11 +1,11 @@
 /**
  * Controller handlers for the cluster-wide endpoints: the status summary and the cluster details.
  */
+
 import type { Clock } from '../lib/ports/clock.ts';
 import { isoTime } from '../lib/wall-time.ts';
 import type { Alerts } from '../observability/alerts/controller/alerts.ts';
 import type { Operations } from '../platform/http/api/endpoint.ts';
-import type { Queue } from '../tasks/controller/queue.ts';
 import type { Retention } from '../tasks/controller/retention.ts';
 import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { NodeStatus } from '../tasks/model/scheduler/fleet-node.ts';
@@ -15,13 +15,24 @@ import type { ClusterView, ControllerView, cluster as endpoints, StatusView } fr
 import type { ControllersView } from './controllers/api.ts';
 import type { ClusterRecord } from './identity/model/node-record.ts';
 import type { Authority } from './identity/ports.ts';
+import type { NodeDirectory } from './nodes/controller/directory.ts';
 
 /** Display information about the node that serves the request. */
 export type ThisNode = StatusView['node'];
 
+/** The part of the cluster status that the scheduler provides. */
+export interface TaskSummary {
+  /** Whether no task is unfinished. */
+  readonly isIdle: boolean;
+  counts(): Promise<Readonly<Partial<Record<TaskState, number>>>>;
+  orphans(): readonly unknown[];
+  storeHealth(): StatusView['store'];
+}
+
 /** Dependencies of `clusterOperations`. */
 export interface ClusterOperationsDeps {
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly tasks: TaskSummary;
   readonly clock: Clock;
   readonly alerts: Alerts;
   readonly blobs: Blobs;
@@ -39,11 +50,23 @@ export interface ClusterOperationsDeps {
 export function clusterOperations(
   deps: ClusterOperationsDeps,
 ): Operations<typeof endpoints, unknown> {
-  const { queue, clock, alerts, blobs, retention, uploads, cluster, node, ca, controllers } = deps;
+  const {
+    nodeDirectory,
+    tasks,
+    clock,
+    alerts,
+    blobs,
+    retention,
+    uploads,
+    cluster,
+    node,
+    ca,
+    controllers,
+  } = deps;
   const startedMs = clock.now();
   return {
     async status() {
-      const nodes = queue.nodes();
+      const nodes = nodeDirectory.list();
       const online = nodes.filter(({ state }) => state === 'online');
       const { state: backupState, summary } = deps.backup();
       return {
@@ -51,8 +74,8 @@ export function clusterOperations(
         node: node(),
         controllers: controllerCounts(deps.controllerStates()),
         nodes: nodeCounts(nodes),
-        tasks: allCounts(await queue.counts()),
-        orphans: queue.orphans().length,
+        tasks: allCounts(await tasks.counts()),
+        orphans: tasks.orphans().length,
         resources: resourceSums(online),
         footprint: footprintOf(online),
         alerts: { firing: alerts.firing.length, open: alerts.openCount },
@@ -65,7 +88,7 @@ export function clusterOperations(
         },
         backup: { state: backupState, summary },
         uptime_ms: Math.round(clock.now() - startedMs),
-        store: queue.storeHealth(),
+        store: tasks.storeHealth(),
       };
     },
     show: () => clusterView({ ...cluster, caFingerprint: ca.fingerprint }, controllers()),

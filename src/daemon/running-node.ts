@@ -243,6 +243,6 @@ function handleOf({ modules }: Controller): ControllerHandle {
     certify: modules.joining.certify,
     instance: modules.cluster.instance,
     onGossipMembers: modules.gossip.onGossipMembers,
-    onBeacons: (nodeIds) => modules.scheduler.queue.onBeacons(nodeIds),
+    onBeacons: (nodeIds) => modules.directory.nodeDirectory.onBeacons(nodeIds),
   };
 }

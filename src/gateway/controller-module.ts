@@ -5,15 +5,16 @@ import type { Keys } from '../accounts/controller/keys.ts';
 import type { Sessions } from '../accounts/controller/sessions.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../cluster/identity/ports.ts';
+import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
 import { readPeerCertificate } from '../cluster/pki/model/certificates.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { LanProbe } from '../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import type { Links } from '../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import type { Services } from '../services/controller/services.ts';
-import type { Queue } from '../tasks/controller/queue.ts';
 import { certificates as certificateEndpoints } from './api.ts';
 import { ServiceAccess } from './controller/access.ts';
 import { AcmeCertificates } from './controller/acme-certificates.ts';
@@ -37,7 +38,8 @@ export interface GatewayAdapters {
 interface GatewayModuleDeps {
   readonly ca: ClusterCa;
   readonly enrolment: Enrolment;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   readonly services: Services;
   readonly accounts: {
     readonly keys: Keys;
@@ -48,16 +50,15 @@ interface GatewayModuleDeps {
 
 export function gatewayModule(
   context: ControllerContext & GatewayAdapters,
-  { ca, enrolment, queue, services, accounts }: GatewayModuleDeps,
+  { ca, enrolment, nodeDirectory, links, services, accounts }: GatewayModuleDeps,
 ) {
   const { store, clock, log, secretBox, lanProbe, baseDomain, consoleOrigin } = context;
-  const { links } = queue;
   const modelEndpoint = () =>
     services.hasModels ? [{ name: modelEndpointName, domains: [] }] : [];
   const isService = (name: string) =>
     services.find(name) !== undefined || (name === modelEndpointName && services.hasModels);
   const gatewayPorts = () =>
-    [...queue.dispatcher.nodes()]
+    [...nodeDirectory.allLive()]
       .filter(({ isUntrusted }) => !isUntrusted)
       .flatMap(({ registration }) => registration?.gateway_port ?? []);
   const certificates = new Certificates({
@@ -105,13 +106,13 @@ export function gatewayModule(
     nodes: () => enrolment.listNodes().filter(({ state }) => state === 'active'),
     isService,
   });
-  const nameOf = (nodeId: string) => queue.nodes().find(({ id }) => id === nodeId)?.name;
+  const nameOf = (nodeId: string) => nodeDirectory.list().find(({ id }) => id === nodeId)?.name;
   /** A node reports the port of its gateway only while it runs one. */
   const gatewayLinks = {
     request: links.request.bind(links),
     get nodeIds() {
       return links.nodeIds.filter(
-        (id) => queue.dispatcher.node(id)?.registration?.gateway_port !== undefined,
+        (id) => nodeDirectory.live(id)?.registration?.gateway_port !== undefined,
       );
     },
   };

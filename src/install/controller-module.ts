@@ -12,20 +12,18 @@ export interface InstallAdapters {
 }
 
 interface InstallDeps {
-  later(): {
-    readonly links: Links;
-    /** Throws NOT_FOUND. */
-    nodeIdOf(nameOrId: string): string;
-  };
+  readonly links: Links;
+  /** Throws NOT_FOUND. */
+  readonly nodeIdOf: (nameOrId: string) => string;
 }
 
 export function installModule(
   { programs, clock, store }: ControllerContext & InstallAdapters,
-  { later }: InstallDeps,
+  { links, nodeIdOf }: InstallDeps,
 ) {
   const operations = new ExecutableOperations(programs, clock);
   const statusOf = (nameOrId: string) =>
-    later().links.request(later().nodeIdOf(nameOrId), 'upgrade_status_request', {});
+    links.request(nodeIdOf(nameOrId), 'upgrade_status_request', {});
   const module: ControllerModule = {
     addEndpoints: (endpoints) =>
       endpoints.add(programEndpoints, operations.endpoints).add(upgradeEndpoints, {
@@ -33,7 +31,6 @@ export function installModule(
         async start({ id, source }, { commit }) {
           const status = await statusOf(id);
           if (status.state === 'skipped' || status.platform === null) return status;
-          const { links, nodeIdOf } = later();
           const send = async (request: UpgradeRequest) => {
             await commit.commit(store, []);
             return await links.request(nodeIdOf(id), 'upgrade_request', request);

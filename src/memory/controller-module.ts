@@ -3,10 +3,12 @@
 import type { Identities } from '../accounts/controller/identities.ts';
 import type { Controllers } from '../cluster/controllers/controller.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
+import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
-import type { Queue } from '../tasks/controller/queue.ts';
+import type { Links } from '../platform/link/controller/links.ts';
+import type { DispatcherView } from '../tasks/controller/reconciler.ts';
 import { memory as memoryEndpoints } from './api.ts';
 import { Memory } from './controller/memory.ts';
 import { ReplicaRecords } from './controller/replica-records.ts';
@@ -17,18 +19,20 @@ interface MemoryModuleDeps {
   readonly controllers: Pick<Controllers, 'view'>;
   readonly enrolment: Enrolment;
   readonly identities: Identities;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly tasks: DispatcherView;
 }
 
 export function memoryModule(
   { store, clock, log }: ControllerContext,
-  { ca, controllers, enrolment, identities, queue }: MemoryModuleDeps,
+  { ca, controllers, enrolment, identities, nodeDirectory, links, tasks }: MemoryModuleDeps,
 ) {
   const replicas = new ReplicaRecords(store);
   const memory = new Memory({
-    tasks: queue.dispatcher,
-    queue,
-    links: queue.links,
+    tasks,
+    nodeDirectory,
+    links,
     identities,
     replicas,
     clock,
@@ -61,6 +65,6 @@ export function memoryModule(
         });
     },
   };
-  const reports = () => memoryReports({ queue, links: queue.links, clock }, { includesGpus: true });
+  const reports = () => memoryReports({ nodeDirectory, links, clock }, { includesGpus: true });
   return { ...module, reports };
 }

@@ -13,18 +13,18 @@ const sweepMs = 5000;
 
 export function poolsModule(
   { store, clock, random, log }: ControllerContext,
-  deps: Pick<PoolsDeps, 'enrolment' | 'queue' | 'joinAddresses'>,
+  deps: Pick<PoolsDeps, 'enrolment' | 'queue' | 'nodeDirectory' | 'links' | 'joinAddresses'>,
 ) {
-  const { enrolment, queue } = deps;
+  const { enrolment, queue, nodeDirectory, links } = deps;
   const pools = new Pools({
     ...{ ...deps, store, clock, random, log },
-    request: (nodeId, request) => queue.links.request(nodeId, 'pool_call_request', request),
+    request: (nodeId, request) => links.request(nodeId, 'pool_call_request', request),
   });
   queue.setElasticCapacity(pools);
   let sweeper: Repeater | undefined;
 
   async function removeEndedWorkers(): Promise<number> {
-    const ended = [...queue.dispatcher.nodes()].filter(
+    const ended = [...nodeDirectory.allLive()].filter(
       ({ isEphemeral, removed, stopping, session, lastContactMs }) =>
         isEphemeral &&
         !removed &&

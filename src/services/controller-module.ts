@@ -1,11 +1,13 @@
 /** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
 
+import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
 import {
   tunnelRoutes,
   withoutPortOptions,
   withoutProtectedRoutes,
 } from '../gateway/model/routes.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import type { Links } from '../platform/link/controller/links.ts';
 import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import { isBelowOwnerQuota } from '../platform/store/controller/collection.ts';
@@ -29,6 +31,8 @@ export interface ServicesAdapters {
 }
 
 interface ServicesDeps {
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   readonly volumes: Volumes;
   onRoutesChanged(this: void): void;
   later(): {
@@ -40,7 +44,7 @@ interface ServicesDeps {
 
 export function servicesModule(
   context: ControllerContext & ServicesAdapters,
-  { volumes, onRoutesChanged, later }: ServicesDeps,
+  { nodeDirectory, links, volumes, onRoutesChanged, later }: ServicesDeps,
 ) {
   const { store, clock, random, imageByDigest } = context;
   const services = new Services({
@@ -48,21 +52,21 @@ export function servicesModule(
     clock,
     random,
     wake: () => later().queue.wake(),
-    addressOf: (nodeId) => later().queue.addressOf(nodeId),
+    addressOf: (nodeId) => nodeDirectory.addressOf(nodeId),
     mayCreateVolumes: (owner) => isBelowOwnerQuota(volumes.all, owner, taskLimits.volumesMax),
     publishRoutes() {
-      later().queue.links.nodeIds.forEach(sendRoutes);
+      links.nodeIds.forEach(sendRoutes);
       onRoutesChanged();
     },
   });
 
   function routesFor(
     nodeId: string,
-    registration = later().queue.dispatcher.node(nodeId)?.registration,
+    registration = nodeDirectory.live(nodeId)?.registration,
   ): OutgoingMessage[] {
     const { routes } = services;
     if (routes === null) return [];
-    const node = later().queue.dispatcher.node(nodeId);
+    const node = nodeDirectory.live(nodeId);
     if (node === undefined || node.isUntrusted || node.isEphemeral)
       return [{ message_type: 'service_routes', data: tunnelRoutes(routes, nodeId) }];
     const features = registration?.features ?? [];
@@ -72,7 +76,7 @@ export function servicesModule(
   }
 
   function sendRoutes(nodeId: string): void {
-    for (const message of routesFor(nodeId)) later().queue.links.get(nodeId)?.send(message);
+    for (const message of routesFor(nodeId)) links.get(nodeId)?.send(message);
   }
 
   const module: ControllerModule = {
@@ -80,6 +84,7 @@ export function servicesModule(
     addEndpoints(endpoints) {
       const operations = new ServiceOperations({
         ...later(),
+        nodeDirectory,
         services,
         volumes,
         clock,

@@ -1,10 +1,13 @@
 /** Controller module that lets idle nodes sleep, and wakes them when work is waiting. */
+
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
+import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { type Repeater, repeat } from '../lib/repeat.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import type { Links } from '../platform/link/controller/links.ts';
 import { Collection, commitWith } from '../platform/store/controller/collection.ts';
-import type { Queue } from '../tasks/controller/queue.ts';
+import type { DispatcherView } from '../tasks/controller/reconciler.ts';
 import { nodesToWake, sendersFor, sleepRefusal, type WaitingTask } from './model/decisions.ts';
 import type { WakeInterface } from './model/link-messages.ts';
 import { isNeighbour } from './model/wake-on-lan.ts';
@@ -31,7 +34,9 @@ interface Sleeper {
 }
 
 interface SleepDeps {
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly dispatcher: DispatcherView;
   readonly enrolment: Enrolment;
   /** Whether the node starts and stops the workers of a pool. */
   runsProvider(this: void, nodeId: string): boolean;
@@ -39,7 +44,7 @@ interface SleepDeps {
 
 export function sleepModule(
   { store, clock, log }: ControllerContext,
-  { queue, enrolment, runsProvider }: SleepDeps,
+  { nodeDirectory, links, dispatcher, enrolment, runsProvider }: SleepDeps,
 ): ControllerModule {
   const sleepers = new Collection<Sleeper>('sleeping_nodes');
   /** When the first packet was sent to each node that is needed, in monotonic ms. */
@@ -48,7 +53,7 @@ export function sleepModule(
   let loop: Repeater | null = null;
 
   const sourceOf = ({ id }: { readonly id: string }) =>
-    queue.links.get(id)?.address ?? sleepers.get(id)?.source;
+    links.get(id)?.address ?? sleepers.get(id)?.source;
 
   function hasSleepingNeighbour({ cidr }: WakeInterface): boolean {
     return sleepers
@@ -58,7 +63,6 @@ export function sleepModule(
   }
 
   function waitingTasks(): readonly WaitingTask[] {
-    const { dispatcher } = queue;
     return Iterator.from(dispatcher.activeTasks())
       .filter(({ state }) => state === 'queued')
       .take(waitingTasksMax)
@@ -71,7 +75,7 @@ export function sleepModule(
 
   async function forgetAwakeNodes(): Promise<void> {
     const awake = sleepers.all().filter(([id]) => {
-      const node = queue.dispatcher.node(id);
+      const node = nodeDirectory.live(id);
       return node === undefined || node.removed || !node.isAsleep;
     });
     if (awake.length > 0)
@@ -86,7 +90,7 @@ export function sleepModule(
     const nowMs = clock.now();
     const asleep = sleepers
       .all()
-      .flatMap(([id]) => queue.dispatcher.node(id) ?? [])
+      .flatMap(([id]) => nodeDirectory.live(id) ?? [])
       .filter(({ isAsleep }) => isAsleep);
     const waitedMs = ({ id }: { readonly id: string }) => nowMs - (wakingSince.get(id) ?? nowMs);
     const overdue = asleep.filter((node) => waitedMs(node) > resumeMsMax);
@@ -105,9 +109,9 @@ export function sleepModule(
     for (const node of needed) {
       if (!wakingSince.has(node.id)) log.info('waking a node', { node: node.name });
       for (const data of sleepers.get(node.id)?.interfaces ?? []) {
-        const senders = sendersFor(node, data, queue.dispatcher.nodes(), sourceOf);
+        const senders = sendersFor(node, data, nodeDirectory.allLive(), sourceOf);
         for (const { id } of senders.slice(0, sendersMax))
-          queue.links.get(id)?.send({ message_type: 'wake_neighbour', data });
+          links.get(id)?.send({ message_type: 'wake_neighbour', data });
       }
     }
     wakingSince = new Map(needed.map(({ id }) => [id, wakingSince.get(id) ?? nowMs]));
@@ -123,7 +127,7 @@ export function sleepModule(
   return {
     async start() {
       await sleepers.load(store);
-      for (const [id] of sleepers.all()) queue.markAsleep(id);
+      for (const [id] of sleepers.all()) nodeDirectory.markAsleep(id);
       loop = repeat(clock, step, (error) => {
         log.error('failed to update the sleeping nodes', { problem: toMusterError(error).message });
         return checkMs;
@@ -132,7 +136,7 @@ export function sleepModule(
     stop: () => loop?.stop(),
     linkHandlers: {
       async sleep_request({ interfaces }, nodeId) {
-        const node = queue.dispatcher.node(nodeId);
+        const node = nodeDirectory.live(nodeId);
         // Throw instead of returning a refusal, because an error makes the node register again.
         if (node === undefined || node.isAsleep)
           throw new MusterError('CONFLICT', 'the node is recorded as asleep');
@@ -140,7 +144,7 @@ export function sleepModule(
         if (last !== undefined && clock.now() - last.atMs < decisionMsMin)
           return { refusal: last.refusal ?? 'the node has only just resumed' };
         const withoutSender = interfaces.filter(
-          (one) => sendersFor(node, one, queue.dispatcher.nodes(), sourceOf).length === 0,
+          (one) => sendersFor(node, one, nodeDirectory.allLive(), sourceOf).length === 0,
         );
         const refusal = sleepRefusal(node, {
           isController: enrolment.node(nodeId)?.roles.includes('controller') ?? false,
@@ -152,7 +156,7 @@ export function sleepModule(
         });
         lastDecisions.set(node, { atMs: clock.now(), refusal });
         if (refusal !== null) return { refusal };
-        queue.markAsleep(nodeId);
+        nodeDirectory.markAsleep(nodeId);
         wakingSince.delete(nodeId);
         const known = interfaces.map(({ mac, cidr }) => ({ mac, cidr }));
         const sleeper = { interfaces: known, source: sourceOf(node) ?? '' };

@@ -9,13 +9,15 @@ import type { Identities } from '../accounts/controller/identities.ts';
 import type { Keys } from '../accounts/controller/keys.ts';
 import type { Users } from '../accounts/controller/users.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
+import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
 import { uncaughtErrorLogEntry } from '../lib/errors.ts';
 import type { ProcessMonitor } from '../lib/ports/process.ts';
-import type { Alerts } from '../observability/alerts/controller/alerts.ts';
 import type { AlertChannel } from '../observability/alerts/ports.ts';
 import type { Events } from '../observability/events/controller.ts';
+import type { ClusterEvent } from '../observability/events/model/event-log.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import { CallerQuota } from '../platform/http/controller/caller-quota.ts';
+import type { Links } from '../platform/link/controller/links.ts';
 import type { Services } from '../services/controller/services.ts';
 import type { Secrets } from '../services/secrets/controller.ts';
 import type { Volumes } from '../services/volumes/controller.ts';
@@ -72,44 +74,34 @@ export function notificationsModule(context: Context, { events }: { readonly eve
 }
 
 interface QueueDeps {
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   readonly observer: TaskObserver;
   /** Run in this order in every turn of the commit loop. */
   readonly reconcilers: readonly Reconciler[];
   readonly volumes: Volumes;
   readonly users: Users;
   readonly ownerOf: OwnerOf;
-  readonly events: Events;
-  readonly notifications: TaskNotifications;
-  later(): { readonly alerts: Alerts; readonly reuse: Reuse };
+  readonly onEvents: (events: readonly ClusterEvent[]) => void;
+  later(): { readonly reuse: Reuse };
 }
 
 /** Runs the scheduler and the commit loop. */
 export function queueModule(context: Context, deps: QueueDeps) {
-  const { store, clock, random, boot, log, ownProcess } = context;
-  const { reconcilers, volumes, users, ownerOf, events, notifications, later } = deps;
+  const { store, clock, random, log, ownProcess } = context;
+  const { users, later, ...given } = deps;
   const queue = new Queue({
     store,
     clock,
     random,
-    boot,
-    reconcilers,
-    volumes,
-    ownerOf,
-    observer: deps.observer,
+    ...given,
     results: {
       lookUp: (tasks) => later().reuse.lookUp(tasks),
       entriesFor: (tasks) => later().reuse.entriesFor(tasks),
     },
     ownNodeId: context.node().id,
     memoryBytes: ownProcess.memoryBytesMax,
-    onEvents(all) {
-      events.record(all);
-      later().alerts.onClusterEvents(all);
-      notifications.wake();
-    },
     failed: (error) => log.error(...uncaughtErrorLogEntry(error)),
-    onDropped: (dropped) =>
-      log.warn('dropped invalid entries from the response of a node', { ...dropped }),
   });
   const module: ControllerModule = {
     async start() {
@@ -122,6 +114,8 @@ export function queueModule(context: Context, deps: QueueDeps) {
 }
 
 interface TasksDeps {
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   readonly queue: Queue;
   readonly events: Events;
   readonly enrolment: Enrolment;
@@ -144,9 +138,8 @@ interface TasksDeps {
 /** Serves tasks with their files, logs, images and standard input, and prunes their history. */
 export function tasksModule(context: Context, { accounts, taskCreators, ...deps }: TasksDeps) {
   const { store, clock, log, node, blobs, fileRetention, stdinDirectory } = context;
-  const { queue, events, enrolment } = deps;
+  const { nodeDirectory, links, queue, events, enrolment } = deps;
   const { keys, users, identities } = accounts;
-  const { links } = queue;
 
   function neededFiles(): ReadonlySet<string> {
     const { services, groups, schedules } = taskCreators;
@@ -221,7 +214,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
     }),
     logs: new LogOperations(logs, tasks, logQuota),
     images: new Images({
-      queue,
+      nodeDirectory,
       links,
       logs,
       tasks,

@@ -104,7 +104,7 @@ test('on a phone, each node is a card with one line per GPU', async () => {
 });
 
 test('a large fleet is paged, filtered and sorted across all pages', async () => {
-  for (let index = 0; index < 200; index += 1) cluster.queue.memberChanged(spareNode(index));
+  for (let index = 0; index < 200; index += 1) cluster.nodeDirectory.update(spareNode(index));
   await page.goto(`${origin()}/hardware`);
   const cards = page.getByRole('list', { name: 'Nodes' }).getByRole('listitem');
   await page.getByText('Page 1 of 5').waitFor();

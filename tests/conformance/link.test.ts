@@ -1,14 +1,17 @@
 /** Tests the control link over real TLS, with well-behaved nodes and with misbehaving peers. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect as connectPlain } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import type { TlsCredentials } from '../../src/cluster/identity/ports.ts';
+import type { NodeDirectory } from '../../src/cluster/nodes/controller/directory.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
 import { handle } from '../../src/platform/link/api.ts';
+import type { Links } from '../../src/platform/link/controller/links.ts';
 import { LinkServer } from '../../src/platform/link/controller/server.ts';
 import { LinkEnvelope } from '../../src/platform/link/model/line-codec.ts';
 import {
@@ -20,8 +23,9 @@ import { LinkClient, type LinkClientHandlers } from '../../src/platform/link/nod
 import { createTlsDialer } from '../../src/platform/link/tls/connection.ts';
 import { TlsListener } from '../../src/platform/link/tls/listener.ts';
 import { createMemoryStore } from '../../src/platform/store/testing/memory-store.ts';
-import { Queue } from '../../src/tasks/controller/queue.ts';
+import type { Queue } from '../../src/tasks/controller/queue.ts';
 import { taskLimits } from '../../src/tasks/limits.ts';
+import { createScheduler } from '../../src/tasks/testing/scheduler.ts';
 import { createThrowawayAuthority } from '../support/throwaway-authority.ts';
 import { until } from '../support/until.ts';
 
@@ -34,6 +38,8 @@ const controller = await authority.certify('controller');
 const node = await authority.certify('node');
 
 let queue: Queue;
+let nodeDirectory: NodeDirectory;
+let links: Links;
 let server: LinkServer;
 let listener: TlsListener;
 let rejections: string[];
@@ -47,8 +53,9 @@ beforeEach(async () => {
   await store.open();
   const body = { id: node.nodeId, name: 'n', state: 'active', roles: ['worker'], addresses: [] };
   await store.commit([{ kind: 'document.put', collection: 'nodes', id: node.nodeId, body }]);
-  queue = new Queue({ store, clock, random });
-  await queue.start();
+  const scheduler = createScheduler({ store, clock, random });
+  ({ queue, nodeDirectory, links } = scheduler);
+  await scheduler.start();
   await listen(0);
 });
 
@@ -69,7 +76,8 @@ async function listen(port: number): Promise<void> {
   });
   server = new LinkServer({
     listener,
-    queue,
+    links,
+    peers: nodeDirectory,
     envelope: new LinkEnvelope({ senderId: controller.nodeId, boot: 'c' }),
     clock,
     log: silent,
@@ -177,7 +185,7 @@ test('a node registers, and its heartbeats renew its lease', async () => {
       },
     });
   });
-  assert.equal(queue.nodes()[0]?.state, 'online');
+  assert.equal(nodeDirectory.list()[0]?.state, 'online');
   assert.ok(measurements.includes(node.nodeId), 'heartbeats include metrics');
 });
 
@@ -204,7 +212,7 @@ test('a node keeps its lease when its metrics are invalid', async () => {
     });
   });
   assert.ok(refused >= 3);
-  assert.equal(queue.nodes()[0]?.state, 'online');
+  assert.equal(nodeDirectory.list()[0]?.state, 'online');
 });
 
 test('a dropped link reconnects, and the node is suspect in the meantime', async () => {
@@ -221,10 +229,10 @@ test('a dropped link reconnects, and the node is suspect in the meantime', async
   });
   await server.stop();
   await disconnection;
-  assert.equal(queue.nodes()[0]?.state, 'suspect');
+  assert.equal(nodeDirectory.list()[0]?.state, 'suspect');
   await listen(port);
   await second;
-  assert.equal(queue.nodes()[0]?.state, 'online');
+  assert.equal(nodeDirectory.list()[0]?.state, 'online');
 });
 
 test('a node reports a graceful shutdown', async () => {
@@ -232,8 +240,8 @@ test('a node reports a graceful shutdown', async () => {
   const link = client(node, { connected: () => resolve() });
   await promise;
   const received = new Promise<string>((done) => {
-    const original = queue.message.bind(queue);
-    queue.message = (nodeId, session, message) => {
+    const original = nodeDirectory.message.bind(nodeDirectory);
+    nodeDirectory.message = (nodeId, session, message) => {
       original(nodeId, session, message);
       if (message.message_type === 'heartbeat') done(message.data.status);
     };
@@ -355,7 +363,7 @@ test('no request or response is lost while a node replaces its link', async () =
     }
   };
   await Promise.all([
-    keepRequesting(() => queue.links.request(node.nodeId, 'volume_deleted', { name: 'data' })),
+    keepRequesting(() => links.request(node.nodeId, 'volume_deleted', { name: 'data' })),
     keepRequesting(() => link.request('renew', renewal)),
     change(),
   ]);
@@ -391,7 +399,7 @@ test('a second daemon with a copy of the same data directory is rejected with th
   const { data } = await refused;
   assert.match(JSON.stringify(data), /another daemon with the identity of this node.*127\.0\.0\.1/);
   assert.deepEqual(connected, ['first']);
-  assert.equal(queue.nodes()[0]?.state, 'online');
+  assert.equal(nodeDirectory.list()[0]?.state, 'online');
   // The second daemon is accepted once the first has stopped.
   await cleanUp.shift()?.();
   await until('the second daemon is connected', () => connected.includes('second'));

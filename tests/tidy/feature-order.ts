@@ -86,16 +86,6 @@ export const backEdges: readonly BackEdge[] = [
   },
   {
     from: 'platform',
-    reason:
-      'The link server admits members, and passes their messages to the queue and the node metrics.',
-    imports: [
-      'cluster/enrolment/controller/enrolment.ts',
-      'cluster/nodes/controller/metrics.ts',
-      'tasks/controller/queue.ts',
-    ],
-  },
-  {
-    from: 'platform',
     reason: 'The HTTPS client for a controller joins clusters and transfers files and images.',
     imports: [
       'cluster/enrolment/model/join-messages.ts',
@@ -149,12 +139,7 @@ export const backEdges: readonly BackEdge[] = [
   {
     from: 'accounts',
     reason: 'Accounts have scheduling limits, and audit entries are committed with task records.',
-    imports: [
-      'tasks/controller/queue.ts',
-      'tasks/limits.ts',
-      'tasks/model/records.ts',
-      'tasks/model/scheduler/fair-share.ts',
-    ],
+    imports: ['tasks/limits.ts', 'tasks/model/records.ts', 'tasks/model/scheduler/fair-share.ts'],
   },
   {
     from: 'install',
@@ -163,10 +148,8 @@ export const backEdges: readonly BackEdge[] = [
   },
   {
     from: 'cluster',
-    reason:
-      'The queue owns the control links and the live state of nodes. Status reports include tasks and files.',
+    reason: 'The scheduler holds the live state of nodes. Status reports include tasks and files.',
     imports: [
-      'tasks/controller/queue.ts',
       'tasks/controller/retention.ts',
       'tasks/controller/uploads.ts',
       'tasks/model/scheduler/fleet-node.ts',
@@ -224,7 +207,6 @@ export const backEdges: readonly BackEdge[] = [
     from: 'tasks',
     reason: 'The queue records events, and task notifications use the alert channels.',
     imports: [
-      'observability/alerts/controller/alerts.ts',
       'observability/alerts/controller/delivery.ts',
       'observability/alerts/model/alert.ts',
       'observability/alerts/ports.ts',

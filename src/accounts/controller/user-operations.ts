@@ -3,7 +3,6 @@ import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import { userOf } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { users as endpoints, UserView } from '../api/users.ts';
 import type { UserRecord } from '../model/roles.ts';
 import type { Call } from './audit.ts';
@@ -15,7 +14,8 @@ export interface UserDeps {
   readonly users: Users;
   readonly sessions: Sessions;
   readonly identities: Identities;
-  readonly queue: Queue;
+  /** Called after the scheduling limits of an account may have changed. */
+  readonly onLimitsChanged: () => void;
 }
 
 /**
@@ -25,7 +25,7 @@ export function userOperations({
   users,
   sessions,
   identities,
-  queue,
+  onLimitsChanged,
 }: UserDeps): Operations<typeof endpoints, Call> {
   const viewOf = (user: UserRecord) => userView(user, sessions);
   return {
@@ -85,7 +85,7 @@ export function userOperations({
         ...(requestsPerMinute !== undefined && { requestsPerMinute }),
       };
       const user = await users.change(name, fields, commit);
-      queue.setAccountLimits(users.limits());
+      onLimitsChanged();
       return viewOf(user);
     },
     /**
@@ -95,7 +95,7 @@ export function userOperations({
     async remove({ name }, { commit }) {
       const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });
       const user = await users.remove(name, commit.with(revocations));
-      queue.setAccountLimits(users.limits());
+      onLimitsChanged();
       return viewOf(user);
     },
   };

@@ -202,7 +202,7 @@ test("a submitter's key reaches no node that is reserved for the role of its use
     heartbeat_ms: 600_000,
     policy: { min_role: 'admin', host_network: 'operators', network_features: [] },
   });
-  const isOnline = () => cluster.queue.nodes().find(({ name }) => name === 'vault')?.state;
+  const isOnline = () => cluster.nodeDirectory.list().find(({ name }) => name === 'vault')?.state;
   await until('the node is online', () => isOnline() === 'online');
   const spec = {
     command: ['sh'],

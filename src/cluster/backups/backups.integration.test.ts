@@ -71,7 +71,7 @@ async function setUp(context: TestContext) {
     log: { debug: ignore, info: ignore, warn: ignore, error: ignore },
     backupSettings: { isEnabled: true, intervalMs, node: null, directory },
     secretBox: await openSecretBox(join(home, 'secrets')),
-    links: new Links({ clock, boot: 'ab', nameOf: () => undefined }),
+    links: new Links({ clock, boot: 'ab', peerOf: () => undefined }),
     isNeeded: () => true,
     trustedWorkers: () => [],
     neededFiles: () => new Set(blobs),

@@ -16,7 +16,8 @@ export interface ControllersAdapters {
   holdsLease(): boolean;
 }
 
-interface ControllersModuleDeps extends Pick<ControllersDeps, 'later'> {
+interface ControllersModuleDeps
+  extends Pick<ControllersDeps, 'enrolment' | 'nodeDirectory' | 'links' | 'broadcastClusterInfo'> {
   readonly events: Events;
   isService(name: string): boolean;
   /** Called with a description of each change of leader that no admin requested. */
@@ -25,12 +26,9 @@ interface ControllersModuleDeps extends Pick<ControllersDeps, 'later'> {
 
 export function controllersModule(
   context: ControllerContext & ControllersAdapters,
-  { events, later, isService, onFailover }: ControllersModuleDeps,
+  { events, isService, onFailover, ...deps }: ControllersModuleDeps,
 ) {
-  const members = () =>
-    later()
-      .enrolment.listNodes()
-      .filter(({ state }) => state === 'active');
+  const members = () => deps.enrolment.listNodes().filter(({ state }) => state === 'active');
   const names = new NamePublisher({
     ...context,
     ownerOf(name) {
@@ -41,7 +39,7 @@ export function controllersModule(
   });
   const controllers = new Controllers({
     ...context,
-    later,
+    ...deps,
     names,
     onLeaderChanged(previous, isRequested) {
       const { id, name } = context.node();

@@ -9,14 +9,14 @@ import type { Log } from '../../lib/ports/log.ts';
 import { outboundOnlyError } from '../../lib/reach.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
 import { type AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
 import { defaultLocalRole } from '../identity/model/node-record.ts';
 import { clusterLimits } from '../limits.ts';
-import { findNode } from '../nodes/controller/operations.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllersView, controllers as endpoints } from './api.ts';
 import { type ControllerSet, includesNode, withControllerRole } from './model/controller-set.ts';
 import type { ControllerRequirements } from './model/link-messages.ts';
@@ -38,9 +38,12 @@ export interface ControllersDeps {
   readonly log: Log;
   readonly leadership: Leadership;
   readonly names: NamePublisher;
+  readonly enrolment: Enrolment;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   /** This controller's current addresses. */
   address(): ControllerAddress;
-  later(): { readonly enrolment: Enrolment; readonly queue: Queue; broadcastClusterInfo(): void };
+  broadcastClusterInfo(): void;
   /** @param isRequested Whether the change was a transfer that an admin requested. */
   onLeaderChanged(
     previous: { readonly id: string; readonly name: string },
@@ -114,9 +117,9 @@ export class Controllers {
 
   /** Rejects with NOT_FOUND, CONFLICT, or the reason why a node cannot be a controller. */
   async add(names: readonly string[], audit: AuditedCommit): Promise<ControllersView> {
-    const { leadership, later } = this.#deps;
+    const { leadership, nodeDirectory } = this.#deps;
     await this.#exclusive.run(async () => {
-      const ids = new Set(names.map((name) => findNode(later().queue, name).id));
+      const ids = new Set(names.map((name) => nodeDirectory.find(name).id));
       const added = [...ids].filter((id) => !includesNode(this.#stored, id));
       if (added.length === 0) return;
       if (this.#stored.controllers.length + added.length > clusterLimits.controllersMax)
@@ -161,11 +164,11 @@ export class Controllers {
   }
 
   #nameOf(nodeId: string): string {
-    return this.#deps.later().enrolment.node(nodeId)?.name ?? nodeId;
+    return this.#deps.enrolment.node(nodeId)?.name ?? nodeId;
   }
 
   #controllerId(name: string): string {
-    const node = findNode(this.#deps.later().queue, name);
+    const node = this.#deps.nodeDirectory.find(name);
     if (includesNode(this.#stored, node.id)) return node.id;
     throw new MusterError('NOT_FOUND', `node ${node.name} is not a controller`, {
       suggestion: 'see: muster controllers list',
@@ -173,7 +176,7 @@ export class Controllers {
   }
 
   #checkEligible(nodeId: string): void {
-    const { name, state, isUntrusted, isOutbound } = findNode(this.#deps.later().queue, nodeId);
+    const { name, state, isUntrusted, isOutbound } = this.#deps.nodeDirectory.find(nodeId);
     if (isOutbound) throw outboundOnlyError(name, 'be a controller');
     if (isUntrusted) {
       throw new MusterError('CONFLICT', `node ${name} is untrusted and cannot be a controller`, {
@@ -190,7 +193,7 @@ export class Controllers {
   async #check(nodeId: string, requirements: ControllerRequirements): Promise<ControllerAddress> {
     const name = this.#nameOf(nodeId);
     try {
-      const { links } = this.#deps.later().queue;
+      const { links } = this.#deps;
       const address = await links.request(nodeId, 'controller_check', requirements);
       return { ...address, node_id: nodeId, name };
     } catch (error) {
@@ -208,7 +211,7 @@ export class Controllers {
       audit,
     );
     await this.#deps.leadership.adoptSet(this.set);
-    this.#deps.later().broadcastClusterInfo();
+    this.#deps.broadcastClusterInfo();
     await this.#updateRoles();
     if (!this.#isStopped) await this.#deps.names.update();
     this.#watchAddresses();
@@ -221,7 +224,7 @@ export class Controllers {
 
   /** The owner of a controller's machine can read the CA key, so its local role is admin. */
   async #updateRoles(): Promise<void> {
-    const { enrolment } = this.#deps.later();
+    const { enrolment } = this.#deps;
     for (const { id, roles, state } of enrolment.listNodes()) {
       const isController = includesNode(this.#stored, id);
       if (state !== 'active' || roles.includes('controller') === isController) continue;

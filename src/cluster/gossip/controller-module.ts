@@ -1,10 +1,10 @@
 /** Controller module for gossip: key rotation, and membership changes that affect scheduling. */
 
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import { newGossipKey } from '../enrolment/controller/create-cluster.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../identity/ports.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import { decodeNodeTags } from '../nodes/model/node-tags.ts';
 import { GossipKeyRotation } from './controller/key-rotation.ts';
 import type { Member } from './model/serf/serf-types.ts';
@@ -25,13 +25,13 @@ export interface GossipAdapters {
 
 interface GossipModuleDeps {
   readonly enrolment: Enrolment;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
   broadcastClusterInfo(): void;
 }
 
 export function gossipModule(
   context: ControllerContext & GossipAdapters,
-  { enrolment, queue, broadcastClusterInfo }: GossipModuleDeps,
+  { enrolment, nodeDirectory, broadcastClusterInfo }: GossipModuleDeps,
 ) {
   const { store, clock, log, random, gossipKeys, isGossipKeyPinned } = context;
   const keyRotation = new GossipKeyRotation({
@@ -53,7 +53,7 @@ export function gossipModule(
    * renamed nodes have left behind.
    */
   function onGossipMembers(members: readonly Member[]): void {
-    queue.onGossipMembers(members, context.node().name);
+    nodeDirectory.onGossipMembers(members, context.node().name);
     for (const { name, tags, status } of members) {
       const id = decodeNodeTags(tags)?.id;
       const isDown = status === 'failed' || status === 'left';

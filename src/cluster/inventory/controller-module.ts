@@ -1,13 +1,8 @@
 /** Controller module for the live device inventory. */
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
-import type { NodeMetrics } from '../nodes/controller/metrics.ts';
-import { DeviceOperations } from './controller.ts';
+import { DeviceOperations, type DeviceOperationsDeps } from './controller.ts';
 
-interface InventoryDeps {
-  readonly queue: Queue;
-  readonly metrics: NodeMetrics;
-}
+type InventoryDeps = Omit<DeviceOperationsDeps, 'clock' | 'boot'>;
 
 export function inventoryModule({ clock, boot }: ControllerContext, deps: InventoryDeps) {
   const module: ControllerModule = {};

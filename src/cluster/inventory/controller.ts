@@ -1,4 +1,5 @@
 /** Streams live changes to the nodes and their GPUs. */
+
 import { compareNames } from '../../lib/compare-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
@@ -7,11 +8,11 @@ import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import { feedTable, type LiveCounts, LiveFeed } from '../../platform/http/controller/live-feed.ts';
 import { SharedFeeds } from '../../platform/http/controller/shared-feeds.ts';
 import { type FrameFollower, LiveTable } from '../../platform/http/model/live-table.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import { taskLimits } from '../../tasks/limits.ts';
-import { taskTitle } from '../../tasks/model/records.ts';
+import { type TaskRecord, taskTitle } from '../../tasks/model/records.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import { type NodeView, nodeColumns } from '../nodes/api.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { NodeMetrics } from '../nodes/controller/metrics.ts';
 import { nodeView } from '../nodes/controller/operations.ts';
 import {
@@ -29,7 +30,9 @@ import type { Trend } from './model/node-columns.ts';
 import { compileNodeList, fleetTotals, type NodeListQuery, noTotals } from './model/node-list.ts';
 
 export interface DeviceOperationsDeps {
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  /** Returns an unfinished task. */
+  taskOf(taskId: string): Readonly<TaskRecord> | undefined;
   readonly metrics: NodeMetrics;
   readonly clock: Clock;
   /** Identifies this run of the controller. */
@@ -162,12 +165,12 @@ export class DeviceOperations {
 
   /** Returns all devices. The same objects are returned while the cache is valid. */
   #all(): readonly DeviceView[] {
-    const { queue, clock } = this.#deps;
-    const { fleetVersion: version } = queue;
+    const { nodeDirectory, clock } = this.#deps;
+    const { version } = nodeDirectory;
     const nowMs = clock.now();
     if (version !== this.#cache.version || nowMs >= this.#cache.untilMs) {
-      const devices = queue
-        .nodes()
+      const devices = nodeDirectory
+        .list()
         .map((node) => deviceView(node, this.#userOf))
         .toSorted((a, b) => compareNames(a.name, b.name));
       this.#cache = { devices, version, untilMs: nowMs + cacheTtlMs };
@@ -177,7 +180,7 @@ export class DeviceOperations {
 
   /** Returns the name and owner of a task that holds a GPU. */
   readonly #userOf = (taskId: string): GpuUserView => {
-    const task = this.#deps.queue.dispatcher.task(taskId);
+    const task = this.#deps.taskOf(taskId);
     const known = task && { name: taskTitle(task.spec), owner: task.owner };
     return { task_id: taskId, name: taskId.slice(0, 8), owner: null, ...known };
   };

@@ -22,7 +22,7 @@ before(async () => {
   client = new TestClient(cluster.apiServer);
   key = await cluster.key('viewer');
   for (let index = 0; index < spares; index += 1)
-    cluster.queue.memberChanged({ ...spareNode(index), labels: { rack: String(index % 100) } });
+    cluster.nodeDirectory.update({ ...spareNode(index), labels: { rack: String(index % 100) } });
 });
 after(async () => {
   await client.close();
@@ -68,7 +68,7 @@ test('a node that starts to match enters the page through an update', async () =
   const query = 'filter=rack:8&page_size=2';
   const { nodes, id } = await page(query);
   assert.deepEqual(namesOf(nodes), ['spare-8', 'spare-108']);
-  cluster.queue.memberChanged({ ...spareNode(50), labels: { rack: '8' } });
+  cluster.nodeDirectory.update({ ...spareNode(50), labels: { rack: '8' } });
   let since = id;
   while (!namesOf(nodes).includes('spare-50')) {
     const update = await read<TableUpdate>(`${query}&since=${since}`);

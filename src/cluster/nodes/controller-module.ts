@@ -6,8 +6,8 @@ import type { Identities } from '../../accounts/controller/identities.ts';
 import { errorText } from '../../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import { type ControllerSet, fieldsOf } from '../controllers/model/controller-set.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import { type ClusterFacts, factsFor } from '../enrolment/model/join-messages.ts';
@@ -19,9 +19,10 @@ import {
 import { storedStepMs } from '../inventory/model/node-history.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import { nodes as nodeEndpoints } from './api.ts';
+import type { NodeDirectory } from './controller/directory.ts';
 import { NodeMetrics } from './controller/metrics.ts';
 import { MetricsArchive } from './controller/metrics-archive.ts';
-import { leaveCluster, nodeOperations } from './controller/operations.ts';
+import { leaveCluster, type NodeOperationsDeps, nodeOperations } from './controller/operations.ts';
 
 export interface NodesAdapters {
   /** The gossip encryption keys, primary first. Empty if gossip is not encrypted. */
@@ -35,14 +36,15 @@ interface NodesDeps {
   readonly enrolment: Enrolment;
   readonly identities: Identities;
   readonly audit: Audit;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   controllerSet(): ControllerSet;
+  readonly countRequiringTrust: NodeOperationsDeps['countRequiringTrust'];
 }
 
 export function nodesModule(context: ControllerContext & NodesAdapters, deps: NodesDeps) {
   const { clock } = context;
-  const { ca, enrolment, queue } = deps;
-  const { links } = queue;
+  const { ca, enrolment, nodeDirectory, links } = deps;
   const metrics = new NodeMetrics({
     clock,
     archive: new MetricsArchive(context.metricsDirectory),
@@ -83,7 +85,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
   /** The lists that the connected nodes have, with their hash. Null until a node registers. */
   let sent: { readonly lists: RestrictedNodes; readonly sha256: string } | null = null;
   const acceptsChanges = (nodeId: string) =>
-    queue.dispatcher.node(nodeId)?.registration?.restricted_nodes_sha256 !== undefined;
+    nodeDirectory.live(nodeId)?.registration?.restricted_nodes_sha256 !== undefined;
 
   /** Sends the changes of the lists of removed and untrusted nodes, and returns the hash of the lists. */
   function publishRestrictedNodes(): string {
@@ -119,17 +121,17 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       return saveMetrics();
     },
     addEndpoints: (endpoints) =>
-      endpoints.add(nodeEndpoints, nodeOperations({ ...deps, clock, metrics, links })),
+      endpoints.add(nodeEndpoints, nodeOperations({ ...deps, clock, metrics })),
     onRegister(nodeId, { restricted_nodes_sha256: sha256 }) {
       const isCurrent = (sent?.sha256 ?? publishRestrictedNodes()) === sha256;
       return [clusterInfoFor(nodeId, isCurrent ? settings() : clusterInfo())];
     },
     onMemberChanged(node) {
-      const previous = queue.dispatcher.node(node.id);
+      const previous = nodeDirectory.live(node.id);
       const isUntrusted = previous?.isUntrusted ?? false;
       const isChanged =
         previous?.name !== node.name || previous.isOutbound !== (node.outbound !== undefined);
-      queue.memberChanged(node);
+      nodeDirectory.update(node);
       const isRemoved = node.state === 'removed';
       const isTrustChanged = isUntrusted !== (node.isUntrusted ?? false);
       if (isRemoved || isTrustChanged) publishRestrictedNodes();

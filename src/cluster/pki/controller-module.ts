@@ -3,10 +3,10 @@
 import type { Keys } from '../../accounts/controller/keys.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { GossipKeyRotation } from '../gossip/controller/key-rotation.ts';
 import type { AuthorityKeys, SigningAuthority } from '../identity/ports.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import { ca as caEndpoints } from './api.ts';
 import { ClusterCa, caOperations } from './controller.ts';
 
@@ -19,12 +19,12 @@ export interface OpenAuthority {
 interface PkiDeps {
   readonly authority: OpenAuthority;
   readonly events: Events;
+  readonly nodeDirectory: NodeDirectory;
   /** Applies the current CAs to the local node. Never rejects. */
   followCa(): Promise<void>;
   later(): {
     readonly enrolment: Enrolment;
     readonly keys: Keys;
-    readonly queue: Queue;
     readonly keyRotation: GossipKeyRotation;
     broadcastClusterInfo(): void;
     onCaChanged(): void;
@@ -33,7 +33,7 @@ interface PkiDeps {
 
 export function pkiModule(context: ControllerContext, deps: PkiDeps) {
   const { store, clock, log, cluster, node } = context;
-  const { authority, events, followCa, later } = deps;
+  const { authority, events, nodeDirectory, followCa, later } = deps;
   const ca = new ClusterCa({
     store,
     clock,
@@ -43,8 +43,8 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
     keys: authority.keys,
     replaceAuthority: (replace) => later().enrolment.replaceAuthority(replace),
     hasUnmigratedNodes() {
-      const { queue, enrolment } = later();
-      return queue.nodes().some(({ id, state }) => {
+      const { enrolment } = later();
+      return nodeDirectory.list().some(({ id, state }) => {
         const isExpected = state !== 'offline' && state !== 'left';
         return isExpected && id !== node().id && !enrolment.usesCurrentCa(id);
       });
@@ -60,7 +60,8 @@ export function pkiModule(context: ControllerContext, deps: PkiDeps) {
   const module: ControllerModule = {
     start: () => ca.start(),
     stop: () => ca.stop(),
-    addEndpoints: (endpoints) => endpoints.add(caEndpoints, caOperations({ ...later(), ca })),
+    addEndpoints: (endpoints) =>
+      endpoints.add(caEndpoints, caOperations({ ...later(), nodeDirectory, ca })),
   };
   return { ...module, ca };
 }

@@ -2,6 +2,7 @@
  * The controller's cluster CA: issues node certificates, drives CA rotation, and serves the CA
  * endpoints. The rotation state machine is in `model/ca-rotation.ts`.
  */
+
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -13,7 +14,6 @@ import type { ClusterEvent } from '../../observability/events/model/event-log.ts
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../platform/store/ports.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { AuditRecord } from '../../tasks/model/records.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { ClusterFacts } from '../enrolment/model/join-messages.ts';
@@ -27,6 +27,7 @@ import type {
   SigningAuthority,
 } from '../identity/ports.ts';
 import { clusterLimits } from '../limits.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ca as endpoints } from './api.ts';
 import {
   type CaState,
@@ -303,7 +304,7 @@ interface CaOperationsDeps {
   readonly ca: ClusterCa;
   readonly enrolment: Enrolment;
   readonly keys: Keys;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
 }
 
 /** Creates the handlers that show, rotate and retire the cluster CA. */
@@ -325,9 +326,9 @@ export function caOperations(deps: CaOperationsDeps): Operations<typeof endpoint
   };
 }
 
-function caView({ ca, enrolment, queue, keys }: CaOperationsDeps) {
+function caView({ ca, enrolment, nodeDirectory, keys }: CaOperationsDeps) {
   const { caFingerprint, caPhase, caSince, caUntil, formerCas, keysVoidBefore } = ca.state;
-  const nodes = queue.nodes().filter(({ state }) => state !== 'removed');
+  const nodes = nodeDirectory.list().filter(({ state }) => state !== 'removed');
   const behind = nodes.filter(({ id }) => caSince !== null && !enrolment.usesCurrentCa(id));
   const facts = {
     fingerprint: caFingerprint,

@@ -13,8 +13,9 @@ import {
 } from '../../cluster/enrolment/controller-module.ts';
 import { type GossipAdapters, gossipModule } from '../../cluster/gossip/controller-module.ts';
 import { inventoryModule } from '../../cluster/inventory/controller-module.ts';
+import type { NodeTracker } from '../../cluster/nodes/controller/directory.ts';
+import { directoryModule } from '../../cluster/nodes/controller/directory-module.ts';
 import { observerModule } from '../../cluster/nodes/controller/observer-module.ts';
-import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { type NodesAdapters, nodesModule } from '../../cluster/nodes/controller-module.ts';
 import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-module.ts';
 import { type GatewayAdapters, gatewayModule } from '../../gateway/controller-module.ts';
@@ -27,6 +28,7 @@ import {
   watchersModule,
 } from '../../observability/alerts/controller-module.ts';
 import { eventsModule } from '../../observability/events/controller-module.ts';
+import type { ClusterEvent } from '../../observability/events/model/event-log.ts';
 import { TaskTelemetry } from '../../observability/export/controller.ts';
 import {
   type NodeLogsAdapters,
@@ -93,16 +95,24 @@ export function createControllerModules(
 ) {
   const eventLog = eventsModule(context);
   const { events } = eventLog;
+  function onEvents(all: readonly ClusterEvent[]): void {
+    events.record(all);
+    alerts.alerts.onClusterEvents(all);
+    notifications.wake();
+  }
+  const directory = directoryModule(context, { tracker: (): NodeTracker => queue, onEvents });
+  const { nodeDirectory, links } = directory;
   const install = installModule(context, {
-    later: () => ({ links: queue.links, nodeIdOf: (nameOrId) => findNode(queue, nameOrId).id }),
+    links,
+    nodeIdOf: (nameOrId) => nodeDirectory.find(nameOrId).id,
   });
   const pki = pkiModule(context, {
     authority,
     events,
+    nodeDirectory,
     followCa,
     later: () => ({
       enrolment,
-      queue,
       keys: accounts.keys,
       keyRotation: gossip.keyRotation,
       broadcastClusterInfo,
@@ -121,7 +131,10 @@ export function createControllerModules(
   const { enrolment, controllers } = joining;
   const controllerSet = controllersModule(context, {
     events,
-    later: () => ({ enrolment, queue, broadcastClusterInfo }),
+    enrolment,
+    nodeDirectory,
+    links,
+    broadcastClusterInfo: (): void => broadcastClusterInfo(),
     isService: (name): boolean => services.services.find(name) !== undefined,
     onFailover: (description): void => alerts.alerts.onFailover(description),
   });
@@ -132,7 +145,7 @@ export function createControllerModules(
     onCredentialsChanged: () => gateway.access.refresh(),
     serviceAdmitting: (user): string | undefined =>
       services.services.all.find((one) => one.gateway?.auth?.users?.includes(user))?.name,
-    later: () => ({ queue }),
+    onLimitsChanged: (): void => queue.setAccountLimits(accounts.users.limits()),
   });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
 
@@ -145,6 +158,8 @@ export function createControllerModules(
     later: () => taskCreators,
   });
   const services = servicesModule(context, {
+    nodeDirectory,
+    links,
     volumes: volumes.volumes,
     onRoutesChanged: () => gateway.onServicesChanged(),
     later: () => ({
@@ -171,18 +186,22 @@ export function createControllerModules(
     nodeNameOf: (nodeId) => enrolment.node(nodeId)?.name ?? nodeId,
   });
   const scheduler = queueModule(context, {
+    nodeDirectory,
+    links,
     observer: taskTelemetry,
     reconcilers: [services.services, arrays.groups, schedules.schedules, notifications],
     volumes: volumes.volumes,
     users: accounts.users,
     ownerOf,
-    events,
-    notifications,
-    later: () => ({ alerts: alerts.alerts, reuse: receipts.reuse }),
+    onEvents,
+    later: () => ({ reuse: receipts.reuse }),
   });
   const { queue } = scheduler;
-  const secrets = secretsModule(context, { taskCreators, queue, later: scheduling });
+  const { dispatcher } = queue;
+  const secrets = secretsModule(context, { taskCreators, dispatcher, later: scheduling });
   const tasks = tasksModule(context, {
+    nodeDirectory,
+    links,
     queue,
     events,
     enrolment,
@@ -200,16 +219,22 @@ export function createControllerModules(
     onLookup: (taskId, earlier) => queue.finishLookup(taskId, earlier),
   });
   const volumeTransfers = volumeTransfersModule(context, {
-    ...{ ...taskCreators, ...scheduling(), audit },
+    ...{ ...taskCreators, ...scheduling(), audit, nodeDirectory, links },
     volumes: volumes.volumes,
     logs: tasks.logs,
     secrets: secrets.secrets,
   });
-  const terminals = terminalsModule(context, { audit, queue, tasks: tasks.operations.tasks });
+  const terminals = terminalsModule(context, {
+    audit,
+    nodeDirectory,
+    links,
+    tasks: tasks.operations.tasks,
+  });
   const gateway = gatewayModule(context, {
     ca,
     enrolment,
-    queue,
+    nodeDirectory,
+    links,
     accounts,
     services: services.services,
   });
@@ -218,7 +243,9 @@ export function createControllerModules(
     controllers: controllerSet.controllers,
     enrolment,
     identities,
-    queue,
+    nodeDirectory,
+    links,
+    tasks: dispatcher,
   });
 
   const nodes = nodesModule(context, {
@@ -226,17 +253,24 @@ export function createControllerModules(
     enrolment,
     identities,
     audit,
-    queue,
+    nodeDirectory,
+    links,
+    countRequiringTrust: (nodeId) => queue.countRequiringTrust(nodeId),
     controllerSet: () => controllerSet.controllers.set,
   });
   const { broadcastClusterInfo } = nodes;
-  const observer = observerModule(context, { queue, enrolment });
-  const inventory = inventoryModule(context, { queue, metrics: nodes.metrics });
-  const gossip = gossipModule(context, { enrolment, queue, broadcastClusterInfo });
-  const link = linkModule(context, {
-    enrolment,
-    queue,
+  const observer = observerModule(context, { nodeDirectory, links, enrolment });
+  const inventory = inventoryModule(context, {
+    nodeDirectory,
     metrics: nodes.metrics,
+    taskOf: (taskId) => dispatcher.task(taskId),
+  });
+  const gossip = gossipModule(context, { enrolment, nodeDirectory, broadcastClusterInfo });
+  const link = linkModule(context, {
+    links,
+    peers: nodeDirectory,
+    isAllowed: (peer) => enrolment.authoriseLink(peer),
+    onMetrics: (nodeId, measurement) => nodes.metrics.record(nodeId, measurement),
     modules: () => list,
     auditRejection: (address, reason) =>
       void accounts.signin.recordRejectedClient(address, 'link', reason),
@@ -247,9 +281,8 @@ export function createControllerModules(
       .listNodes()
       .filter((node) => node.state === 'active' && !node.isUntrusted && !node.isEphemeral)
       .filter(({ id, roles }) => id !== context.node().id && roles.includes('worker'))
-      .filter(({ id }) => !isPortableSystem(queue.dispatcher.node(id)?.platform ?? ''))
+      .filter(({ id }) => !isPortableSystem(nodeDirectory.live(id)?.platform ?? ''))
       .toSorted((a, b) => Number(!b.outbound) - Number(!a.outbound) || a.joinedAt - b.joinedAt);
-  const { links } = queue;
   const backups = backupsModule(context, {
     links,
     trustedWorkers,
@@ -262,7 +295,8 @@ export function createControllerModules(
     volumeBackups: () => volumeTransfers.backups.statuses,
     pools: () => pools.pools.failureStates(),
     events,
-    queue,
+    nodeDirectory,
+    tasks: dispatcher,
     services: services.services,
     certificates: gateway.certificateExpiries,
     controllerStates,
@@ -270,7 +304,8 @@ export function createControllerModules(
   const cluster = clusterModule(context, {
     ca,
     events,
-    queue,
+    nodeDirectory,
+    tasks: queue,
     controllers,
     backup,
     controllerStates,
@@ -278,9 +313,14 @@ export function createControllerModules(
     retention: tasks.retention,
     uploads: tasks.uploads,
   });
-  const nodeLogs = nodeLogsModule(context, { queue, logs: tasks.logs, quota: tasks.logQuota });
+  const nodeLogs = nodeLogsModule(context, {
+    nodeDirectory,
+    logs: tasks.logs,
+    quota: tasks.logQuota,
+  });
   const metrics = metricsModule(context, {
-    queue,
+    nodeDirectory,
+    tasks: dispatcher,
     events,
     taskTelemetry,
     status: cluster.status,
@@ -292,7 +332,13 @@ export function createControllerModules(
     live: { devices: inventory.operations.counts, tasks: tasks.operations.liveTasks.counts },
     linkCounts: () => ({ ...link.counters }),
   });
-  const pools = poolsModule(context, { enrolment, queue, joinAddresses: joining.joinAddresses });
+  const pools = poolsModule(context, {
+    enrolment,
+    nodeDirectory,
+    links,
+    queue,
+    joinAddresses: joining.joinAddresses,
+  });
   const runsProvider = (id: string) => pools.pools.all.some(({ nodeId }) => nodeId === id);
 
   // Modules start in this order and stop in reverse.
@@ -323,6 +369,7 @@ export function createControllerModules(
       userNameOf: accounts.userNameOf,
     }),
     receipts,
+    directory,
     // `scheduler` starts the commit loop, so it comes after the modules whose state that loop
     // reads.
     scheduler,
@@ -334,9 +381,14 @@ export function createControllerModules(
       metrics: nodes.metrics,
     }),
     observer,
-    sleep: sleepModule(context, { queue, enrolment, runsProvider }),
+    sleep: sleepModule(context, { nodeDirectory, links, dispatcher, enrolment, runsProvider }),
     usage: usageModule(context, { queue, enrolment }),
-    failurePlan: failurePlanModule({ queue, services: services.services, controllerStates }),
+    failurePlan: failurePlanModule({
+      nodeDirectory,
+      dispatcher,
+      services: services.services,
+      controllerStates,
+    }),
     grants: grantsModule({ ...taskCreators, ...scheduling(), grants: accounts.grants }),
     volumeTransfers,
     terminals,
@@ -347,7 +399,12 @@ export function createControllerModules(
     inventory,
     cluster,
     nodeLogs,
-    requests: requestsModule(context, { queue, events, logs: tasks.logs, quota: tasks.logQuota }),
+    requests: requestsModule(context, {
+      nodeDirectory,
+      events,
+      logs: tasks.logs,
+      quota: tasks.logQuota,
+    }),
     metrics,
     web: webModule(context),
     // `controllerSet` starts before `link`, because nodes receive the set when they register.

@@ -15,6 +15,7 @@ import type { MemberView } from '../../cluster/gossip/api.ts';
 import type { LocalRole } from '../../cluster/identity/model/node-roles.ts';
 import type { Authority, TlsCredentials } from '../../cluster/identity/ports.ts';
 import { type LendingChange, unrestrictedLending } from '../../cluster/lending/model/rules.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -27,6 +28,7 @@ import type { ControllerEndpoints } from '../../platform/controller/module.ts';
 import type { Failover, ForwardTarget } from '../../platform/http/forwarder.ts';
 import { ApiServer } from '../../platform/http/server.ts';
 import { type ServerTiming, serverTiming } from '../../platform/http/server-timing.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
 import { WebSocketAcceptor } from '../../platform/link/websocket-channel.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
@@ -45,6 +47,8 @@ export interface TestCluster {
   readonly apiServer: ApiServer;
   readonly store: Store;
   readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   readonly enrolment: Enrolment;
   readonly modules: ControllerModules;
   readonly endpoints: ControllerEndpoints;
@@ -152,6 +156,8 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     apiServer,
     store,
     queue: modules.scheduler.queue,
+    nodeDirectory: modules.directory.nodeDirectory,
+    links: modules.directory.links,
     enrolment,
     modules,
     endpoints,

@@ -46,7 +46,7 @@ export const registration: DataOf<'register'> = {
 let sessions = 0;
 
 /**
- * A fake worker. It passes its control link messages directly to the controller's queue, but makes
+ * A fake worker. It passes its control link messages directly to the node directory, but makes
  * real HTTPS requests.
  */
 export class TestWorker {
@@ -78,11 +78,13 @@ export class TestWorker {
     };
     const session = { id: this.#session, address: '127.0.0.1', send, close: () => undefined };
     const { nodeId } = this.#member;
-    assert.ok(this.#cluster.queue.register(nodeId, session, { ...this.#registration, attempts }));
+    assert.ok(
+      this.#cluster.nodeDirectory.register(nodeId, session, { ...this.#registration, attempts }),
+    );
   }
 
   disconnect(): void {
-    this.#cluster.queue.disconnect(this.#member.nodeId, this.#session);
+    this.#cluster.nodeDirectory.disconnect(this.#member.nodeId, this.#session);
   }
 
   /** Waits for the next message of this type from the controller. */
@@ -172,9 +174,9 @@ export class TestWorker {
       timestamp: '',
     };
     const message: LinkMessage = { ...envelope, ...outgoing };
-    const { queue } = this.#cluster;
-    if (queue.links.handleResponse(this.#member.nodeId, message)) return;
-    queue.message(this.#member.nodeId, this.#session, message);
+    const { nodeDirectory, links } = this.#cluster;
+    if (links.handleResponse(this.#member.nodeId, message)) return;
+    nodeDirectory.message(this.#member.nodeId, this.#session, message);
   }
 }
 

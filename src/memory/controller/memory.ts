@@ -7,7 +7,7 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
 import { hasRole, scopesAllow } from '../../accounts/model/roles.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import { findNode } from '../../cluster/nodes/controller/operations.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -19,7 +19,6 @@ import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf, LinkResponse } from '../../platform/link/model/messages.ts';
 import { requiresTrust } from '../../platform/link/model/untrusted.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { parseNodeSelector } from '../../tasks/model/placement/selector.ts';
 import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
@@ -44,7 +43,7 @@ const candidatesMax = 8;
 
 interface MemoryDeps {
   readonly tasks: Pick<DispatcherView, 'task' | 'node'>;
-  readonly queue: Pick<Queue, 'nodes'>;
+  readonly nodeDirectory: NodeDirectory;
   readonly links: Pick<Links, 'request'>;
   readonly identities: Pick<Identities, 'findByKey' | 'roleOfOwner'>;
   readonly replicas: ReplicaRecords;
@@ -189,17 +188,17 @@ export class Memory {
   /** Returns the nodes that match a selector, or null without one. Throws if none match. */
   #matching(selector: string | undefined): readonly NodeStatus[] | null {
     if (selector === undefined) return null;
-    const { queue, tasks } = this.#deps;
+    const { nodeDirectory, tasks } = this.#deps;
     const { problem, missing } = parseNodeSelector(selector);
     if (problem !== null)
       throw new MusterError('INVALID_ARGUMENT', 'invalid node selector', { details: problem });
-    const nodes = queue.nodes().filter(({ id, state }) => {
+    const nodes = nodeDirectory.list().filter(({ id, state }) => {
       const node = tasks.node(id);
       return state !== 'removed' && node !== undefined && missing(node) === undefined;
     });
     if (nodes.length > 0) return nodes;
     // For a plain name, `findNode` throws an error that suggests similar names.
-    if (/^\w[\w.-]*$/.test(selector)) return [findNode(queue, selector)];
+    if (/^\w[\w.-]*$/.test(selector)) return [nodeDirectory.find(selector)];
     throw new MusterError('UNSATISFIABLE', `no node matches the selector '${selector}'`, {
       suggestion: 'list the nodes that lend memory: muster mem nodes',
     });
@@ -283,7 +282,7 @@ export class Memory {
 
   /** Returns the online nodes that can hold new regions. */
   #nodes(allowUntrusted = false): readonly NodeStatus[] {
-    return addressableNodes(this.#deps.queue.nodes()).filter(
+    return addressableNodes(this.#deps.nodeDirectory.list()).filter(
       ({ state, isUntrusted, isOutbound }) =>
         state === 'online' && !isOutbound && (allowUntrusted || !isUntrusted),
     );
@@ -321,7 +320,7 @@ export class Memory {
     const isCandidate = ({ id }: NodeStatus) => ids?.has(id) !== false;
     const query = { principal, ...(isGpu && { is_gpu: true }) };
     if (handle !== null) {
-      const named = addressableNodes(this.#deps.queue.nodes()).filter(isCandidate);
+      const named = addressableNodes(this.#deps.nodeDirectory.list()).filter(isCandidate);
       const home = named.find(({ id }) => id.startsWith(handle.slice(0, 4)));
       return await this.#findAt(home, query);
     }
@@ -410,7 +409,7 @@ export class Memory {
 
   #holdersOf(handle: string): readonly NodeStatus[] {
     const { primary, backup } = this.#deps.replicas.get(handle) ?? {};
-    return this.#deps.queue.nodes().filter(({ id }) => id === primary || id === backup);
+    return this.#deps.nodeDirectory.list().filter(({ id }) => id === primary || id === backup);
   }
 
   async #queryWithTimeout(
@@ -454,8 +453,8 @@ export class Memory {
   }
 
   #onlineByName(): readonly NodeStatus[] {
-    return this.#deps.queue
-      .nodes()
+    return this.#deps.nodeDirectory
+      .list()
       .filter(({ state }) => state === 'online')
       .toSorted((a, b) => compareNames(a.name, b.name));
   }

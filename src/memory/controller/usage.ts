@@ -1,9 +1,9 @@
 /** Collects the usage and the request counters of all memory servers, for node lists and metrics. */
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { LinkResponse } from '../../platform/link/model/messages.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 
 /** A node that does not respond within this time is left out. */
@@ -16,14 +16,14 @@ export type MemoryReport = LinkResponse<'memory_usage_request'> & {
 };
 
 interface UsageDeps {
-  readonly queue: Pick<Queue, 'nodes'>;
+  readonly nodeDirectory: NodeDirectory;
   readonly links: Pick<Links, 'request'>;
   readonly clock: Clock;
 }
 
 /** Returns the reports of the online nodes that lend memory, ordered by node name. Never rejects. */
 export async function memoryReports(
-  { queue, links, clock }: UsageDeps,
+  { nodeDirectory, links, clock }: UsageDeps,
   { includesGpus }: { readonly includesGpus: boolean },
 ): Promise<readonly MemoryReport[]> {
   const { promise: timeout, resolve } = Promise.withResolvers<null>();
@@ -33,8 +33,8 @@ export async function memoryReports(
     const report = await Promise.race([response.catch(() => null), timeout]);
     return report === null || report.port === 0 ? [] : [{ ...report, node, isGpu }];
   };
-  const reports = queue
-    .nodes()
+  const reports = nodeDirectory
+    .list()
     .filter(({ state }) => state === 'online')
     .toSorted((a, b) => compareNames(a.name, b.name))
     .flatMap((node) => [

@@ -2,10 +2,11 @@
 
 import type { ControllersView } from '../../cluster/controllers/api.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { type Services, serviceCounts } from '../../services/controller/services.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
+import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import type { Events } from '../events/controller.ts';
 import { alerts as alertEndpoints } from './api.ts';
 import { Alerts, alertOperations } from './controller/alerts.ts';
@@ -21,7 +22,8 @@ export interface AlertsAdapters {
 
 interface AlertsModuleDeps {
   readonly events: Events;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly tasks: DispatcherView;
   readonly services: Services;
   certificates(this: void): ReadingInputs['certificates'];
   backup(this: void): ReadingInputs['backup'];
@@ -34,7 +36,8 @@ export function alertsModule(
   context: ControllerContext & AlertsAdapters,
   {
     events,
-    queue,
+    nodeDirectory,
+    tasks,
     services,
     certificates,
     backup,
@@ -51,8 +54,8 @@ export function alertsModule(
     log,
     channels: alertChannels,
     cluster: { id: cluster.id, name: cluster.name },
-    nodes: () => queue.nodes(),
-    services: () => serviceCounts(services, queue.dispatcher, clock.wallNow()),
+    nodes: () => nodeDirectory.list(),
+    services: () => serviceCounts(services, tasks, clock.wallNow()),
     certificates,
     backup,
     controllers: controllerStates,
@@ -64,7 +67,8 @@ export function alertsModule(
   const module: ControllerModule = {
     start: () => alerts.start(),
     stop: () => alerts.stop(),
-    addEndpoints: (endpoints) => endpoints.add(alertEndpoints, alertOperations({ alerts, queue })),
+    addEndpoints: (endpoints) =>
+      endpoints.add(alertEndpoints, alertOperations({ alerts, nodeDirectory })),
   };
   return { ...module, alerts };
 }

@@ -2,8 +2,12 @@
 import { errorText } from '../../lib/errors.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { Queue, TaskObserver } from '../../tasks/controller/queue.ts';
-import { completingAttempt, type TaskRecord } from '../../tasks/model/records.ts';
+import type { TaskObserver } from '../../tasks/controller/queue.ts';
+import {
+  type AttemptRecord,
+  completingAttempt,
+  type TaskRecord,
+} from '../../tasks/model/records.ts';
 import { Histogram, type Sample } from '../metrics/model/exposition.ts';
 import { taskSpans } from './model/task-spans.ts';
 
@@ -13,7 +17,7 @@ const bounds = [0.01, 0.1, 0.5, 1, 5, 15, 60, 300, 900, 3600, 14_400, 86_400];
 interface TaskTelemetryDeps {
   readonly exportSpans: Telemetry['exportSpans'];
   readonly log: Log;
-  attemptsOf: Queue['attempts'];
+  attemptsOf(task: TaskRecord): Promise<readonly AttemptRecord[]>;
   nodeNameOf(this: void, nodeId: string): string;
 }
 

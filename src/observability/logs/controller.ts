@@ -1,14 +1,13 @@
 /**
  * The endpoints that read daemon logs, either locally or from another node over its control link.
  */
-import { findNode } from '../../cluster/nodes/controller/operations.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type LogLinesQuery, type LogLineView, parseLogLine } from '../../lib/log-line.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import { observabilityLimits } from '../limits.ts';
 
 /** Receives log lines until the signal aborts. */
@@ -38,7 +37,7 @@ export class LocalLogOperations {
 /** Reads the log of any node's daemon. */
 export class NodeLogOperations {
   readonly #deps: {
-    readonly queue: Queue;
+    readonly nodeDirectory: NodeDirectory;
     readonly logs: Logs;
     readonly readerQuota: CallerQuota;
     readonly ownId: string;
@@ -46,7 +45,7 @@ export class NodeLogOperations {
   readonly own: LocalLogOperations;
 
   constructor(deps: {
-    readonly queue: Queue;
+    readonly nodeDirectory: NodeDirectory;
     readonly logs: Logs;
     readonly nodeLog: NodeLog;
     node(): { readonly id: string };
@@ -66,8 +65,8 @@ export class NodeLogOperations {
     query: LogLinesQuery,
     reader: LogLineReader,
   ): Promise<void> {
-    const { queue, logs, readerQuota, ownId } = this.#deps;
-    const { id } = findNode(queue, nameOrId);
+    const { nodeDirectory, logs, readerQuota, ownId } = this.#deps;
+    const { id } = nodeDirectory.find(nameOrId);
     if (id === ownId) return await this.own.read(query, reader);
     await readerQuota.withSlot(caller, () => readNodeLog(logs, id, query, reader));
   }

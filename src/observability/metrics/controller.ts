@@ -4,6 +4,7 @@ import type { StatusView } from '../../cluster/api.ts';
 import { needsAttention } from '../../cluster/backups/model/status.ts';
 import type { ControllersView } from '../../cluster/controllers/api.ts';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { GatewayMetrics, Gateways } from '../../gateway/controller/reports.ts';
 import { durationBounds, responseClasses } from '../../gateway/model/access-log.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -14,7 +15,7 @@ import { commands, memoryErrors } from '../../memory/model/frames.ts';
 import { requestDurationBounds } from '../../memory/model/request-stats.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
 import { type Services, serviceCounts } from '../../services/controller/services.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
+import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
 import { alertRuleNames } from '../alerts/model/rules.ts';
@@ -28,7 +29,8 @@ export type Counts = Readonly<Record<string, number>>;
 export interface PrometheusOperationsDeps {
   status(): Promise<StatusView>;
   controllerStates(): ControllersView;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly tasks: DispatcherView;
   readonly services: Services;
   readonly clock: Clock;
   readonly events: Events;
@@ -57,21 +59,21 @@ export class PrometheusOperations {
   }
 
   async samples(): Promise<readonly Sample[]> {
-    const { queue, services, events, alerts, live } = this.#deps;
+    const { nodeDirectory, tasks, services, events, alerts, live } = this.#deps;
     const { gossipCounts, linkCounts, ownProcess, clock } = this.#deps;
     const [gateways, memories] = await Promise.all([
       this.#deps.gateways.metrics(),
       this.#deps.memoryReports(),
     ]);
     const status = await this.#deps.status();
-    const members = queue.nodes().filter(({ state }) => state !== 'removed');
+    const members = nodeDirectory.list().filter(({ state }) => state !== 'removed');
     return [
       ...clusterSamples(status),
       ...controllerSamples(this.#deps.controllerStates()),
       ...events.counts.map(({ kind, what, count }) =>
         sample('muster_state_changes_total', count, { kind, state: what }),
       ),
-      ...serviceCounts(services, queue.dispatcher, clock.wallNow()).flatMap(
+      ...serviceCounts(services, tasks, clock.wallNow()).flatMap(
         ({ name: service, replicas, ready }) => [
           sample('muster_service_replicas', replicas, { service }),
           sample('muster_service_replicas_ready', ready, { service }),

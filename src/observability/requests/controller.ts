@@ -1,5 +1,7 @@
 /** Searches the daemon logs of all nodes, the audit log and the events for one request id. */
+
 import { hasRole } from '../../accounts/model/roles.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { errorText } from '../../lib/errors.ts';
 import { type LogLineView, logLineView } from '../../lib/log-line.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -7,7 +9,6 @@ import type { NodeLog } from '../../lib/ports/log.ts';
 import { type AuthenticatedCaller, hasScopeFor } from '../../platform/http/api/caller.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { Events } from '../events/controller.ts';
 import { observabilityLimits } from '../limits.ts';
 import { readNodeLog } from '../logs/controller.ts';
@@ -16,7 +17,7 @@ import type { RequestEntryView, RequestRecordsView } from './api.ts';
 export interface RequestSearchDeps {
   readonly store: Store;
   readonly clock: Clock;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
   readonly logs: Logs;
   readonly events: Events;
   /** The log of the local daemon. */
@@ -105,9 +106,9 @@ async function searchNodes(
   requestId: string,
   signal: AbortSignal,
 ): Promise<RequestRecordsView> {
-  const { queue, clock } = deps;
+  const { nodeDirectory, clock } = deps;
   const deadlineMs = clock.now() + searchTimeoutMs;
-  const remaining = queue.nodes().values();
+  const remaining = nodeDirectory.list().values();
   const results: RequestRecordsView[] = [];
   const work = async () => {
     for (const node of remaining) {

@@ -3,7 +3,7 @@ import { X509Certificate } from 'node:crypto';
 import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
-import type { StoreHealth } from '../../tasks/controller/queue.ts';
+import type { StoreHealth } from '../store/controller/commit-loop.ts';
 import type { App } from './app-types.ts';
 import { success } from './envelope.ts';
 import { jsonResponses, routeMetadata } from './route-schema.ts';

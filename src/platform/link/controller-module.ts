@@ -1,16 +1,13 @@
 /** Controller module that accepts control links and dispatches their messages to the other modules. */
 
-import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
-import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
 import type { PeerIdentity } from '../../cluster/pki/model/certificates.ts';
 import { addressGroup } from '../../lib/fair-share.ts';
 import { limits } from '../../lib/limits.ts';
 import type { LineListener } from '../../lib/ports/network.ts';
 import { SourceRates } from '../../lib/rate-limit.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
 import type { ControllerContext, ControllerModule } from '../controller/module.ts';
 import { mergeLinkHandlers } from './api.ts';
-import { LinkServer } from './controller/server.ts';
+import { LinkServer, type LinkServerDeps } from './controller/server.ts';
 import { LinkEnvelope } from './model/line-codec.ts';
 
 /** Decides which peers may open a control link, and is notified of rejected connections. */
@@ -26,10 +23,8 @@ export interface LinkAdapters {
   readonly holdsLease: () => boolean;
 }
 
-interface LinkModuleDeps {
-  readonly enrolment: Enrolment;
-  readonly queue: Queue;
-  readonly metrics: NodeMetrics;
+interface LinkModuleDeps extends Pick<LinkServerDeps, 'links' | 'peers' | 'onMetrics'> {
+  readonly isAllowed: LinkMembers['isAllowed'];
   /** Records a rejected connection in the audit log. */
   auditRejection(address: string, reason: string): void;
   /** All controller modules, in list order. Available once they have been constructed. */
@@ -38,7 +33,7 @@ interface LinkModuleDeps {
 
 export function linkModule(
   context: ControllerContext & LinkAdapters,
-  { enrolment, queue, metrics, modules, auditRejection }: LinkModuleDeps,
+  { isAllowed, modules, auditRejection, ...deps }: LinkModuleDeps,
 ) {
   const { clock, log, boot, node } = context;
   // Filled in by `start`, because the other modules may not exist yet.
@@ -47,7 +42,7 @@ export function linkModule(
   const logged = new SourceRates(1 / 60, 5, limits.loggedAddressesMax);
   const server: LinkServer = new LinkServer({
     listener: context.listener({
-      isAllowed: (peer) => enrolment.authoriseLink(peer),
+      isAllowed,
       refused(address, reason) {
         server.counters.refused_peer += 1;
         if (address !== null) auditRejection(address, reason);
@@ -55,13 +50,12 @@ export function linkModule(
         log.warn('control link rejected', address === null ? { reason } : { address, reason });
       },
     }),
-    queue,
+    ...deps,
     envelope: new LinkEnvelope({ senderId: node().id, boot }),
     clock,
     log,
     handlers,
     holdsLease: context.holdsLease,
-    onMetrics: (nodeId, measurement) => metrics.record(nodeId, measurement),
     registered: (nodeId, registration) =>
       modules().flatMap((module) => module.onRegister?.(nodeId, registration) ?? []),
   });
@@ -72,7 +66,7 @@ export function linkModule(
     },
     async stop() {
       await server.stop();
-      queue.links.closeReplaced();
+      deps.links.closeReplaced();
     },
   };
   return { ...module, counters: server.counters };

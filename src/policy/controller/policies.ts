@@ -38,7 +38,7 @@ interface LoadedPolicy extends Pick<CompiledPolicy, 'format' | 'notes'> {
 }
 
 export interface PoliciesDeps extends Pick<ControllerContext, 'store' | 'clock' | 'log'> {
-  readonly queue: Queue;
+  readonly queue: Pick<Queue, 'dispatcher' | 'tasks' | 'setPolicy' | 'countRejectedByPolicy'>;
   readonly pings: Pings;
   userNameOf(this: void, owner: string): string;
 }

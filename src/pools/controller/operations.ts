@@ -2,7 +2,6 @@
 
 import type { Call } from '../../accounts/controller/audit.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
-import { findNode } from '../../cluster/nodes/controller/operations.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isPortableSystem, needsLinux } from '../../lib/operating-system.ts';
 import { isoTime } from '../../lib/wall-time.ts';
@@ -17,7 +16,12 @@ import type { PoolRecord } from './records.ts';
 
 export function poolOperations(
   pools: Pools,
-  { queue, enrolment, clock }: Pick<PoolsDeps, 'queue' | 'enrolment' | 'clock'>,
+  {
+    nodeDirectory,
+    links,
+    enrolment,
+    clock,
+  }: Pick<PoolsDeps, 'nodeDirectory' | 'links' | 'enrolment' | 'clock'>,
 ): Operations<typeof endpoints, Call> {
   function find(name: string): PoolRecord {
     const pool = pools.get(name);
@@ -98,15 +102,15 @@ export function poolOperations(
           suggestion: poolNameRule,
         });
       }
-      const { id: nodeId } = findNode(queue, node);
+      const { id: nodeId } = nodeDirectory.find(node);
       if (enrolment.node(nodeId)?.isEphemeral) {
         throw new MusterError('CONFLICT', 'an ephemeral worker cannot run a provider', {
           suggestion: 'define the pool on a permanent node',
         });
       }
-      if (isPortableSystem(queue.dispatcher.node(nodeId)?.platform ?? ''))
+      if (isPortableSystem(nodeDirectory.live(nodeId)?.platform ?? ''))
         throw needsLinux('running the provider of a pool');
-      const offer = await queue.links.request(nodeId, 'pool_offer_request', { pool: name });
+      const offer = await links.request(nodeId, 'pool_offer_request', { pool: name });
       const added: PoolRecord = {
         ...{ name, nodeId, offer, isUntrusted, state: 'active', createdAt: clock.wallNow() },
         ...{ failures: 0, lastFailure: null },

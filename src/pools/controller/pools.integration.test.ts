@@ -51,7 +51,18 @@ async function setUp(t: TestContext, ownerMax: number) {
   const leaders: Pools[] = [];
   async function lead(send = request): Promise<Pools> {
     const joinAddresses = () => ['127.0.0.1:7443'];
-    const deps = { store, clock, random, log, enrolment, queue, joinAddresses };
+    const { nodeDirectory, links } = cluster;
+    const deps = {
+      store,
+      clock,
+      random,
+      log,
+      enrolment,
+      nodeDirectory,
+      links,
+      queue,
+      joinAddresses,
+    };
     const pools = new Pools({ ...deps, request: send });
     leaders.push(pools);
     await pools.start();

@@ -8,10 +8,12 @@
 
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { toHex } from '../../lib/bytes.ts';
 import { errorText } from '../../lib/errors.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
 import type { ControllerContext } from '../../platform/controller/module.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf, LinkResponse } from '../../platform/link/model/messages.ts';
 import {
   type AuditedCommit,
@@ -42,7 +44,9 @@ type CallResult = LinkResponse<'pool_call_request'>;
 
 export interface PoolsDeps extends Pick<ControllerContext, 'store' | 'clock' | 'random' | 'log'> {
   readonly enrolment: Enrolment;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly queue: Pick<Queue, 'dispatcher' | 'version' | 'setElasticCapacity'>;
   /** The addresses to put in a join code. */
   joinAddresses(): readonly string[];
   /** Rejects if the node is not connected, or has no definition of the pool. */
@@ -235,7 +239,7 @@ export class Pools implements ElasticCapacity {
   }
 
   #isConnected({ nodeId }: PoolRecord): boolean {
-    return this.#deps.queue.links.get(nodeId) !== undefined;
+    return this.#deps.links.get(nodeId) !== undefined;
   }
 
   #ensureLoop(name: string): Loop {
@@ -326,7 +330,7 @@ export class Pools implements ElasticCapacity {
   }
 
   #waitingTasks(): readonly WaitingTasks[] {
-    const { fleetVersion: version, dispatcher } = this.#deps.queue;
+    const { version, dispatcher } = this.#deps.queue;
     if (this.#waiting?.version !== version)
       this.#waiting = { version, tasks: dispatcher.waitingDemands() };
     return this.#waiting.tasks;

@@ -4,6 +4,7 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { hasRole } from '../../accounts/model/roles.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
 import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
@@ -94,9 +95,9 @@ export interface ServiceOperationsDeps {
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
   stableName(): string | null;
+  readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
   readonly queue: {
     readonly dispatcher: DispatcherView;
-    nodes(): readonly { readonly id: string; readonly name: string }[];
     checkSatisfiable(spec: TaskSpec, owner: string): void;
     checkPolicies(spec: TaskSpec, owner: string): void;
     policyWarnings(specs: readonly TaskSpec[], owner: string): Pick<ServiceView, 'policy_warnings'>;
@@ -406,9 +407,9 @@ export class ServiceOperations {
     owner: string,
     version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
   ): ServiceRecord {
-    const { services, queue, clock } = this.#deps;
+    const { services, queue, nodeDirectory, clock } = this.#deps;
     checkOwnerQuota('services', services.all, owner, gatewayLimits.servicesMax);
-    if (queue.nodes().some((node) => node.name === name)) throw namedLikeNode(name);
+    if (nodeDirectory.list().some((node) => node.name === name)) throw namedLikeNode(name);
     const why =
       name === this.#deps.stableName()
         ? `${name}.local resolves to the cluster's leader`
@@ -469,7 +470,7 @@ export class ServiceOperations {
     const isModelHostTaken =
       this.#deps.hosts.isConsoleName(modelEndpointName) ||
       this.#deps.stableName() === modelEndpointName ||
-      this.#deps.queue.nodes().some(({ name }) => name === modelEndpointName);
+      this.#deps.nodeDirectory.list().some(({ name }) => name === modelEndpointName);
     checkModels(service, others, isModelHostTaken);
     checkGatewaySettings(
       caller,

@@ -1,8 +1,9 @@
 /** Controller module that predicts the effects of a node's failure on tasks and services. */
+
 import type { ControllersView } from '../../cluster/controllers/api.ts';
-import { findNode } from '../../cluster/nodes/controller/operations.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { ControllerModule } from '../../platform/controller/module.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
+import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { pinOf } from '../../tasks/model/placement/selector.ts';
 import { type TaskRecord, taskTitle } from '../../tasks/model/records.ts';
 import { tieToNode } from '../../tasks/model/scheduler/after-attempt.ts';
@@ -12,14 +13,18 @@ import { type FailurePlanView, failurePlans } from './api.ts';
 import { predict, type Workload } from './model/plan.ts';
 
 interface Deps {
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly dispatcher: DispatcherView;
   readonly services: Pick<Services, 'all'>;
   controllerStates(): ControllersView;
 }
 
-export function failurePlanModule({ queue, services, controllerStates }: Deps): ControllerModule {
-  const { dispatcher } = queue;
-
+export function failurePlanModule({
+  nodeDirectory,
+  dispatcher,
+  services,
+  controllerStates,
+}: Deps): ControllerModule {
   function workloadOf(node: Readonly<FleetNode>, task: Readonly<TaskRecord>): Workload {
     const service = services.all.find(({ id }) => id === task.group?.id);
     // Use the service's requirements. A replacement replica is a new task, which is not pinned to this
@@ -42,7 +47,7 @@ export function failurePlanModule({ queue, services, controllerStates }: Deps): 
   }
 
   function plan(nameOrId: string): FailurePlanView {
-    const { id, name } = findNode(queue, nameOrId);
+    const { id, name } = nodeDirectory.find(nameOrId);
     const node = dispatcher.node(id);
     const workloads = [...(node?.tasks.keys() ?? [])]
       .flatMap((taskId) => dispatcher.task(taskId) ?? [])

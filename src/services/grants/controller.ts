@@ -14,7 +14,7 @@ export interface Workloads {
   readonly services: Services;
   readonly groups: Groups;
   readonly schedules: Schedules;
-  readonly queue: Queue;
+  readonly queue: Pick<Queue, 'dispatcher' | 'cancel'>;
   readonly tasks: TaskOperations;
 }
 

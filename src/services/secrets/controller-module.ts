@@ -8,7 +8,7 @@ import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { requireRole } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
+import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import type { TaskCreators } from '../../tasks/controller/spec-references.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import { serviceLimits } from '../limits.ts';
@@ -21,20 +21,20 @@ export interface SecretsAdapters {
 
 interface SecretsModuleDeps {
   readonly taskCreators: TaskCreators;
-  readonly queue: Queue;
+  readonly dispatcher: DispatcherView;
   later(): { readonly tasks: TaskOperations };
 }
 
 export function secretsModule(
   { store, clock, secretBox }: ControllerContext & SecretsAdapters,
-  { taskCreators, queue, later }: SecretsModuleDeps,
+  { taskCreators, dispatcher, later }: SecretsModuleDeps,
 ) {
   const secrets = new Secrets({
     ...taskCreators,
     store,
     clock,
     box: secretBox,
-    tasks: queue.dispatcher,
+    tasks: dispatcher,
   });
   const module: ControllerModule = {
     start: () => secrets.start(),

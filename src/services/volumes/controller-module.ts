@@ -1,6 +1,7 @@
 /** Controller module for volumes and caches. */
 
 import type { Audit, Call } from '../../accounts/controller/audit.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
@@ -48,7 +49,9 @@ export function volumesModule(
 
 interface TransfersModuleDeps extends TaskCreators {
   readonly volumes: Volumes;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged'>;
   readonly tasks: TaskOperations;
   readonly logs: Logs;
   readonly secrets: Secrets;
@@ -60,7 +63,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
   const { store, clock, log, cluster } = context;
   const stopped = new AbortController();
   const jobs = new NodeJobs(given.logs, clock);
-  const staleCopies = new StaleCopies(given.volumes, given.queue);
+  const staleCopies = new StaleCopies(given);
   const deps = { ...given, store, clock, log, jobs, staleCopies, stopping: stopped.signal };
   const transfers = new VolumeTransfers(deps);
   const backups = new VolumeBackups({ ...deps, transfers, clusterId: cluster.id });
@@ -76,11 +79,7 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
       stopped.abort(new MusterError('UNAVAILABLE', 'the controller is stopping'));
     },
     addEndpoints(endpoints) {
-      const { links } = given.queue;
-      endpoints.add(
-        volumeEndpoints,
-        volumeOperations({ ...deps, links, transfers, backups, sizes }),
-      );
+      endpoints.add(volumeEndpoints, volumeOperations({ ...deps, transfers, backups, sizes }));
     },
   };
   return { ...module, transfers, backups, jobs, audit: given.audit };
@@ -88,7 +87,8 @@ export function volumeTransfersModule(context: ControllerContext, given: Transfe
 
 interface VolumeDeps extends TaskCreators {
   readonly volumes: Volumes;
-  readonly queue: Pick<Queue, 'dispatcher' | 'nodes'>;
+  readonly nodeDirectory: NodeDirectory;
+  readonly queue: Pick<Queue, 'dispatcher'>;
   readonly links: Pick<Links, 'request'>;
   readonly tasks: TaskOperations;
   readonly transfers: VolumeTransfers;
@@ -99,10 +99,10 @@ interface VolumeDeps extends TaskCreators {
 
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
-  const { volumes, queue, links, tasks, transfers, backups, sizes } = deps;
+  const { volumes, nodeDirectory, queue, links, tasks, transfers, backups, sizes } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
-  const nodeOf = ({ nodeId }: VolumeRecord) => queue.nodes().find(({ id }) => id === nodeId);
+  const nodeOf = ({ nodeId }: VolumeRecord) => nodeDirectory.list().find(({ id }) => id === nodeId);
   const view = (volume: VolumeRecord): VolumeView => {
     const node = nodeOf(volume);
     return {
@@ -154,9 +154,9 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
 }
 
 /** The list and remove operations for caches. Caches on removed nodes are omitted. */
-function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
+function cacheOperations({ volumes, nodeDirectory, queue, links, tasks }: VolumeDeps) {
   const viewOf = (cache: CacheRecord, node: NodeStatus): VolumeView => {
-    const users = [...(queue.dispatcher.node(cache.nodeId)?.tasks.keys() ?? [])].filter((id) => {
+    const users = [...(nodeDirectory.live(cache.nodeId)?.tasks.keys() ?? [])].filter((id) => {
       const { spec, owner } = queue.dispatcher.task(id) ?? {};
       return owner === cache.owner && spec?.caches?.includes(cache.name);
     });
@@ -175,7 +175,7 @@ function cacheOperations({ volumes, queue, links, tasks }: VolumeDeps) {
     };
   };
   const all = () => {
-    const nodes = new Map(queue.nodes().map((node) => [node.id, node]));
+    const nodes = new Map(nodeDirectory.list().map((node) => [node.id, node]));
     return volumes.caches.flatMap((cache) => {
       const node = nodes.get(cache.nodeId);
       return node === undefined ? [] : [{ cache, view: viewOf(cache, node) }];

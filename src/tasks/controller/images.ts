@@ -2,6 +2,7 @@
 
 import { hasRole } from '../../accounts/model/roles.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -13,8 +14,6 @@ import type { NodeStatus } from '../model/scheduler/fleet-node.ts';
 import { inputOfImage } from '../model/spec.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
-import type { Queue } from './queue.ts';
-import type { DispatcherView } from './reconciler.ts';
 import type { TaskOperations } from './tasks.ts';
 
 /** A transfer slower than 1 MiB per minute is aborted, because another node may have the image. */
@@ -29,7 +28,7 @@ const capShareMin = 1 / 64;
 const otherNodesTimeoutMs = 1000;
 
 interface ImagesDeps {
-  readonly queue: Pick<Queue, 'nodes'> & { readonly dispatcher: Pick<DispatcherView, 'node'> };
+  readonly nodeDirectory: Pick<NodeDirectory, 'list' | 'live'>;
   readonly links: Pick<Links, 'request'>;
   readonly logs: Pick<Logs, 'receive'>;
   readonly tasks: Pick<TaskOperations, 'find'>;
@@ -92,7 +91,7 @@ export class Images {
   /** Returns the time within which a transfer between these nodes must move `progressBytesMin`. */
   #progressIntervalMs(nodeIds: readonly string[]): number {
     const caps = nodeIds.map(
-      (id) => this.#deps.queue.dispatcher.node(id)?.policy.transfer_bytes_per_second ?? Infinity,
+      (id) => this.#deps.nodeDirectory.live(id)?.policy.transfer_bytes_per_second ?? Infinity,
     );
     return Math.max(
       progressIntervalMs,
@@ -106,12 +105,12 @@ export class Images {
    * accept tasks, and the node from which the task was submitted.
    */
   async #find(task: TaskRecord, name: string, nodeId: string): Promise<ImageSource> {
-    const { queue, links, clock } = this.#deps;
-    const nodes = queue.nodes();
+    const { nodeDirectory, links, clock } = this.#deps;
+    const nodes = nodeDirectory.list();
     const requester = nodes.find(({ id }) => id === nodeId);
     const others = nodes.filter((node) => {
       const isSameArchitecture = node.profile?.architecture === requester?.profile?.architecture;
-      const isLent = queue.dispatcher.node(node.id)?.closedReason === null;
+      const isLent = nodeDirectory.live(node.id)?.closedReason === null;
       const isOpen = isLent || this.#rank(node, task) === 0;
       return node.id !== nodeId && node.state === 'online' && isSameArchitecture && isOpen;
     });

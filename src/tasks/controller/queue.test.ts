@@ -1,7 +1,10 @@
 /** Tests for the task queue, with an in-memory store and a fake node. */
+
 import assert from 'node:assert/strict';
 import { afterEach, beforeEach, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
@@ -11,7 +14,8 @@ import { taskLimits } from '../limits.ts';
 import { checkQueueCapacity, queueCapacityFor } from '../model/scheduler/active-tasks.ts';
 import { isTerminal } from '../model/states.ts';
 import { registration as testRegistration } from '../testing/cluster.ts';
-import { Queue } from './queue.ts';
+import { createScheduler } from '../testing/scheduler.ts';
+import type { Queue } from './queue.ts';
 
 const nodeId = 'a'.repeat(32);
 const spec = { command: ['true'] };
@@ -25,10 +29,8 @@ const registration = {
 class FakeNode {
   readonly sent: OutgoingMessage[] = [];
   #wakeUp = () => {};
-  readonly #queue: Queue;
 
-  constructor(queue: Queue, attempts: DataOf<'register'>['attempts'] = []) {
-    this.#queue = queue;
+  constructor(attempts: DataOf<'register'>['attempts'] = []) {
     const session = {
       id: 1,
       address: '127.0.0.1',
@@ -38,7 +40,7 @@ class FakeNode {
       },
       close: () => {},
     };
-    assert.equal(queue.register(nodeId, session, { ...registration, attempts }), true);
+    assert.equal(nodeDirectory.register(nodeId, session, { ...registration, attempts }), true);
   }
 
   async next<Kind extends OutgoingMessage['message_type']>(kind: Kind) {
@@ -54,7 +56,7 @@ class FakeNode {
 
   send(draft: OutgoingMessage): void {
     const envelope = { sender_id: nodeId, target_id: 'c', message_id: 'm', timestamp: '' };
-    this.#queue.message(nodeId, 1, { ...envelope, ...draft });
+    nodeDirectory.message(nodeId, 1, { ...envelope, ...draft });
   }
 
   complete(taskId: string, attempt: number): void {
@@ -73,6 +75,7 @@ class FakeNode {
 let fault: (() => MusterError | undefined) | null = null;
 let store: MemoryStore;
 let queue: Queue;
+let nodeDirectory: NodeDirectory;
 
 beforeEach(async () => {
   fault = null;
@@ -88,7 +91,7 @@ beforeEach(async () => {
     joinedAt: 1,
   };
   await store.commit([{ kind: 'document.put', collection: 'nodes', id: nodeId, body }]);
-  queue = await startedQueue();
+  await startQueue();
 });
 
 afterEach(() => queue.stop());
@@ -96,13 +99,13 @@ afterEach(() => queue.stop());
 /** A simulated process stall, which is added to the monotonic clock. */
 let stalledMs = 0;
 
-async function startedQueue(): Promise<Queue> {
+async function startQueue(overrides: Partial<Parameters<typeof createScheduler>[0]> = {}) {
   stalledMs = 0;
   const system = createSystemClock();
   const clock = { ...system, now: () => system.now() + stalledMs };
-  const created = new Queue({ store, clock, random: createSystemRandom() });
-  await created.start();
-  return created;
+  const scheduler = createScheduler({ store, clock, random: createSystemRandom(), ...overrides });
+  ({ queue, nodeDirectory } = scheduler);
+  await scheduler.start();
 }
 
 const full = () => new MusterError('STORAGE_FULL', 'the disk is full');
@@ -132,7 +135,7 @@ async function attemptsOf(id: string) {
 }
 
 test('a task is assigned to a node, and its result is stored before it is acknowledged', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const id = await submitOne();
   const { data } = await node.next('task_assign');
   assert.deepEqual([data.task.task_id, data.task.attempt], [id, 1]);
@@ -144,7 +147,7 @@ test('a task is assigned to a node, and its result is stored before it is acknow
 });
 
 test('the completing attempt is derived from the task instead of being stored', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const id = await submitOne();
   await node.next('task_assign');
   assert.deepEqual(await attemptsOf(id), []);
@@ -157,12 +160,12 @@ test('the completing attempt is derived from the task instead of being stored', 
 });
 
 test("a node's last message is handled despite a backlog and a closed link", async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const id = await submitOne();
   await node.next('task_assign');
   for (let stale = 0; stale < 2000; stale++) node.complete(id, 7);
   node.complete(id, 1);
-  queue.disconnect(nodeId, 1);
+  nodeDirectory.disconnect(nodeId, 1);
   await ended(id);
   assert.equal((await store.task(id))?.state, 'completed');
 });
@@ -175,7 +178,7 @@ test('an acknowledged submission survives an immediate crash', async () => {
 });
 
 test('a submission that cannot be stored is rejected and leaves no state', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   fault = full;
   await assert.rejects(queue.submit('ada', [spec, spec]), { code: 'STORAGE_FULL' });
   assert.equal(queue.storeHealth().healthy, false);
@@ -183,11 +186,11 @@ test('a submission that cannot be stored is rejected and leaves no state', async
   const id = await submitOne();
   assert.equal(queue.storeHealth().healthy, true);
   assert.equal((await node.next('task_assign')).data.task.task_id, id);
-  assert.equal(queue.nodes()[0]?.attemptCount, 1);
+  assert.equal(nodeDirectory.list()[0]?.attemptCount, 1);
 });
 
 test('a full disk does not end leases, and results wait until they are stored', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const id = await submitOne();
   await node.next('task_assign');
   fault = full;
@@ -211,7 +214,7 @@ test('a full disk does not end leases, and results wait until they are stored', 
 });
 
 test('an unsatisfiable task is rejected with a reason for each node', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   assert.deepEqual(node.sent, []);
   await assert.rejects(queue.submit('ada', [{ ...spec, resources: { cpus: 64 } }]), (error) => {
     assert.ok(error instanceof MusterError);
@@ -225,13 +228,9 @@ test('an unsatisfiable task is rejected with a reason for each node', async () =
 test('one owner cannot fill the whole queue', async () => {
   await queue.stop();
   const memoryBytes = 16 * 2 ** 20;
-  queue = new Queue({
-    store,
-    clock: createSystemClock(),
-    random: createSystemRandom(),
+  await startQueue({
     memoryBytes,
   });
-  await queue.start();
   const waiting = { ...spec, queue_if_unsatisfiable: true };
   const all = Array.from({ length: queueCapacityFor(memoryBytes).perOwner }, () => waiting);
   const [first] = await queue.submit('greedy', all);
@@ -258,7 +257,7 @@ test('a large spec counts as several tasks against the queue limit', () => {
 });
 
 test('an unknown node name or selector is rejected with a suggestion', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   assert.deepEqual(node.sent, []);
   const assertRejected = async (requested: string, message: string, suggestion: RegExp) => {
     const submitted = queue.submit('ada', [{ ...spec, requirements: { node: requested } }]);
@@ -269,7 +268,7 @@ test('an unknown node name or selector is rejected with a suggestion', async () 
 });
 
 test('a task is queued with an explanation when the cluster is full', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const first = await submitOne({ ...spec, resources: { cpus: 2 } });
   const second = await submitOne({ ...spec, resources: { cpus: 2 } });
   await node.next('task_assign');
@@ -283,7 +282,7 @@ test('a task is queued with an explanation when the cluster is full', async () =
 });
 
 test('a task in backoff reports when its next attempt is due', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const id = await submitOne({ ...spec, max_retries: 1, retry_delay_ms: 3_000_000 });
   await node.next('task_assign');
   const result = { exit_code: 1, execution_ms: 5 };
@@ -304,24 +303,24 @@ test('cancelling a queued task ends it immediately, and cancelling it again is a
 });
 
 test('cancelling a running task signals its node and survives a controller restart', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const id = await submitOne();
   await node.next('task_assign');
   await queue.cancel(id, 'by ada');
   assert.equal((await node.next('task_cancel')).data.signal, 'SIGTERM');
   await queue.stop();
-  queue = await startedQueue();
-  const again = new FakeNode(queue, [{ task_id: id, attempt: 1, state: 'running' }]);
+  await startQueue();
+  const again = new FakeNode([{ task_id: id, attempt: 1, state: 'running' }]);
   assert.equal((await again.next('task_cancel')).data.task_id, id);
 });
 
 test('a restarted controller adopts running attempts instead of running them twice', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const id = await submitOne();
   await node.next('task_assign');
   await queue.stop();
-  queue = await startedQueue();
-  const again = new FakeNode(queue, [{ task_id: id, attempt: 1, state: 'running' }]);
+  await startQueue();
+  const again = new FakeNode([{ task_id: id, attempt: 1, state: 'running' }]);
   again.complete(id, 1);
   await again.next('ack');
   const task = await store.task(id);
@@ -329,15 +328,15 @@ test('a restarted controller adopts running attempts instead of running them twi
 });
 
 test('a removed node loses its link, and its tasks are requeued', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   const id = await submitOne();
   await node.next('task_assign');
   const [record] = (await store.documents('nodes')).map(({ body }) => body as { id: string });
-  queue.memberChanged({ ...record, state: 'removed' } as Parameters<Queue['memberChanged']>[0]);
-  assert.deepEqual(queue.nodes(), []);
+  nodeDirectory.update({ ...record, state: 'removed' } as NodeRecord);
+  assert.deepEqual(nodeDirectory.list(), []);
   assert.equal((await queue.task(id))?.state, 'queued');
   const session = { id: 2, address: '', send: () => {}, close: () => {} };
-  assert.equal(queue.register(nodeId, session, registration), false);
+  assert.equal(nodeDirectory.register(nodeId, session, registration), false);
 });
 
 test('a stopped queue rejects submissions and keeps acknowledged tasks', async () => {
@@ -349,36 +348,33 @@ test('a stopped queue rejects submissions and keeps acknowledged tasks', async (
 });
 
 test('a controller stall does not mark nodes as lost', async () => {
-  const node = new FakeNode(queue);
+  const node = new FakeNode();
   await submitOne({ ...spec, requirements: { node: 'other' }, queue_if_unsatisfiable: true });
   stalledMs = 600_000;
   assert.deepEqual(
-    queue.nodes().map(({ state }) => state),
+    nodeDirectory.list().map(({ state }) => state),
     ['online'],
   );
-  queue.disconnect(nodeId, 1);
-  assert.equal(queue.nodes()[0]?.cause, 'control link closed');
+  nodeDirectory.disconnect(nodeId, 1);
+  assert.equal(nodeDirectory.list()[0]?.cause, 'control link closed');
   assert.equal(node.sent.length, 0);
 });
 
 test('node and task events are emitted in order with their causes', async () => {
   const emitted: string[] = [];
-  const watched = new Queue({
-    store,
-    clock: createSystemClock(),
-    random: createSystemRandom(),
+  await queue.stop();
+  await startQueue({
     onEvents: (events) => {
       for (const { kind, what, cause } of events) emitted.push(`${kind} ${what}: ${cause}`);
     },
   });
-  await watched.start();
-  const node = new FakeNode(watched);
-  const [task] = await watched.submit('ada', [spec]);
+  const node = new FakeNode();
+  const [task] = await queue.submit('ada', [spec]);
   await node.next('task_assign');
   node.complete(task?.id ?? '', 1);
   await node.next('ack');
-  watched.disconnect(nodeId, 1);
-  await watched.stop();
+  nodeDirectory.disconnect(nodeId, 1);
+  await queue.stop();
   assert.deepEqual(emitted, [
     'node online: control link is open',
     'task assigned: null',
@@ -391,20 +387,15 @@ test('an unexpected error aborts one turn, and the queue keeps working', async (
   const failures: unknown[] = [];
   let isBroken = true;
   await queue.stop();
-  const other = new Queue({
-    store,
-    clock: createSystemClock(),
-    random: createSystemRandom(),
+  await startQueue({
     onEvents: (events) => {
       if (isBroken && events.some(({ kind }) => kind === 'task')) throw new Error('a defect');
     },
     failed: (error) => failures.push(error),
   });
-  await other.start();
-  await other.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
+  await queue.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
   await until('the error is reported', () => failures.length > 0);
   isBroken = false;
-  const [task] = await other.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
-  assert.ok(task && (await other.task(task.id)));
-  await other.stop();
+  const [task] = await queue.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
+  assert.ok(task && (await queue.task(task.id)));
 });

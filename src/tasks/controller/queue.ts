@@ -6,10 +6,8 @@
  * commit is undone in memory.
  */
 
-import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
-import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import { gossipVerdicts } from '../../cluster/nodes/model/node-tags.ts';
-import type { SignedState } from '../../cluster/nodes/model/signed-state.ts';
+import type { NodeDirectory, NodeTracker } from '../../cluster/nodes/controller/directory.ts';
+import type { NodeInput } from '../../cluster/nodes/model/node-input.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { isGroupId, makeTaskId } from '../../lib/ids.ts';
@@ -18,16 +16,17 @@ import type { RandomSource } from '../../lib/ports/random.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
 import {
   type ClusterEvent,
-  joinedEvent,
   nodeEvents,
-  renamedEvent,
   taskEvent,
 } from '../../observability/events/model/event-log.ts';
-import type { DroppedEntries } from '../../platform/link/api.ts';
-import { type LinkSession, Links } from '../../platform/link/controller/links.ts';
+import { type Links } from '../../platform/link/controller/links.ts';
 import { type DataOf, type LinkMessage } from '../../platform/link/model/messages.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
-import { CommitLoop, type Turn } from '../../platform/store/controller/commit-loop.ts';
+import {
+  CommitLoop,
+  type StoreHealth,
+  type Turn,
+} from '../../platform/store/controller/commit-loop.ts';
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
 import { originOf } from '../model/origin.ts';
 import { priorityOf } from '../model/placement/demand.ts';
@@ -52,7 +51,7 @@ import {
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
 import { Dispatcher, type DispatcherInput } from '../model/scheduler/dispatcher.ts';
 import type { AccountLimits } from '../model/scheduler/fair-share.ts';
-import type { FleetNode, NodeStatus } from '../model/scheduler/fleet-node.ts';
+import type { FleetNode } from '../model/scheduler/fleet-node.ts';
 import type { Orphan } from '../model/scheduler/orphans.ts';
 import type { Batch, Send } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
@@ -61,7 +60,6 @@ import { blobsOf } from '../model/storage-spec.ts';
 import type { Moment, Timing } from '../model/timing.ts';
 import { openVotes, type Vote } from '../receipts/model/result.ts';
 import type { UsageRow } from '../usage/model/meter.ts';
-import { nodeStatus } from './node-status.ts';
 import type { DispatcherView, NewMember, Reconciler } from './reconciler.ts';
 
 /**
@@ -71,13 +69,6 @@ import type { DispatcherView, NewMember, Reconciler } from './reconciler.ts';
  */
 const commitMessagesMax = 256;
 
-/**
- * A daemon's connection can still look open after the daemon has died, for example in a power
- * failure. After this many missed heartbeats, the daemon is presumed dead and another may take its
- * place.
- */
-const presumedDeadHeartbeats = 2;
-
 /** The number of stored tasks from which a new controller learns run times. */
 const historyTasksMax = 1000;
 
@@ -86,12 +77,6 @@ export type CancelSignal = DataOf<'task_cancel'>['signal'];
 export interface NodeOrphan {
   readonly node: Readonly<FleetNode>;
   readonly orphan: Readonly<Orphan>;
-}
-
-export interface StoreHealth {
-  readonly healthy: boolean;
-  /** A human-readable description of the failure, or null when healthy. */
-  readonly message: string | null;
 }
 
 /** Finds and records the results that tasks with `reuse` can take over. */
@@ -122,7 +107,7 @@ interface VolumeTracker {
  * Feeds API requests and node messages to the dispatcher, and acts on its decisions after the
  * commit.
  */
-export class Queue {
+export class Queue implements NodeTracker {
   readonly #store: Store;
   readonly #clock: Clock;
   readonly #random: RandomSource;
@@ -134,8 +119,8 @@ export class Queue {
   /** The ids of the requests that cancelled unfinished tasks, by task id. */
   readonly #cancelRequests = new Map<string, string>();
   #isFleetChanged = true;
-  readonly #members = new Map<string, NodeRecord>();
-  readonly links: Links;
+  readonly #nodes: NodeDirectory;
+  readonly #links: Links;
   readonly #emitEvents: (events: readonly ClusterEvent[]) => void;
   readonly #onError: (error: unknown) => void;
   readonly #watchers = new Map<string, Set<(task: TaskRecord) => void>>();
@@ -143,13 +128,15 @@ export class Queue {
   /** Node messages that have not been passed to the dispatcher yet. */
   #messages: DispatcherInput[] = [];
   #sequence: number;
-  #fleetVersion = 0;
+  #version = 0;
   readonly #capacity: QueueCapacity;
 
   constructor(deps: {
     store: Store;
     clock: Clock;
     random: RandomSource;
+    nodeDirectory: NodeDirectory;
+    links: Links;
     timing?: Timing;
     /**
      * The components that create tasks for services, job arrays and schedules. If absent, the queue
@@ -174,22 +161,9 @@ export class Queue {
      * commit loop. If absent, the errors are thrown.
      */
     failed?: (error: unknown) => void;
-    /**
-     * An id of this controller process. It distinguishes the process's requests to nodes from
-     * requests that were made before a restart.
-     */
-    boot?: string;
-    /** Called when invalid entries are dropped from a list that a node sent. */
-    onDropped?: (dropped: DroppedEntries) => void;
   }) {
-    this.links = new Links({
-      clock: deps.clock,
-      boot: deps.boot ?? '',
-      onDropped: deps.onDropped,
-      nameOf: (nodeId) => this.#members.get(nodeId)?.name,
-      isUntrusted: (nodeId) => this.#members.get(nodeId)?.isUntrusted === true,
-      isEphemeral: (nodeId) => this.#members.get(nodeId)?.isEphemeral === true,
-    });
+    this.#nodes = deps.nodeDirectory;
+    this.#links = deps.links;
     this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;
     this.#observer = deps.observer;
@@ -224,21 +198,15 @@ export class Queue {
     });
   }
 
-  /** Restores nodes and active tasks from the store, which must be open. */
+  /** Restores the active tasks from the store. The node directory must have started. */
   async start(): Promise<void> {
-    const documents = await this.#store.documents('nodes');
-    for (const { body } of documents) {
-      // Only `enrolment` writes this collection.
-      const record = body as NodeRecord;
-      if (record.state === 'active') this.#members.set(record.id, record);
-    }
     const tasks = await this.#store.activeTasks();
     const votes = new Map<string, readonly Vote[]>();
     for (const { id, attempt, spec } of tasks) {
       if (spec.verify !== undefined && attempt > 0)
         votes.set(id, openVotes(await this.#store.attempts(id), spec.verify));
     }
-    this.#dispatcher.restore(this.#moment(), [...this.#members.values()], tasks, votes);
+    this.#dispatcher.restore(this.#moment(), this.#nodes.records(), tasks, votes);
     this.#loop.start();
     await this.#reportFinishedDependencies([...this.#dispatcher.activeTasks()]);
   }
@@ -403,22 +371,17 @@ export class Queue {
     };
   }
 
-  /**
-   * A counter that increases whenever the result of `nodes()` may have changed. New measurements
-   * and the passage of time do not increase it.
-   */
-  get fleetVersion(): number {
-    return this.#fleetVersion;
+  /** Increases whenever a node or task may have changed. Measurements and time do not increase it. */
+  get version(): number {
+    return this.#version;
   }
 
-  /** The current status of every member node. */
-  nodes(): readonly NodeStatus[] {
-    const moment = this.#moment();
-    this.#compensateForStall(moment);
-    return [...this.#members.values()].map((record) => {
-      const live = this.#dispatcher.node(record.id);
-      return nodeStatus(record, live, this.addressOf(record.id) ?? null, moment.nowMs);
-    });
+  get isIdle(): boolean {
+    return this.#dispatcher.activeCount === 0;
+  }
+
+  get isStopped(): boolean {
+    return this.#loop.isStopped;
   }
 
   /** The number of attempts on the node that may not run on an untrusted node. */
@@ -426,15 +389,6 @@ export class Queue {
     const ids = [...(this.#dispatcher.node(nodeId)?.tasks.keys() ?? [])];
     const specs = ids.flatMap((id) => this.#dispatcher.task(id)?.spec ?? []);
     return specs.filter((spec) => trustNeedOf(spec) !== null).length;
-  }
-
-  /** The address at which other nodes reach this node, or undefined if it is unknown. */
-  addressOf(nodeId: string): string | undefined {
-    const { registration } = this.#dispatcher.node(nodeId) ?? {};
-    // Prefer the address that the node advertises. If the node is behind NAT, its connection to the
-    // controller comes from a different address.
-    const [claimed = this.#members.get(nodeId)?.addresses[0]] = registration?.addresses ?? [];
-    return claimed ?? this.links.get(nodeId)?.address ?? undefined;
   }
 
   /** A live, read-only view of all active tasks and all nodes. */
@@ -456,59 +410,20 @@ export class Queue {
   }
 
   storeHealth(): StoreHealth {
-    const { problem } = this.#loop;
-    if (problem === null) return { healthy: true, message: null };
-    return { healthy: false, message: `${problem.message}: ${problem.details ?? ''}` };
+    return this.#loop.health;
   }
 
-  /** Applies a node's enrolment, removal or record change. Call it after the change is durable. */
-  memberChanged(record: NodeRecord): void {
-    this.#fleetVersion += 1;
-    if (record.state === 'removed') {
-      this.#handleMessages();
-      this.#members.delete(record.id);
-      this.links.close(record.id);
-      return this.#input({ type: 'remove', nodeId: record.id });
+  track(input: NodeInput): void {
+    const { type } = input;
+    // Handle heartbeats immediately instead of queueing them behind a commit.
+    if (type === 'message' && !isMeasurement(input.message)) {
+      this.#messages.push(input);
+      return this.#loop.schedule();
     }
-    const { name: previousName = record.name } = this.#members.get(record.id) ?? {};
-    if (!this.#members.has(record.id)) this.#emitEvents([joinedEvent(record)]);
-    if (previousName !== record.name) {
-      this.#emitEvents([renamedEvent(record, previousName, this.#clock.wallNow())]);
-    }
-    this.#members.set(record.id, record);
-    this.#input({ type: 'member', member: record });
-  }
-
-  /**
-   * Detects a second live daemon with the identity of this node, and returns the address of the one
-   * that is already connected, or null. Two such daemons would keep replacing each other's link,
-   * and restart the node's tasks each time.
-   * @param boot The boot id of the daemon that is opening a link.
-   */
-  duplicateDaemonAddress(nodeId: string, boot: string | undefined): string | null {
-    const open = this.links.get(nodeId);
-    const live = this.#dispatcher.node(nodeId);
-    const known = live?.registration;
-    if (!open || !live || !known?.boot || !boot || boot === known.boot) return null;
-    const silentMs = this.#clock.now() - live.lastContactMs;
-    if (silentMs >= presumedDeadHeartbeats * known.heartbeat_ms) return null;
-    // Report the address that the connected daemon advertises. The source address may not identify
-    // it, because both daemons can connect from the same address.
-    return known.addresses[0] ?? open.address;
-  }
-
-  /**
-   * Registers a node's control link. Returns false if the link is rejected and should be closed.
-   */
-  register(nodeId: string, session: LinkSession, data: DataOf<'register'>): boolean {
-    if (!this.#members.has(nodeId) || this.#loop.isStopped) return false;
-    // Ignore a late registration from a link that a newer one has superseded.
-    if (session.id < (this.#dispatcher.node(nodeId)?.lastSession ?? 0)) return false;
-    this.#handleMessages();
-    this.links.add(nodeId, session);
-    this.#input({ type: 'register', nodeId, session: session.id, data });
-    this.#checkOrphans(nodeId).catch(this.#onError);
-    return true;
+    // The dispatcher ignores messages from a closed or replaced link, so handle them first.
+    if (type === 'register' || type === 'disconnect' || type === 'remove') this.#handleMessages();
+    this.#input(input);
+    if (type === 'register') this.#checkOrphans(input.nodeId).catch(this.#onError);
   }
 
   /** Looks up a node's possible orphans in the store, and requests their details from the node. */
@@ -522,7 +437,7 @@ export class Queue {
     }
     if (orphans().length === 0) return;
     // An untrusted or older node rejects the request. Its orphans are listed without details.
-    const listed = await this.links.request(nodeId, 'attempt_list_request', {}).catch(() => null);
+    const listed = await this.#links.request(nodeId, 'attempt_list_request', {}).catch(() => null);
     if (listed) this.#input({ type: 'orphans_described', nodeId, attempts: listed.attempts });
   }
 
@@ -540,43 +455,6 @@ export class Queue {
     this.#input({ type: 'stop_orphan', nodeId: node.id, ref: orphan.ref });
   }
 
-  message(nodeId: string, sessionId: number, message: LinkMessage): void {
-    const input: DispatcherInput = { type: 'message', nodeId, session: sessionId, message };
-    // Handle heartbeats immediately instead of queueing them behind a commit.
-    if (isMeasurement(message)) return this.#input(input);
-    this.#messages.push(input);
-    this.#loop.schedule();
-  }
-
-  get memberCount(): number {
-    return this.#members.size;
-  }
-
-  /** Stops placing work on a node that is about to suspend, until it registers again. */
-  markAsleep(nodeId: string): void {
-    this.#input({ type: 'asleep', nodeId });
-  }
-
-  disconnect(nodeId: string, sessionId: number): void {
-    this.#handleMessages();
-    this.links.forget(nodeId, sessionId);
-    this.#input({ type: 'disconnect', nodeId, session: sessionId });
-  }
-
-  /**
-   * Sets the complete set of nodes whose discovery announcements on the LAN (beacons) are being
-   * received.
-   */
-  onBeacons(nodeIds: ReadonlySet<string>): void {
-    this.#input({ type: 'beacons', nodeIds });
-  }
-
-  /** Applies the current gossip member list. `ownName` is the name of the local node. */
-  onGossipMembers(members: readonly Member[], ownName: string): void {
-    const nameOf = (nodeId: string) => this.#members.get(nodeId)?.name;
-    this.#input({ type: 'gossip', verdicts: gossipVerdicts(members, ownName, nameOf) });
-  }
-
   /** Returns the resources that accounts have used since the last call. */
   takeUsage(): readonly UsageRow[] {
     return this.#dispatcher.takeUsage(this.#moment());
@@ -592,10 +470,6 @@ export class Queue {
       );
       for (const task of items.toReversed()) this.#dispatcher.learnFrom(task);
     }
-  }
-
-  recordSignedState(nodeId: string, state: SignedState | null): void {
-    this.#input({ type: 'signed_state', nodeId, state });
   }
 
   /** Completes a task that has `reuse` with the result of `earlier`, or lets it run if that is null. */
@@ -621,11 +495,6 @@ export class Queue {
   setPolicy(policy: ClusterPolicy | null): void {
     this.#isFleetChanged = true;
     this.#input({ type: 'policy', policy });
-  }
-
-  /** Records the round-trip time of a node's control link, or null for a ping that was lost. */
-  recordPing(nodeId: string, roundTripMs: number | null): void {
-    this.#input({ type: 'ping', nodeId, roundTripMs });
   }
 
   /**
@@ -719,14 +588,14 @@ export class Queue {
 
   #handle(input: DispatcherInput): void {
     const moment = this.#moment();
-    this.#compensateForStall(moment);
+    this.compensateForStall(moment);
     this.#dispatcher.handle(moment, input);
     const news = this.#dispatcher.takeNodeChanges();
     const isMeasured =
       input.type === 'ping' ||
       input.type === 'signed_state' ||
       (input.type === 'message' && isMeasurement(input.message));
-    if (news.length > 0 || !isMeasured) this.#fleetVersion += 1;
+    if (news.length > 0 || !isMeasured) this.#version += 1;
     // A registration counts as a change, because it can change the node's gateway port. The service
     // routes contain that port, so they must be rebuilt.
     if (news.length > 0 || input.type === 'member' || input.type === 'register')
@@ -734,10 +603,7 @@ export class Queue {
     this.#emitEvents(news.flatMap(nodeEvents));
   }
 
-  /**
-   * Handles queued node messages in order. Call it for all messages before closing or replacing a
-   * control link, because the dispatcher ignores messages from a closed link.
-   */
+  /** Handles queued node messages in order. */
   #handleMessages(countMax = this.#messages.length): void {
     for (const message of this.#messages.splice(0, countMax)) {
       try {
@@ -749,11 +615,7 @@ export class Queue {
     }
   }
 
-  /**
-   * After a controller stall, extends heartbeat deadlines so that healthy nodes are not marked
-   * lost.
-   */
-  #compensateForStall(moment: Moment): void {
+  compensateForStall(moment = this.#moment()): void {
     const ms = this.#loop.stalledMs(moment.nowMs);
     if (ms > 0) this.#dispatcher.handle(moment, { type: 'stalled', ms });
   }
@@ -789,7 +651,7 @@ export class Queue {
       ...steps.map(({ write }) => write),
       ...this.#results.entriesFor(batch.updates),
     ];
-    if (writes.length > 0) this.#fleetVersion += 1;
+    if (writes.length > 0) this.#version += 1;
     return {
       writes,
       hasMoreInput: this.#messages.length > 0,
@@ -798,7 +660,7 @@ export class Queue {
         this.#dispatcher.requeueBatch(batch);
         for (const takeBack of undo.toReversed()) takeBack();
         this.#isFleetChanged = true;
-        this.#fleetVersion += 1;
+        this.#version += 1;
       },
     };
   }
@@ -829,7 +691,7 @@ export class Queue {
     this.#sendAll(batch.sends);
     this.#reportFinishedDependencies(batch.inserts).catch(this.#onError);
     const at = this.#clock.wallNow();
-    const nodeOf = ({ nodeId }: TaskRecord) => this.#members.get(nodeId ?? '')?.name ?? null;
+    const nodeOf = ({ nodeId }: TaskRecord) => this.#nodes.record(nodeId ?? '')?.name ?? null;
     this.#emitEvents(
       batch.changed.map((task) =>
         taskEvent(task, nodeOf(task), at, this.#cancelRequests.get(task.id)),
@@ -842,7 +704,7 @@ export class Queue {
       this.#observer?.onEnded(task);
     }
     for (const { nodeId, taskId, description: cause } of this.#dispatcher.takeWrongResults()) {
-      const node = this.#members.get(nodeId)?.name ?? null;
+      const node = this.#nodes.record(nodeId)?.name ?? null;
       this.#emitEvents([{ kind: 'node', what: 'outvoted', node, nodeId, taskId, cause, at }]);
     }
     if (this.#watchers.size === 0) return;
@@ -855,7 +717,7 @@ export class Queue {
 
   #sendAll(sends: readonly Send[]): void {
     for (const send of sends) {
-      const open = this.links.get(send.nodeId);
+      const open = this.#links.get(send.nodeId);
       if (open?.id === send.session && this.#dispatcher.isCurrent(send))
         open.send(this.#withRequestId(send.draft));
     }

@@ -12,6 +12,7 @@ import type { Users } from '../../accounts/controller/users.ts';
 import type { Access, GrantKind, Resource } from '../../accounts/model/grants.ts';
 import { type ApiRole, type Creator, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
 import { sortRows } from '../../lib/list-query.ts';
@@ -27,6 +28,7 @@ import {
   userOf,
 } from '../../platform/http/api/caller.ts';
 import { type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
 import { checkOwnerQuota } from '../../platform/store/controller/collection.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../platform/store/ports.ts';
 import { noSuchSecret, type Secrets } from '../../services/secrets/controller.ts';
@@ -90,6 +92,8 @@ type FileSizes = Map<string, number | undefined>;
 type Owned = Pick<TaskRecord, 'owner' | 'createdAt'>;
 
 export interface TaskOperationsDeps extends TaskCreators {
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
   readonly keys: Pick<Keys, 'byId'>;
@@ -281,7 +285,7 @@ export class TaskOperations {
       );
     },
     remove: async ({ id }, { caller, commit }) => {
-      const { store, events, retention, clock, queue } = this.#deps;
+      const { store, events, retention, clock, queue, links } = this.#deps;
       const task = await this.findAuthorised(caller, id, endedStates);
       if (!isTerminal(task.state)) throw notEnded(task);
       const attempts = await queue.attempts(task);
@@ -296,7 +300,7 @@ export class TaskOperations {
       await this.#deps.checkpoints.remove(task.id);
       for (const { attempt, nodeId } of attempts) {
         const data = { task_id: task.id, attempt };
-        queue.links.sendOrQueue(nodeId, { message_type: 'attempt_deleted', data });
+        links.sendOrQueue(nodeId, { message_type: 'attempt_deleted', data });
       }
       return this.view(task);
     },
@@ -900,7 +904,7 @@ export class TaskOperations {
    */
   #pendingCancellation({ state, cancelReason, nodeId }: TaskRecord): string | null {
     if (cancelReason === null || isTerminal(state)) return null;
-    const node = this.#deps.queue.nodes().find(({ id }) => id === nodeId);
+    const node = this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId);
     const isUnreachable = node !== undefined && node.state !== 'online';
     return `being stopped (${cancelReason})${isUnreachable ? `, but ${node.name} is unreachable: ${node.cause}` : ''}`;
   }

@@ -372,7 +372,7 @@ test('the number of concurrent readers is limited', async () => {
   const id = await submit({ queue_if_unsatisfiable: true, requirements: { node: 'nowhere' } });
   const task = await cluster.queue.task(id);
   assert.ok(task);
-  const logs = new Logs(cluster.queue, cluster.queue.links, createSystemClock());
+  const logs = new Logs(cluster.queue, cluster.links, createSystemClock());
   const stopping = new AbortController();
   const wanted = {
     taskId: id,

@@ -5,7 +5,7 @@
 
 import type { Audit } from '../../accounts/controller/audit.ts';
 import type { ApiRole } from '../../accounts/model/roles.ts';
-import { findNode } from '../../cluster/nodes/controller/operations.ts';
+import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -20,7 +20,6 @@ import type { AuditLine } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskLimits } from '../limits.ts';
 import { isTerminal } from '../model/states.ts';
@@ -105,7 +104,7 @@ const requiredRoles = { node: 'admin', task: 'submitter' } as const satisfies Re
 
 interface TerminalOperationsDeps {
   readonly audit: Audit;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
   readonly tasks: TaskOperations;
   readonly terminals: Terminals;
 }
@@ -188,7 +187,7 @@ export class TerminalOperations {
     const { principal, source } = caller;
     const common = { command: [...command], columns, rows, actor: principal.actor, source };
     if (target.kind === 'node') {
-      return { nodeId: findNode(this.#deps.queue, target.node).id, params: common };
+      return { nodeId: this.#deps.nodeDirectory.find(target.node).id, params: common };
     }
     const task = await this.#deps.tasks.findAuthorised(caller, target.task);
     const { id, attempt, nodeId, state, spec } = task;

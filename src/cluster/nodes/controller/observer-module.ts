@@ -1,6 +1,5 @@
 /** Controller module that measures the control links, and collects the nodes' signed states. */
 import type { ControllerContext, ControllerModule } from '../../../platform/controller/module.ts';
-import type { Queue } from '../../../tasks/controller/queue.ts';
 import { Pings } from './pings.ts';
 import { SignedStates, type SignedStatesDeps } from './signed-states.ts';
 
@@ -9,10 +8,10 @@ const stateAgeMsMax = 25_000;
 
 export function observerModule(
   { clock }: ControllerContext,
-  { queue, enrolment }: Pick<SignedStatesDeps, 'enrolment'> & { readonly queue: Queue },
+  deps: Omit<SignedStatesDeps, 'clock'>,
 ) {
-  const states = new SignedStates({ queue, enrolment, clock });
-  const pings = new Pings(queue, clock, (nodeId) => void states.refresh(nodeId, stateAgeMsMax));
+  const states = new SignedStates({ ...deps, clock });
+  const pings = new Pings(deps, clock, (nodeId) => void states.refresh(nodeId, stateAgeMsMax));
   const module: ControllerModule = {
     start: () => pings.start(),
     stop: () => pings.stop(),

@@ -9,8 +9,7 @@ import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import { type Caller, requireNode } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
-import { type AuditedCommit, noSuch } from '../../../platform/store/controller/collection.ts';
-import type { Queue } from '../../../tasks/controller/queue.ts';
+import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import { parseNodeSelector } from '../../../tasks/model/placement/selector.ts';
 import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import type { Enrolment } from '../../enrolment/controller/enrolment.ts';
@@ -37,20 +36,26 @@ import {
   type NodeTrustView,
   type NodeView,
 } from '../api.ts';
+import type { NodeDirectory } from './directory.ts';
 import type { NodeMetrics } from './metrics.ts';
 
 /** Dependencies of `nodeOperations`. */
 export interface NodeOperationsDeps {
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
   readonly clock: Clock;
   readonly metrics: NodeMetrics;
   readonly enrolment: Enrolment;
   readonly links: Links;
   readonly identities: Identities;
+  /** Counts the attempts on the node that may not run on an untrusted node. */
+  readonly countRequiringTrust: (nodeId: string) => number;
 }
 
 /** Returns a predicate for the nodes that match an `--on` selector. Throws INVALID_ARGUMENT. */
-function selectorPredicate(queue: Queue, text: string | undefined): (node: NodeStatus) => boolean {
+function selectorPredicate(
+  nodeDirectory: NodeDirectory,
+  text: string | undefined,
+): (node: NodeStatus) => boolean {
   if (text === undefined) return () => true;
   const { problem, missing } = parseNodeSelector(text);
   if (problem !== null) {
@@ -59,24 +64,24 @@ function selectorPredicate(queue: Queue, text: string | undefined): (node: NodeS
     });
   }
   return ({ id }) => {
-    const node = queue.dispatcher.node(id);
+    const node = nodeDirectory.live(id);
     return node !== undefined && missing(node) === undefined;
   };
 }
 
 /** Creates the handlers that list, inspect and manage nodes. */
 export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endpoints, Call> {
-  const { queue, clock, metrics, enrolment, links, identities } = deps;
-  const find = (nameOrId: string) => findNode(queue, nameOrId);
+  const { nodeDirectory, clock, metrics, enrolment, links, identities } = deps;
+  const find = (nameOrId: string) => nodeDirectory.find(nameOrId);
   return {
     /** Sorted by name. */
     list: ({ state, role, where, ...page }) =>
       pageOf(
-        queue
-          .nodes()
+        nodeDirectory
+          .list()
           .filter((node) => state === undefined || node.state === state)
           .filter((node) => role === undefined || node.roles.includes(role))
-          .filter(selectorPredicate(queue, where))
+          .filter(selectorPredicate(nodeDirectory, where))
           .toSorted((a, b) => compareNames(a.name, b.name))
           .map(nodeView),
         page,
@@ -88,10 +93,10 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
         link,
         reliability = 1,
         signedState,
-      } = queue.dispatcher.node(node.id)?.observations ?? {};
+      } = nodeDirectory.live(node.id)?.observations ?? {};
       return {
         ...{ ...nodeView(node), machine, metrics: node.metrics, gpus: gpuViews(node), loads },
-        addresses: queue.dispatcher.node(node.id)?.registration?.addresses ?? [],
+        addresses: nodeDirectory.live(node.id)?.registration?.addresses ?? [],
         observed: {
           latency_ms: link?.latencyMs ?? null,
           jitter_ms: link?.jitterMs ?? null,
@@ -121,7 +126,7 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
     },
     /** Sorted by node name, then by GPU index. */
     gpus({ node, ...page }) {
-      const nodes = node === undefined ? queue.nodes() : [find(node)];
+      const nodes = node === undefined ? nodeDirectory.list() : [find(node)];
       const sorted = nodes.toSorted((a, b) => compareNames(a.name, b.name));
       return pageOf(sorted.flatMap(gpuViews), page);
     },
@@ -143,9 +148,7 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
     },
     async rename({ id: nameOrId, name }, { commit }) {
       const { id, isUntrusted } = find(nameOrId);
-      const configuredName = isUntrusted
-        ? undefined
-        : queue.dispatcher.node(id)?.registration?.name;
+      const configuredName = isUntrusted ? undefined : nodeDirectory.live(id)?.registration?.name;
       if (configuredName !== undefined && cleanNodeName(configuredName) !== name)
         throw configuredNameError(configuredName);
       await enrolment.renameNode(id, name, commit);
@@ -185,12 +188,12 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
 }
 
 async function setTrust(
-  { queue, enrolment, identities }: NodeOperationsDeps,
+  { countRequiringTrust, enrolment, identities }: NodeOperationsDeps,
   nodeId: string,
   trusted: boolean,
   commit: AuditedCommit,
 ): Promise<NodeTrustView> {
-  const stopped = trusted ? 0 : queue.countRequiringTrust(nodeId);
+  const stopped = trusted ? 0 : countRequiringTrust(nodeId);
   const audited = trusted ? commit : withCredentialRevocation(identities, nodeId, commit);
   const node = await enrolment.setTrust(nodeId, trusted, audited);
   const notes = trusted ? trustNotes(node) : untrustNotes(node.name, stopped);
@@ -283,15 +286,6 @@ function gpuViews(node: NodeStatus): GpuView[] {
     clock_drift_s,
     muster_network_bytes_per_s,
   }));
-}
-
-/** Returns the node with this name or id. Throws NOT_FOUND. */
-export function findNode(queue: Pick<Queue, 'nodes'>, nameOrId: string): NodeStatus {
-  const nodes = queue.nodes();
-  const node = nodes.find(({ id, name }) => id === nameOrId || name === nameOrId);
-  if (node !== undefined) return node;
-  const names = nodes.map(({ name }) => name);
-  throw noSuch('node', nameOrId, names);
 }
 
 /** Builds the API view of a node. */

@@ -1,16 +1,18 @@
 /** Measures the round-trip time of the control links. */
 
 import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
 import { pingFeature } from '../../../platform/link/model/core-messages.ts';
-import type { Queue } from '../../../tasks/controller/queue.ts';
+import type { NodeDirectory } from './directory.ts';
 
 const intervalMs = 30_000;
 /** Replaces `intervalMs` while a policy depends on the results. */
 const frequentIntervalMs = 5000;
 
-/** Pings the connected nodes, and passes the results to the queue. */
+/** Pings the connected nodes, and passes the results to the node directory. */
 export class Pings {
-  readonly #queue: Pick<Queue, 'links' | 'dispatcher' | 'recordPing'>;
+  readonly #nodeDirectory: NodeDirectory;
+  readonly #links: Links;
   readonly #clock: Clock;
   /** A node has at most one ping in flight. */
   readonly #pending = new Map<string, Promise<void>>();
@@ -20,11 +22,12 @@ export class Pings {
 
   /** @param onPinged Called after each ping that a node has acknowledged. */
   constructor(
-    queue: Pick<Queue, 'links' | 'dispatcher' | 'recordPing'>,
+    deps: { readonly nodeDirectory: NodeDirectory; readonly links: Links },
     clock: Clock,
     onPinged: (nodeId: string) => void,
   ) {
-    this.#queue = queue;
+    this.#nodeDirectory = deps.nodeDirectory;
+    this.#links = deps.links;
     this.#clock = clock;
     this.#onPinged = onPinged;
   }
@@ -54,7 +57,7 @@ export class Pings {
 
   /** Resolves when every connected node has responded or timed out. Never rejects. */
   async pingAll(): Promise<void> {
-    await Promise.all(this.#queue.links.nodeIds.map((nodeId) => this.#ping(nodeId)));
+    await Promise.all(this.#links.nodeIds.map((nodeId) => this.#ping(nodeId)));
   }
 
   #repeat(): void {
@@ -71,9 +74,9 @@ export class Pings {
   }
 
   async #measure(nodeId: string): Promise<void> {
-    const { links, dispatcher } = this.#queue;
+    const links = this.#links;
     const session = links.get(nodeId);
-    if (!session || !dispatcher.node(nodeId)?.features.has(pingFeature)) return;
+    if (!session || !this.#nodeDirectory.live(nodeId)?.features.has(pingFeature)) return;
     const sentMs = this.#clock.now();
     const roundTripMs = await links.request(nodeId, 'ping_request', {}).then(
       () => this.#clock.now() - sentMs,
@@ -81,7 +84,7 @@ export class Pings {
     );
     // Do not count the ping as lost if its link has closed, for example because the daemon restarted.
     if (links.get(nodeId) !== session) return;
-    this.#queue.recordPing(nodeId, roundTripMs);
+    this.#nodeDirectory.recordPing(nodeId, roundTripMs);
     if (roundTripMs !== null) this.#onPinged(nodeId);
   }
 }

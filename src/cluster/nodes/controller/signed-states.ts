@@ -1,16 +1,19 @@
 /** Requests signed statements of their state from nodes, and verifies them. */
+
 import { randomUUID, verify } from 'node:crypto';
 import { preAuthEncoding } from '../../../lib/dsse.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
 import { signedStateFeature } from '../../../platform/link/model/core-messages.ts';
-import type { Queue } from '../../../tasks/controller/queue.ts';
 import type { Enrolment } from '../../enrolment/controller/enrolment.ts';
 import { identityKeyOf } from '../../identity/controller.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
 import { type StateStatement, statePayloadType } from '../model/signed-state.ts';
+import type { NodeDirectory } from './directory.ts';
 
 export interface SignedStatesDeps {
-  readonly queue: Pick<Queue, 'links' | 'dispatcher' | 'recordSignedState'>;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
   readonly enrolment: Pick<Enrolment, 'node'>;
   readonly clock: Clock;
 }
@@ -26,8 +29,8 @@ export class SignedStates {
 
   /** Replaces a node's signed state unless it is younger than `ageMsMax`. Never rejects. */
   async refresh(nodeId: string, ageMsMax: number): Promise<void> {
-    const { queue, clock } = this.#deps;
-    const node = queue.dispatcher.node(nodeId);
+    const { nodeDirectory, clock } = this.#deps;
+    const node = nodeDirectory.live(nodeId);
     if (!node?.online || !node.features.has(signedStateFeature)) return;
     const { verifiedAt = Number.NEGATIVE_INFINITY } = node.observations.signedState ?? {};
     if (Math.abs(clock.wallNow() - verifiedAt) < ageMsMax) return;
@@ -40,20 +43,21 @@ export class SignedStates {
 
   /** The node's last verified state and its raw public key in base64, or undefined. */
   of(nodeId: string) {
-    const state = this.#deps.queue.dispatcher.node(nodeId)?.observations.signedState;
+    const state = this.#deps.nodeDirectory.live(nodeId)?.observations.signedState;
     const publicKey = this.#deps.enrolment.node(nodeId)?.identityPublicKey;
     return state && publicKey ? { ...state, publicKey } : undefined;
   }
 
   async #request(nodeId: string): Promise<void> {
-    const { queue, enrolment, clock } = this.#deps;
+    const { nodeDirectory, links, enrolment, clock } = this.#deps;
     const nonce = randomUUID();
-    const response = await queue.links
-      .request(nodeId, 'state_request', { nonce })
-      .catch(() => null);
+    const response = await links.request(nodeId, 'state_request', { nonce }).catch(() => null);
     const record = enrolment.node(nodeId);
     const isValid = response && record && isSignedBy(record, response, nonce);
-    queue.recordSignedState(nodeId, isValid ? { ...response, verifiedAt: clock.wallNow() } : null);
+    nodeDirectory.recordSignedState(
+      nodeId,
+      isValid ? { ...response, verifiedAt: clock.wallNow() } : null,
+    );
   }
 }
 

@@ -2,8 +2,9 @@
  * The controller's alerting service: periodic rule evaluation, stored alert state, silences and the
  * alert endpoints.
  */
+
 import type { Call } from '../../../accounts/controller/audit.ts';
-import { findNode } from '../../../cluster/nodes/controller/operations.ts';
+import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -14,7 +15,6 @@ import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, Collection } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 import type { ServiceCount } from '../../../services/model/service.ts';
-import type { Queue } from '../../../tasks/controller/queue.ts';
 import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import { defaultTiming, type Moment } from '../../../tasks/model/timing.ts';
 import type { ClusterEvent } from '../../events/model/event-log.ts';
@@ -423,13 +423,13 @@ function alertEvent({ state, node, nodeId, text, ending, ...times }: AlertRecord
 
 interface AlertOperationsDeps {
   readonly alerts: Alerts;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
 }
 
 /** The endpoints for alerts, rules, silences and notification channels. */
 export function alertOperations({
   alerts,
-  queue,
+  nodeDirectory,
 }: AlertOperationsDeps): Operations<typeof endpoints, Call> {
   const ruleView = (name: AlertRuleName) => viewOfRule(name, alerts);
   return {
@@ -456,7 +456,7 @@ export function alertOperations({
     },
     silences: () => alerts.silences.list().map(silenceView),
     async silence({ rule = null, node: query, for_ms: forMs, note = null }, { caller, commit }) {
-      const node = query === undefined ? null : findNode(queue, query);
+      const node = query === undefined ? null : nodeDirectory.find(query);
       const about = { rule, nodeId: node?.id ?? null, node: node?.name ?? null };
       const by = caller.principal.actor;
       return silenceView(await alerts.silences.add({ ...about, forMs, note, by }, commit));

@@ -6,7 +6,7 @@ import { Links } from './links.ts';
 
 function linksOf(...nodeIds: readonly string[]) {
   const clock = new ManualClock();
-  const links = new Links({ clock, boot: 'b', nameOf: (nodeId) => nodeId });
+  const links = new Links({ clock, boot: 'b', peerOf: (name) => ({ name }) });
   const closed: number[] = [];
   for (const [id, nodeId] of nodeIds.entries())
     links.add(nodeId, { id, address: '', send: () => {}, close: () => closed.push(id) });

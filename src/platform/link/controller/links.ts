@@ -41,6 +41,13 @@ export interface LinkSession {
   close(): void;
 }
 
+/** The node at the other end of a link. An absent flag means false. */
+interface LinkPeer {
+  readonly name: string;
+  readonly isUntrusted?: boolean;
+  readonly isEphemeral?: boolean;
+}
+
 /** Sends messages and requests to nodes. Each node has at most one current link. */
 export class Links {
   readonly #sessions = new Map<string, LinkSession>();
@@ -49,26 +56,18 @@ export class Links {
   /** Messages queued for disconnected nodes, oldest first. */
   #queued: { readonly nodeId: string; readonly draft: OutgoingMessage }[] = [];
   readonly #clock: Clock;
-  readonly #nameOf: (nodeId: string) => string | undefined;
+  readonly #peerOf: (nodeId: string) => LinkPeer | undefined;
   readonly #requests: PendingLinkRequests;
-  readonly #isUntrusted: (nodeId: string) => boolean;
-  readonly #isEphemeral: (nodeId: string) => boolean;
 
   /** @param boot Distinguishes the request ids of this run of the controller from earlier ones. */
   constructor(deps: {
     readonly clock: Clock;
     readonly boot: string;
-    nameOf(nodeId: string): string | undefined;
-    /** If absent, every node is trusted. */
-    readonly isUntrusted?: (nodeId: string) => boolean;
-    /** If absent, no node is an ephemeral worker. */
-    readonly isEphemeral?: (nodeId: string) => boolean;
+    readonly peerOf: (nodeId: string) => LinkPeer | undefined;
     readonly onDropped?: ((dropped: DroppedEntries) => void) | undefined;
   }) {
     this.#clock = deps.clock;
-    this.#isUntrusted = deps.isUntrusted ?? (() => false);
-    this.#isEphemeral = deps.isEphemeral ?? (() => false);
-    this.#nameOf = (nodeId) => deps.nameOf(nodeId);
+    this.#peerOf = deps.peerOf;
     this.#requests = new PendingLinkRequests(
       (ms, run) => deps.clock.after(ms, run),
       deps.boot,
@@ -82,13 +81,13 @@ export class Links {
 
   /** Whether the node is trusted enough to receive this type of message. */
   maySend(nodeId: string, kind: MessageType): boolean {
-    if (withheldFromEphemeral.has(kind) && this.#isEphemeral(nodeId)) return false;
-    return sentToUntrusted.has(kind) || !this.#isUntrusted(nodeId);
+    if (withheldFromEphemeral.has(kind) && this.#peerOf(nodeId)?.isEphemeral) return false;
+    return sentToUntrusted.has(kind) || !this.#peerOf(nodeId)?.isUntrusted;
   }
 
   /** Whether the node is trusted enough to send this type of message. */
   mayAccept(nodeId: string, kind: MessageType): boolean {
-    return acceptedFromUntrusted.has(kind) || !this.#isUntrusted(nodeId);
+    return acceptedFromUntrusted.has(kind) || !this.#peerOf(nodeId)?.isUntrusted;
   }
 
   /** The ids of the connected nodes. */
@@ -178,7 +177,7 @@ export class Links {
       // Do not pass on UNAUTHENTICATED from a node, because the client would take it to mean that its
       // own session has ended.
       if (!(error instanceof MusterError) || error.code !== 'UNAUTHENTICATED') throw error;
-      const name = this.#nameOf(nodeId) ?? 'the node';
+      const name = this.#peerOf(nodeId)?.name ?? 'the node';
       throw new MusterError('UNAVAILABLE', `${name} sent an invalid response`, { cause: error });
     }
   }
@@ -194,7 +193,7 @@ export class Links {
   }
 
   #notConnected(nodeId: string, kind: MessageType): MusterError {
-    const name = this.#nameOf(nodeId) ?? 'the node';
+    const name = this.#peerOf(nodeId)?.name ?? 'the node';
     return new MusterError('UNAVAILABLE', `${name} is not connected`, {
       suggestion:
         messageDefinitions[kind].offlineSuggestion ?? 'start Muster on that node and try again',

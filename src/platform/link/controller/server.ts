@@ -6,7 +6,6 @@
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../../lib/ports/network.ts';
-import type { Queue } from '../../../tasks/controller/queue.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { platformLimits } from '../../limits.ts';
 import { errorResponse, handle, isLinkRequest, type LinkHandlers } from '../api.ts';
@@ -19,7 +18,7 @@ import {
   versionMismatch,
 } from '../model/messages.ts';
 import { requiresTrust } from '../model/untrusted.ts';
-import type { LinkSession } from './links.ts';
+import type { LinkSession, Links } from './links.ts';
 
 /** A peer must register within this time. */
 const registerTimeoutMs = 10_000;
@@ -47,16 +46,34 @@ const zeroCounters = {
 };
 export type LinkCounters = typeof zeroCounters;
 
+/** Receives the registrations and disconnections of nodes, and the messages that have no handler. */
+export interface LinkPeers {
+  /** The number of nodes in the cluster. */
+  readonly size: number;
+  /**
+   * Detects a second live daemon with the identity of this node, and returns the address of the one
+   * that is already connected, or null. Two such daemons would keep replacing each other's link,
+   * and restart the node's tasks each time.
+   * @param boot The boot id of the daemon that is opening a link.
+   */
+  duplicateDaemonAddress(nodeId: string, boot: string | undefined): string | null;
+  /** Returns false if the link is rejected and should be closed. */
+  register(nodeId: string, session: LinkSession, data: DataOf<'register'>): boolean;
+  message(nodeId: string, sessionId: number, message: LinkMessage): void;
+  disconnect(nodeId: string, sessionId: number): void;
+}
+
 export interface LinkServerDeps {
   readonly listener: LineListener;
-  readonly queue: Queue;
+  readonly links: Links;
+  readonly peers: LinkPeers;
   readonly envelope: LinkEnvelope;
   readonly clock: Clock;
   readonly log: Log;
   /** See `LinkAdapters`. Default: always true. */
   readonly holdsLease?: () => boolean;
   /**
-   * Handlers for messages that the queue does not handle. They receive the node's id as context.
+   * Handlers for messages that `peers` does not receive. They receive the node's id as context.
    */
   readonly handlers: LinkHandlers<string>;
   /** Called with each heartbeat or metrics message from a registered node. */
@@ -65,7 +82,7 @@ export interface LinkServerDeps {
   registered(nodeId: string, data: DataOf<'register'>): readonly OutgoingMessage[];
 }
 
-/** Accepts control links, and passes the nodes' messages to the handlers or the queue. */
+/** Accepts control links, and passes the nodes' messages to `handlers` or `peers`. */
 export class LinkServer {
   readonly counters: LinkCounters = { ...zeroCounters };
   readonly #deps: LinkServerDeps;
@@ -84,7 +101,7 @@ export class LinkServer {
   }
 
   #accept(connection: LineConnection): LineHandlers {
-    const { queue, clock, log } = this.#deps;
+    const { links, peers, clock, log } = this.#deps;
     this.#sessionCount += 1;
     const { peerNodeId, address } = connection;
     const session: LinkSession = {
@@ -119,7 +136,7 @@ export class LinkServer {
         isRegistered =
           this.#isCompatible(connection, message.data) &&
           !this.#isDuplicate(connection, message.data) &&
-          queue.register(peerNodeId, session, message.data);
+          peers.register(peerNodeId, session, message.data);
         if (!isRegistered) return connection.close();
         const ack = {
           original_message_id: message.message_id,
@@ -132,9 +149,9 @@ export class LinkServer {
       if (message.message_type === 'heartbeat' || message.message_type === 'metrics') {
         this.#deps.onMetrics(peerNodeId, message.data);
       }
-      if (queue.links.handleResponse(peerNodeId, message)) return;
+      if (links.handleResponse(peerNodeId, message)) return;
       if (handled(message)) return;
-      queue.message(peerNodeId, session.id, message);
+      peers.message(peerNodeId, session.id, message);
     };
     return {
       lines: (lines) => {
@@ -152,7 +169,7 @@ export class LinkServer {
         cancelDeadline();
         if (!isRegistered) return;
         log.info('control link closed', { node: peerNodeId, address, problem: problem?.message });
-        queue.disconnect(peerNodeId, session.id);
+        peers.disconnect(peerNodeId, session.id);
       },
     };
   }
@@ -170,10 +187,10 @@ export class LinkServer {
       openCount -= 1;
       // Reply on the node's current link, because it may have reconnected since it sent the
       // request.
-      (this.#deps.queue.links.get(peerNodeId) ?? session).send(outgoing);
+      (this.#deps.links.get(peerNodeId) ?? session).send(outgoing);
     };
     return (message) => {
-      if (!this.#deps.queue.links.mayAccept(peerNodeId, message.message_type)) {
+      if (!this.#deps.links.mayAccept(peerNodeId, message.message_type)) {
         session.send(errorResponse(message.message_id, requiresTrust(message.message_type)));
         return true;
       }
@@ -190,7 +207,7 @@ export class LinkServer {
 
   /** In a large cluster, nodes spread their reconnections, so that handshakes do not time out in a queue. */
   #reconnectSpread(): { readonly reconnect_spread_ms?: number } {
-    const spreadMs = this.#deps.queue.memberCount * reconnectMsPerNode;
+    const spreadMs = this.#deps.peers.size * reconnectMsPerNode;
     return spreadMs < reconnectSpreadMsMin ? {} : { reconnect_spread_ms: spreadMs };
   }
 
@@ -216,9 +233,9 @@ export class LinkServer {
    * Whether another daemon with this node's identity is connected. If so, sends the peer an error.
    */
   #isDuplicate(connection: LineConnection, { boot }: DataOf<'register'>): boolean {
-    const { queue, log } = this.#deps;
+    const { peers, log } = this.#deps;
     const { peerNodeId: node, address } = connection;
-    const other = queue.duplicateDaemonAddress(node, boot);
+    const other = peers.duplicateDaemonAddress(node, boot);
     if (other === null) return false;
     this.counters.second_daemon += 1;
     const fields = { node, address, other };
@@ -233,7 +250,7 @@ export class LinkServer {
    */
   #send(connection: LineConnection, outgoing: OutgoingMessage): void {
     // Every outgoing message passes through here, including broadcasts.
-    if (!this.#deps.queue.links.maySend(connection.peerNodeId, outgoing.message_type)) return;
+    if (!this.#deps.links.maySend(connection.peerNodeId, outgoing.message_type)) return;
     // Send nothing without the leader lease. An acknowledgement would renew the leases of the node's
     // attempts, which a new leader may be starting elsewhere.
     if (this.#deps.holdsLease?.() === false) return connection.close();

@@ -66,7 +66,7 @@ test('a failed commit is rolled back and its waiters receive the error', async (
     loop.durable(() => {}),
     { code: 'STORAGE_FULL' },
   );
-  assert.equal(loop.problem?.code, 'STORAGE_FULL');
+  assert.match(loop.health.message ?? '', /full/);
   assert.deepEqual(calls, ['turn', 'take back']);
   await loop.stop();
   await assert.rejects(

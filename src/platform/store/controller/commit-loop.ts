@@ -21,6 +21,12 @@ export interface Turn {
   rollBack(): void;
 }
 
+export interface StoreHealth {
+  readonly healthy: boolean;
+  /** A human-readable description of the failure, or null when healthy. */
+  readonly message: string | null;
+}
+
 export interface CommitLoopDeps {
   readonly store: Store;
   readonly clock: Clock;
@@ -62,9 +68,11 @@ export class CommitLoop {
     this.#deps = deps;
   }
 
-  /** The error of the last turn, or null if it was committed. */
-  get problem(): MusterError | null {
-    return this.#problem;
+  /** Healthy if the last turn was committed. */
+  get health(): StoreHealth {
+    const problem = this.#problem;
+    if (problem === null) return { healthy: true, message: null };
+    return { healthy: false, message: `${problem.message}: ${problem.details ?? ''}` };
   }
 
   get isStopped(): boolean {

@@ -2,7 +2,6 @@
 import { createHash } from 'node:crypto';
 import { hasRole } from '../../../accounts/model/roles.ts';
 import { missingShare } from '../../../cluster/lending/model/shares.ts';
-import { findNode } from '../../../cluster/nodes/controller/operations.ts';
 import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
@@ -81,12 +80,12 @@ export class VolumeBackups {
   }
 
   #checkIn(delayMs: number): void {
-    const { clock, transfers, queue } = this.#deps;
+    const { clock, transfers, links } = this.#deps;
     this.#cancelCheck = clock.after(delayMs, () => {
       this.#checkIn(checkMs);
       for (const { record, volume } of this.#active()) {
         const isDue = (dueAt(record) ?? Infinity) <= clock.wallNow();
-        const isOnline = queue.links.get(volume.nodeId) !== undefined;
+        const isOnline = links.get(volume.nodeId) !== undefined;
         if (isDue && isOnline && !transfers.isBusy(volume.name)) this.#start(record, volume);
       }
     });
@@ -114,7 +113,8 @@ export class VolumeBackups {
     if (record?.owner !== owner) return null;
     const { repository, schedule, succeededAt, error = null } = record;
     const { kind, location, nodeId } = repository;
-    const node = this.#deps.queue.nodes().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
+    const node =
+      this.#deps.nodeDirectory.list().find(({ id }) => id === nodeId)?.name ?? 'a removed node';
     const nextAt = dueAt(record);
     return {
       to: { s3: `s3:${location}`, directory: `${node}:${location}`, managed: node }[kind],
@@ -232,7 +232,7 @@ export class VolumeBackups {
     options: RepositoryOptions,
     volume: Pick<VolumeRecord, 'name' | 'owner'> & { readonly nodeId?: string | undefined },
   ): RepositoryRef {
-    const { transfers, queue } = this.#deps;
+    const { transfers, nodeDirectory } = this.#deps;
     const destination = parseDestination(text);
     const { kind } = destination;
     const secretOf = (name: string) => this.#secretOf(caller, name, volume.owner);
@@ -258,7 +258,7 @@ export class VolumeBackups {
       const account = createHash('sha256').update(volume.owner).digest('hex').slice(0, 12);
       return { kind, location: `${volume.name}-${account}`, nodeId, password };
     }
-    const { name, lending } = findNode(queue, nodeId);
+    const { name, lending } = nodeDirectory.find(nodeId);
     const command = missingShare(lending?.rules ?? {}, {
       source: destination.path,
       writable: true,
@@ -418,9 +418,9 @@ export class VolumeBackups {
     caller: AuthenticatedCaller,
     request: RestoreRequest,
   ): Promise<readonly SnapshotView[]> {
-    const { volumes, queue } = this.#deps;
-    const workers = queue
-      .nodes()
+    const { volumes, nodeDirectory } = this.#deps;
+    const workers = nodeDirectory
+      .list()
       .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
     const home = workers.find(({ id }) => id === volumes.find(request.id)?.nodeId) ?? workers[0];
     const source = this.#sourceOf(caller, request, home?.id);

@@ -4,30 +4,38 @@
  * Invariant: no volume of that name is placed on the node or written there until the node has confirmed
  * the deletion. It would expose the old files, and a late deletion would destroy it.
  */
+
+import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
 import type { Queue } from '../../../tasks/controller/queue.ts';
 import type { StaleCopy, Volumes } from '../controller.ts';
 
 const retryMs = 10_000;
 const unusedRetryMs = 3_600_000;
 
+interface StaleCopiesDeps {
+  readonly volumes: Volumes;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly queue: Pick<Queue, 'volumesChanged'>;
+}
+
 export class StaleCopies {
-  readonly #volumes: Volumes;
-  readonly #queue: Queue;
+  readonly #deps: StaleCopiesDeps;
   /** The deletions in progress, by the record that `Volumes` holds. */
   readonly #deletions = new Map<StaleCopy, Promise<void>>();
   #loop: Repeater | undefined;
 
-  constructor(volumes: Volumes, queue: Queue) {
-    this.#volumes = volumes;
-    this.#queue = queue;
+  constructor(deps: StaleCopiesDeps) {
+    this.#deps = deps;
   }
 
   start(clock: Clock): void {
     const step = async () => {
-      const { staleCopies } = this.#volumes;
+      const { staleCopies } = this.#deps.volumes;
       for (const copy of staleCopies) this.delete(copy).catch(() => undefined);
       return staleCopies.length > 0 ? retryMs : unusedRetryMs;
     };
@@ -45,7 +53,9 @@ export class StaleCopies {
 
   /** Resolves when the node has no stale copy of the volume. Rejects with UNAVAILABLE. */
   async delete({ name, nodeId }: StaleCopy): Promise<void> {
-    const copy = this.#volumes.staleCopies.find((it) => it.name === name && it.nodeId === nodeId);
+    const copy = this.#deps.volumes.staleCopies.find(
+      (it) => it.name === name && it.nodeId === nodeId,
+    );
     if (copy === undefined) return;
     const deletion =
       this.#deletions.get(copy) ?? this.#request(copy).finally(() => this.#deletions.delete(copy));
@@ -55,17 +65,17 @@ export class StaleCopies {
 
   async #request(copy: StaleCopy): Promise<void> {
     const { name, nodeId } = copy;
-    const queue = this.#queue;
+    const { nodeDirectory, links, queue } = this.#deps;
     try {
-      if (queue.nodes().some(({ id, state }) => id === nodeId && state !== 'removed'))
-        await queue.links.request(nodeId, 'volume_deleted', { name });
+      if (nodeDirectory.list().some(({ id, state }) => id === nodeId && state !== 'removed'))
+        await links.request(nodeId, 'volume_deleted', { name });
     } catch (error) {
       throw new MusterError('UNAVAILABLE', `the node has not yet deleted its old copy of ${name}`, {
         details: toMusterError(error).message,
         suggestion: 'try again later',
       });
     }
-    await this.#volumes.forgetStaleCopy(copy);
+    await this.#deps.volumes.forgetStaleCopy(copy);
     queue.volumesChanged();
   }
 }

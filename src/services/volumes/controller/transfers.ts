@@ -8,13 +8,14 @@
 
 import { randomUUID } from 'node:crypto';
 import type { Readable } from 'node:stream';
-import { findNode } from '../../../cluster/nodes/controller/operations.ts';
+import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { printable } from '../../../lib/printable.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import type { Links } from '../../../platform/link/controller/links.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Queue } from '../../../tasks/controller/queue.ts';
 import { specUsers, type TaskCreators } from '../../../tasks/controller/spec-references.ts';
@@ -30,7 +31,9 @@ export interface TransferDeps extends TaskCreators {
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
   readonly staleCopies: StaleCopies;
-  readonly queue: Queue;
+  readonly nodeDirectory: NodeDirectory;
+  readonly links: Links;
+  readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged'>;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
   readonly log: Log;
@@ -110,7 +113,7 @@ export class VolumeTransfers {
 
   /** Returns the id of a node that may store volumes and backups. */
   storageNode(nameOrId: string): string {
-    const { id, name, isUntrusted, roles } = findNode(this.#deps.queue, nameOrId);
+    const { id, name, isUntrusted, roles } = this.#deps.nodeDirectory.find(nameOrId);
     if (!isUntrusted && roles.includes('worker')) return id;
     throw new MusterError('INVALID_ARGUMENT', `the node ${name} cannot store volumes or backups`, {
       details: isUntrusted ? 'the node is untrusted' : 'the node is not a worker',
@@ -202,7 +205,7 @@ export class VolumeTransfers {
   }
 
   #assertOnline(nodeId: string): void {
-    const { name, state } = findNode(this.#deps.queue, nodeId);
+    const { name, state } = this.#deps.nodeDirectory.find(nodeId);
     if (state !== 'online') throw new MusterError('UNAVAILABLE', `the node ${name} is ${state}`);
   }
 
@@ -261,7 +264,7 @@ export class VolumeTransfers {
     options: ReplaceOptions,
     defaultNodeId?: string,
   ): VolumeRecord {
-    const { volumes, queue, tasks, clock } = this.#deps;
+    const { volumes, nodeDirectory, queue, tasks, clock } = this.#deps;
     tasks.checkSpecAccess(caller, { command: [], volumes: [{ name, target: '/data' }] });
     const known = volumes.find(name);
     // A grant allows mounting a volume, but not replacing it.
@@ -273,7 +276,7 @@ export class VolumeTransfers {
     }
     this.checkStop(caller, name, options.stop);
     const homeId = known?.nodeId ?? defaultNodeId;
-    const home = queue.nodes().find(({ id, state }) => id === homeId && state !== 'removed');
+    const home = nodeDirectory.list().find(({ id, state }) => id === homeId && state !== 'removed');
     const nodeId = this.#destination(options.node ?? home?.id, known);
     // A service that names the volume has reserved it for its owner.
     const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
@@ -282,9 +285,9 @@ export class VolumeTransfers {
   }
 
   #destination(node: string | undefined, known: VolumeRecord | undefined): string {
-    const { queue } = this.#deps;
-    const workers = queue
-      .nodes()
+    const { nodeDirectory } = this.#deps;
+    const workers = nodeDirectory
+      .list()
       .filter((it) => it.state === 'online' && !it.isUntrusted && it.roles.includes('worker'));
     const chosen = node ?? (workers.length === 1 ? workers[0]?.id : undefined);
     if (chosen === undefined) {
@@ -294,7 +297,7 @@ export class VolumeTransfers {
     }
     const nodeId = this.storageNode(chosen);
     this.#assertOnline(nodeId);
-    const closed = queue.dispatcher.node(nodeId)?.closedReason ?? null;
+    const closed = nodeDirectory.live(nodeId)?.closedReason ?? null;
     if (closed === null || nodeId === known?.nodeId) return nodeId;
     throw new MusterError('UNAVAILABLE', 'the node accepts no new volumes', { details: closed });
   }

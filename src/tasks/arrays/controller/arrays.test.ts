@@ -2,9 +2,11 @@
  * Tests of the job array and schedule reconcilers with a real queue, an in-memory store and a fake
  * node.
  */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
+import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
@@ -14,13 +16,14 @@ import {
   type MemoryStore,
 } from '../../../platform/store/testing/memory-store.ts';
 import { Services } from '../../../services/controller/services.ts';
-import { Queue } from '../../controller/queue.ts';
+import type { Queue } from '../../controller/queue.ts';
 import { taskLimits } from '../../limits.ts';
 import { newTask, type TaskRecord } from '../../model/records.ts';
 import { QueueSlotBudget, queueCapacityFor } from '../../model/scheduler/active-tasks.ts';
 import { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import { Schedules } from '../../schedules/controller.ts';
 import { registration as testRegistration } from '../../testing/cluster.ts';
+import { createScheduler } from '../../testing/scheduler.ts';
 import type { GroupRecord } from '../model/array.ts';
 import { Groups } from './arrays.ts';
 
@@ -45,11 +48,11 @@ class FakeNode {
     this.#failing = failing;
   }
 
-  connect(queue: Queue): void {
+  connect(nodeDirectory: NodeDirectory): void {
     const id = ++this.session;
     const report = (message: OutgoingMessage) => {
       const envelope = { sender_id: nodeId, target_id: 'c', message_id: 'm', timestamp: '' };
-      if (id === this.session) queue.message(nodeId, id, { ...envelope, ...message });
+      if (id === this.session) nodeDirectory.message(nodeId, id, { ...envelope, ...message });
     };
     const send = (message: OutgoingMessage) => {
       if (message.message_type !== 'task_assign') return;
@@ -65,7 +68,7 @@ class FakeNode {
       state: 'running' as const,
     }));
     const session = { id, address: '127.0.0.1', send, close: () => {} };
-    assert.equal(queue.register(nodeId, session, { ...registration, attempts }), true);
+    assert.equal(nodeDirectory.register(nodeId, session, { ...registration, attempts }), true);
     for (const taskId of this.#held.keys()) report(this.#resultOf(taskId));
   }
 
@@ -101,11 +104,12 @@ async function openGroups(store: MemoryStore, node: FakeNode) {
   const schedules = new Schedules(store, clock, () => queue.wake());
   const random = createSystemRandom();
   const reconcilers = [groups, schedules];
-  const queue = new Queue({ store, clock, random, reconcilers, failed: () => {} });
+  const scheduler = createScheduler({ store, clock, random, reconcilers, failed: () => {} });
+  const queue: Queue = scheduler.queue;
   await groups.start();
   await schedules.start();
-  await queue.start();
-  node.connect(queue);
+  await scheduler.start();
+  node.connect(scheduler.nodeDirectory);
   return { groups, schedules, queue };
 }
 

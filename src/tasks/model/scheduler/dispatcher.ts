@@ -12,8 +12,8 @@
  * If a task requires a trusted node, reports about it from an untrusted node are ignored.
  */
 
-import type { GossipVerdict, NodeChange } from '../../../cluster/nodes/model/liveness.ts';
-import type { SignedState } from '../../../cluster/nodes/model/signed-state.ts';
+import type { NodeChange } from '../../../cluster/nodes/model/liveness.ts';
+import type { NodeInput } from '../../../cluster/nodes/model/node-input.ts';
 import type {
   DataOf,
   LinkMessage,
@@ -72,6 +72,7 @@ const preemptedBy = 'preempted by the urgent task';
 
 /** Events that the dispatcher handles. */
 export type DispatcherInput =
+  | NodeInput
   /** The tasks must be new, validated and created by `newTask`. */
   | { readonly type: 'submit'; readonly tasks: readonly TaskRecord[] }
   | {
@@ -91,46 +92,14 @@ export type DispatcherInput =
       /** Display name. Defaults to the id. */
       readonly name?: string;
     }
-  /** A node joined, or its membership record changed. */
-  | { readonly type: 'member'; readonly member: Member }
-  | { readonly type: 'remove'; readonly nodeId: string }
-  /**
-   * A node registered on a link. Sessions are numbered in the order in which links are accepted. A
-   * newer session supersedes older ones, whose late messages and registrations are ignored.
-   */
-  | {
-      readonly type: 'register';
-      readonly nodeId: string;
-      readonly session: number;
-      readonly data: DataOf<'register'>;
-    }
-  | {
-      readonly type: 'message';
-      readonly nodeId: string;
-      readonly session: number;
-      readonly message: LinkMessage;
-    }
-  | { readonly type: 'disconnect'; readonly nodeId: string; readonly session: number }
-  /**
-   * Each node's state according to the gossip protocol, by node id. Unlisted nodes are `unknown`.
-   */
-  | { readonly type: 'gossip'; readonly verdicts: ReadonlyMap<string, GossipVerdict> }
-  /** The nodes whose discovery announcements on the LAN (beacons) are currently being received. */
-  | { readonly type: 'beacons'; readonly nodeIds: ReadonlySet<string> }
   /** The end of a lookup from `takeLookups`. `earlier` is the task whose result can be reused. */
   | { readonly type: 'lookup'; readonly taskId: string; readonly earlier: TaskRecord | null }
-  /** The node is about to suspend, or was asleep when the controller started. */
-  | { readonly type: 'asleep'; readonly nodeId: string }
   /** A volume has been unlocked or moved. */
   | { readonly type: 'volumes' }
   /** Replaces the limits of all accounts. Unlisted accounts have weight 1 and no limit. */
   | { readonly type: 'limits'; readonly limits: ReadonlyMap<string, AccountLimits> }
   /** Replaces the cluster's policies. Null means that there are none. */
   | { readonly type: 'policy'; readonly policy: ClusterPolicy | null }
-  /** The result of a ping on a node's control link. Null means that it was not acknowledged. */
-  | { readonly type: 'ping'; readonly nodeId: string; readonly roundTripMs: number | null }
-  /** A node's verified statement of its state. Null means that it sent none, or an invalid one. */
-  | { readonly type: 'signed_state'; readonly nodeId: string; readonly state: SignedState | null }
   /** The controller stalled for `ms` and received nothing. Pass this before any other input. */
   | { readonly type: 'stalled'; readonly ms: number }
   /** The result of looking up a possible orphan in the store. See orphans.ts. */

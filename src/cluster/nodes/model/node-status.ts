@@ -1,10 +1,12 @@
 /** Combines a node's stored record with the scheduler's live state. */
 
-import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import { effectiveRoles } from '../../cluster/identity/model/trust.ts';
-import type { Liveness } from '../../cluster/nodes/model/liveness.ts';
-import { noResources } from '../model/placement/candidate.ts';
-import type { FleetNode, NodeStatus } from '../model/scheduler/fleet-node.ts';
+import type { FleetNode, NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeRecord } from '../../identity/model/node-record.ts';
+import { effectiveRoles } from '../../identity/model/trust.ts';
+import type { Liveness } from './liveness.ts';
+
+/** The capacity of a node that has not registered. */
+const noResources = { milliCpus: 0, memoryBytes: 0 };
 
 /** Combines a node's stored record with its live state. */
 export function nodeStatus(
