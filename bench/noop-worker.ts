@@ -33,7 +33,7 @@ process.once('message', (start: NoopWorker) => {
     closedReason: null,
     whenClosed: 'finish',
     drivers: new Set(['exec']),
-    isolationLevels: new Set([0]),
+    isolationLevels: new Set(['none']),
     policy: defaultPolicy,
   });
   const silent = { debug() {}, info() {}, warn() {}, error() {} };

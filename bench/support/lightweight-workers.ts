@@ -37,7 +37,7 @@ function startWorker(
     closedReason: null,
     whenClosed: 'finish',
     drivers: new Set(['exec']),
-    isolationLevels: new Set([0, 1, 2]),
+    isolationLevels: new Set(['none', 'limits', 'sandbox']),
     policy: defaultPolicy,
   });
   const feed = (input: Parameters<Executor['handle']>[1]) => {

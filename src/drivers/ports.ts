@@ -6,6 +6,7 @@ import type { BuildOptions } from './container/model/build-options.ts';
 import type { ContainerOptions } from './container/model/container-options.ts';
 import type { ImageCheck } from './images/model/image-check.ts';
 import type { MicrovmMode } from './microvm/model/microvm.ts';
+import type { IsolationLevel } from './model/isolation.ts';
 import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
 import type { ProjectNetwork } from './network/projects/model/project-network.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
@@ -23,8 +24,8 @@ export interface AttemptKey {
 /** The features that the driver's self-test found to work on this machine. */
 export interface DriverCapabilities {
   readonly driver: string;
-  /** Isolation levels, ascending, e.g. [0, 1, 2]. */
-  readonly isolationLevels: readonly number[];
+  /** Isolation levels, from weakest to strongest. */
+  readonly isolationLevels: readonly IsolationLevel[];
   /** Whether each concurrent attempt runs under its own unprivileged uid. */
   readonly ownUid: boolean;
   /** The mechanism that enforces memory, CPU and process limits. */
@@ -65,7 +66,7 @@ export interface SentImage extends HeldImage {
 export interface ImageSource {
   readonly name: string;
   /** The isolation level at which the image will run. */
-  readonly isolationLevel: number;
+  readonly isolationLevel: IsolationLevel;
   /** Set if the image is an archive file. Absent: the image is in a registry. */
   readonly archive?: {
     readonly sha256: string;
@@ -185,7 +186,7 @@ export interface Launch {
    */
   readonly terminal?: boolean;
   /** One of the levels in `DriverCapabilities.isolationLevels`. */
-  readonly isolationLevel: number;
+  readonly isolationLevel: IsolationLevel;
   /**
    * The network mode. If it is unavailable, the driver never falls back to `host`. Ignored without
    * a sandbox.
@@ -256,7 +257,7 @@ export interface DriverExit {
   readonly startedAt: number;
   readonly endedAt: number;
   readonly usage: Usage;
-  readonly isolationLevel: number;
+  readonly isolationLevel: IsolationLevel;
 }
 
 export interface DriverEvents {

@@ -12,6 +12,7 @@ import type { LendingRules } from '../cluster/lending/model/rules.ts';
 import { BuildOptions } from '../drivers/container/model/build-options.ts';
 import { ContainerOptions } from '../drivers/container/model/container-options.ts';
 import type { ImageCheck } from '../drivers/images/model/image-check.ts';
+import { isolationNames } from '../drivers/model/isolation.ts';
 import { networkModes } from '../drivers/network/model/network-mode.ts';
 import {
   ProjectNetwork,
@@ -60,6 +61,7 @@ const TaskId = matching('^[A-Za-z0-9_-]{1,64}$');
 const key = fields({ taskId: TaskId, attempt: Count });
 /** The handlers check that this is an attempt directory. */
 const directory = AbsolutePath;
+const isolationLevel = Type.Enum([...isolationNames]);
 const stream = Type.Enum(['stdout', 'stderr']);
 const files = Type.Array(
   fields({
@@ -78,7 +80,7 @@ const launch = fields({
   /** The drivers validate the names. */
   env: Type.Record(matching('^[^=\\s\\u0000]+$'), Text),
   stdin: Flag,
-  isolationLevel: Count,
+  isolationLevel,
   network: Type.Enum([...networkModes]),
   outputBytes: Amount,
   leased: Flag,
@@ -211,7 +213,7 @@ export const privilegedOperations = {
     fields({
       pull: Count,
       name: matching('^[^\\u0000-][^\\u0000]*$'),
-      isolationLevel: Count,
+      isolationLevel,
       hasPeers: Flag,
       ...optional({
         isCapped: Flag,

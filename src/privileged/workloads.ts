@@ -7,8 +7,9 @@ import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
 import type { SharedDirectories } from '../cluster/inventory/ports.ts';
 import { HostDirectories } from '../cluster/lending/shared-directories.ts';
-import { ContainerDriver, containerLevel } from '../drivers/container/container-driver.ts';
+import { ContainerDriver } from '../drivers/container/container-driver.ts';
 import { routedDriver } from '../drivers/container/routed-driver.ts';
+import { isAtLeast } from '../drivers/model/isolation.ts';
 import { hostNetworkRuleOf } from '../drivers/network/model/network-mode.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { withProjectNetworks } from '../drivers/network/projects/project-driver.ts';
@@ -61,7 +62,7 @@ export function createWorkloads(settings: WorkloadSettings): Workloads {
     hiddenDirectories: [home],
   });
   const containers = { ...common, directory: join(home, 'containers'), env: process.env };
-  const container = levelMax < containerLevel ? undefined : new ContainerDriver(containers);
+  const container = isAtLeast(levelMax, 'container') ? new ContainerDriver(containers) : undefined;
   const driver = withProjectNetworks(container ? routedDriver(exec, container) : exec, {
     clock,
     log,

@@ -1,7 +1,9 @@
 /** Stores a node's replicas, with their secrets, in files that only the daemon's user can read. */
+
 import { readdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { SecretBox } from '../cluster/identity/ports.ts';
+import { levelNumber, levelOfNumber } from '../drivers/model/isolation.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../lib/system/private-files.ts';
 import type { SavedReplica } from '../tasks/model/local-restart.ts';
@@ -9,6 +11,14 @@ import type { ReplicaStore } from '../tasks/ports/replica-store.ts';
 import { openSecretBox, secretKeyFile } from './secrets/secret-box.ts';
 
 const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;
+
+function parseReplica(text: string): SavedReplica {
+  // The decryption proves that `save` wrote the text.
+  const stored = JSON.parse(text) as Omit<SavedReplica, 'isolationLevel'> & {
+    isolationLevel: number;
+  };
+  return { ...stored, isolationLevel: levelOfNumber(stored.isolationLevel) };
+}
 
 /**
  * Stores each replica in `<directory>/<task>.<attempt>`. The files are encrypted and bound to the
@@ -35,8 +45,7 @@ export function replicaFilesIn(directory: string, nodeId: string): ReplicaStore 
         if (name === secretKeyFile) continue;
         const sealed = (await readPrivateFile(join(directory, name))) ?? '';
         const text = (await openBox()).open(`${nodeId}/${name}`, sealed);
-        // The decryption proves that `save` wrote the text.
-        if (text !== null) replicas.push(JSON.parse(text) as SavedReplica);
+        if (text !== null) replicas.push(parseReplica(text));
         else await rm(join(directory, name), { force: true });
       }
       return replicas;
@@ -45,7 +54,7 @@ export function replicaFilesIn(directory: string, nodeId: string): ReplicaStore 
       const { assignment } = replica;
       const sealed = (await openBox()).seal(
         `${nodeId}/${nameOf(assignment)}`,
-        JSON.stringify(replica),
+        JSON.stringify({ ...replica, isolationLevel: levelNumber(replica.isolationLevel) }),
       );
       await writePrivateFile(pathOf(assignment), sealed);
     },

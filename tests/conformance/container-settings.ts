@@ -8,6 +8,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { type TestContext, test } from 'node:test';
 import type { ContainerOptions } from '../../src/drivers/container/model/container-options.ts';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import { hostCapabilities } from '../../src/drivers/oci/host-files.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { applicationImage, needsApplications } from '../support/application-image.ts';
@@ -16,7 +17,7 @@ import { until } from '../support/until.ts';
 import { addSharedCleanup, type DriverWorld } from './driver-world.ts';
 
 /** Loads an image archive, and returns the launch options that use it. */
-export async function loadImage(world: DriverWorld, path: string, isolationLevel: number) {
+export async function loadImage(world: DriverWorld, path: string, isolationLevel: IsolationLevel) {
   const sha256 = createHash('sha256').update(readFileSync(path)).digest('hex');
   const archive = { sha256, fetch: async () => createReadStream(path) };
   const source = { name: './image.tar', isolationLevel, archive };
@@ -41,7 +42,7 @@ export function settingsImage(): Promise<string> {
 
 /** @param worldOf Returns the driver, or skips the test. */
 export function defineContainerTests(
-  isolationLevel: number,
+  isolationLevel: IsolationLevel,
   worldOf: (t: TestContext) => Promise<DriverWorld | undefined>,
 ): void {
   type Shell = (
@@ -175,7 +176,7 @@ export function defineContainerTests(
       mount -t tmpfs none /home 2>/dev/null && echo mount; [ -c /dev/kmsg ] && echo devices; echo end`;
       assert.deepEqual(await shell(attempts), ['end']);
       // Docker cannot start a privileged container on a machine that lacks a capability.
-      const all = isolationLevel === 2 || hostCapabilities().includes('SYS_RESOURCE');
+      const all = isolationLevel === 'sandbox' || hostCapabilities().includes('SYS_RESOURCE');
       const power = all
         ? { privileged: true }
         : {

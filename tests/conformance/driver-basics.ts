@@ -1,4 +1,5 @@
 /** Driver conformance tests for running a command, streaming its stdin, and validating calls. */
+
 import assert from 'node:assert/strict';
 import { createHash, randomBytes } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -7,6 +8,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import test from 'node:test';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { stdinCompleteFile } from '../../src/drivers/process/stdin-stream.ts';
 import { MusterError } from '../../src/lib/errors.ts';
@@ -39,7 +41,7 @@ export const awkwardTexts = [
  * Registers tests of a command's arguments, environment, output and exit status at one isolation
  * level.
  */
-export function commandTests(subject: DriverSubject, level: number): void {
+export function commandTests(subject: DriverSubject, level: IsolationLevel): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
@@ -157,7 +159,7 @@ export function commandTests(subject: DriverSubject, level: number): void {
 }
 
 /** Registers tests of stdin streaming at one isolation level. */
-export function stdinTests(subject: DriverSubject, level: number): void {
+export function stdinTests(subject: DriverSubject, level: IsolationLevel): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
@@ -261,7 +263,7 @@ export function callTests(subject: DriverSubject): void {
     await assertRejected(['true'], { env: { A: '\0' } }, 'INVALID_ARGUMENT');
     await assertRejected(['true'], { directory: '/tmp' }, 'INVALID_ARGUMENT');
     await assertRejected(['true'], { directory: `${world.root}/../x` }, 'INVALID_ARGUMENT');
-    await assertRejected(['true'], { isolationLevel: 4 }, 'UNSATISFIABLE');
+    await assertRejected(['true'], { isolationLevel: 'microvm' }, 'UNSATISFIABLE');
     assert.equal((await world.run(['true'])).exit.exitCode, 0);
   });
 

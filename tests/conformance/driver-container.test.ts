@@ -77,12 +77,12 @@ async function start(
   if (!needsBusybox(t)) return undefined;
   const path = await archiveOf(image);
   const world = await createWorld(t, driverSubject);
-  assert.deepEqual(world.capabilities?.isolationLevels, [3]);
+  assert.deepEqual(world.capabilities?.isolationLevels, ['container']);
   const sha256 = createHash('sha256').update(readFileSync(path)).digest('hex');
   const archive = { sha256, fetch: async () => createReadStream(path) };
-  const source = { name: './image.tar', isolationLevel: 3, archive };
+  const source = { name: './image.tar', isolationLevel: 'container' as const, archive };
   const id = await world.driver.pullImage(source, () => undefined);
-  const base: Partial<Launch> = { image: id, isolationLevel: 3, env: {} };
+  const base: Partial<Launch> = { image: id, isolationLevel: 'container', env: {} };
   return { world, at: base };
 }
 
@@ -111,7 +111,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     await engine.stop();
   });
 
-  defineContainerTests(3, async (t) => (await start(t))?.world);
+  defineContainerTests('container', async (t) => (await start(t))?.world);
 
   test('runs again in the same directory with its log and volume, unless the volume is missing', async (t) => {
     const { world, at: base } = (await start(t, defaultImage, makeWorld)) ?? {};
@@ -195,14 +195,17 @@ describe('a container image', { skip: missing ?? false }, () => {
     });
     const fetchFromPeerNode = async () => ({ ...(await sent()), body: Readable.from([body]) });
     const source = { name: '127.0.0.1:9/own/app:1', fetchFromPeerNode };
-    const image = await driver.pullImage({ ...source, isolationLevel: 3 }, () => undefined);
+    const image = await driver.pullImage(
+      { ...source, isolationLevel: 'container' },
+      () => undefined,
+    );
     assert.equal(image, base?.image);
     const { stdout } = await world.run([], { ...base, image });
     assert.equal(stdout, 'its own\n');
     // The driver remembers the image even when no other node has it.
     const alone = {
       name: source.name,
-      isolationLevel: 3,
+      isolationLevel: 'container' as const,
       fetchFromPeerNode: async () => 'nobody has it',
     };
     assert.equal(await driver.pullImage(alone, () => undefined), image);
@@ -213,7 +216,7 @@ describe('a container image', { skip: missing ?? false }, () => {
       body: Readable.from([evil]),
     });
     const forgedPull = driver.pullImage(
-      { ...source, isolationLevel: 3, fetchFromPeerNode: forged },
+      { ...source, isolationLevel: 'container', fetchFromPeerNode: forged },
       () => undefined,
     );
     await assert.rejects(forgedPull, { code: 'UNAVAILABLE' });
@@ -221,7 +224,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const attemptsDirectory = await mkdtemp(join(tmpdir(), 'muster-own-'));
     t.after(() => rm(attemptsDirectory, { recursive: true, force: true }));
     const store = new ImageStore(attemptsDirectory, createSystemClock());
-    await store.pullImage({ ...source, isolationLevel: 2 }, () => undefined);
+    await store.pullImage({ ...source, isolationLevel: 'sandbox' }, () => undefined);
     assert.equal((await store.find(`${source.name}@${base?.image}`))?.digest, base?.image);
     // Another node resolved this name for one account, so the store must not serve the image by
     // name.
@@ -554,7 +557,7 @@ describe('a container image', { skip: missing ?? false }, () => {
       await driver.stop();
       await rm(root, { recursive: true });
     });
-    const reported: (readonly number[])[] = [];
+    const reported: (readonly string[])[] = [];
     const changed = ({ isolationLevels }: DriverCapabilities) =>
       void reported.push(isolationLevels);
     const { isolationLevels } = await driver.start({
@@ -567,7 +570,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     await until('the engine is detected', () => reported.length === 1);
     await rm(socket);
     await until("the engine's loss is detected", () => reported.length === 2);
-    assert.deepEqual(reported, [[3], []]);
+    assert.deepEqual(reported, [['container'], []]);
   });
 
   test('is marked interrupted when the engine stops it', async (t) => {
@@ -674,7 +677,7 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
   const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
   const bring = (name: string) =>
     world.driver.pullImage(
-      { name, isolationLevel: 3, fetchFromPeerNode: async () => '' },
+      { name, isolationLevel: 'container', fetchFromPeerNode: async () => '' },
       () => undefined,
     );
   await assert.rejects(bring(registry.name.replace(':1', ':2')), { code: 'NOT_FOUND' });
@@ -687,7 +690,10 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     await makeImage(t, { isOci: true, files: { capped: 'yes' } }),
   );
   const pullCapped = () =>
-    world.driver.pullImage({ name: capped.name, isolationLevel: 3, pace }, () => undefined);
+    world.driver.pullImage(
+      { name: capped.name, isolationLevel: 'container', pace },
+      () => undefined,
+    );
   const cappedImage = await pullCapped();
   assert.ok(pacedBytes > 0);
   assert.equal(
@@ -713,7 +719,11 @@ test('Podman runs images when Docker is unavailable', { skip: missing ?? noPodma
     node: 'nas',
     body: Readable.from([body]),
   });
-  const source = { name: '127.0.0.1:9/own/app:1', isolationLevel: 3, fetchFromPeerNode };
+  const source = {
+    name: '127.0.0.1:9/own/app:1',
+    isolationLevel: 'container' as const,
+    fetchFromPeerNode,
+  };
   const image = await world.driver.pullImage(source, () => undefined);
   assert.equal((await world.run([], { ...base, image })).stdout, 'its own\n');
 });

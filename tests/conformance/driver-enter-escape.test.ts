@@ -12,12 +12,12 @@ import { execDriverWithoutOci } from './driver-exec.ts';
 import { type DriverWorld, endSharedWorlds, needsLevel, sharedWorld } from './driver-world.ts';
 import { openScreen } from './screen.ts';
 
-const sandboxed = { isolationLevel: 2 };
+const sandboxed = { isolationLevel: 'sandbox' as const };
 
 async function sandboxWorld(t: TestContext): Promise<DriverWorld | undefined> {
   if (!needsBusybox(t)) return undefined;
   const world = await sharedWorld(t, execDriverWithoutOci);
-  return needsLevel(t, world, 2) ? world : undefined;
+  return needsLevel(t, world, 'sandbox') ? world : undefined;
 }
 
 async function withImage(t: TestContext, { driver }: DriverWorld, image: TestImage) {

@@ -2,9 +2,11 @@
  * Driver conformance tests for `enter`, which runs a command on a terminal inside a running
  * attempt.
  */
+
 import assert from 'node:assert/strict';
 import { readlink } from 'node:fs/promises';
 import { test } from 'node:test';
+import { type IsolationLevel, isSandboxed } from '../../src/drivers/model/isolation.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
@@ -17,7 +19,7 @@ import {
 import { openScreen } from './screen.ts';
 
 /** Registers the `enter` tests at one isolation level. */
-export function enterTests(subject: DriverSubject, level: number): void {
+export function enterTests(subject: DriverSubject, level: IsolationLevel): void {
   const title = (name: string) => `${subject.name}, level ${level}: ${name}`;
 
   test(title('a shell in an attempt has its user, limits, files and environment'), async (t) => {
@@ -111,7 +113,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
   test(title('files that an attempt mounts over executables never run outside it'), async (t) => {
     const world = await sharedWorld(t, subject);
     // Sandboxes do not allow mounts.
-    if (level > 1 || !needsLevel(t, world, level)) return;
+    if (isSandboxed(level) || !needsLevel(t, world, level)) return;
     const mount = 'mount --bind "$PWD/evil" "$(command -v setpriv)"; echo mounted; sleep 600';
     const attempt = await world.launch(
       [
@@ -188,7 +190,7 @@ export function enterTests(subject: DriverSubject, level: number): void {
     },
   );
 
-  if (level < 2) return;
+  if (!isSandboxed(level)) return;
   test(title('a shell in a sandbox shares its namespaces and seccomp filter'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;

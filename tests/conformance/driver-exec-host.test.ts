@@ -45,12 +45,14 @@ async function directoryOf(t: TestContext, programs: readonly string[]): Promise
 test('without bubblewrap, the sandbox is unavailable and a note names the package', async (t) => {
   const programs = await directoryOf(t, ['sh', 'env', 'mkfifo', 'setsid', 'setpriv', 'unshare']);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
-  assert.deepEqual(world.capabilities?.isolationLevels, [0, 1]);
+  assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits']);
   assert.match(
     world.capabilities?.notes.join() ?? '',
     /bubblewrap is not installed; apt install bubblewrap/,
   );
-  await assert.rejects(world.launch(['true'], { isolationLevel: 2 }), { code: 'UNSATISFIABLE' });
+  await assert.rejects(world.launch(['true'], { isolationLevel: 'sandbox' }), {
+    code: 'UNSATISFIABLE',
+  });
 });
 
 test('a broken sandbox is not advertised until it works, and a note includes its error', async (t) => {
@@ -61,12 +63,14 @@ test('a broken sandbox is not advertised until it works, and a note includes its
   );
   await chmod(join(programs, 'bwrap'), 0o755);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
-  assert.deepEqual(world.capabilities?.isolationLevels, [0, 1]);
+  assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits']);
   assert.match(world.capabilities?.notes.join() ?? '', /does not work here: .*no user namespaces/);
   await rm(join(programs, 'bwrap'));
   await symlink(join(await directoryOf(t, ['bwrap']), 'bwrap'), join(programs, 'bwrap'));
-  await until('the self-test passes', () => world.capabilities?.isolationLevels.includes(2));
-  assert.equal((await world.run(['true'], { isolationLevel: 2 })).exit.exitCode, 0);
+  await until('the self-test passes', () =>
+    world.capabilities?.isolationLevels.includes('sandbox'),
+  );
+  assert.equal((await world.run(['true'], { isolationLevel: 'sandbox' })).exit.exitCode, 0);
 });
 
 test('a sandbox that does not isolate is not advertised', async (t) => {
@@ -75,7 +79,7 @@ test('a sandbox that does not isolate is not advertised', async (t) => {
   await writeFile(join(programs, 'bwrap'), fake);
   await chmod(join(programs, 'bwrap'), 0o755);
   const world = await startedWorld(t, await makeDirectory(t), { programDirectories: [programs] });
-  assert.deepEqual(world.capabilities?.isolationLevels, [0, 1]);
+  assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits']);
   assert.match(world.capabilities?.notes.join() ?? '', /isolation check failed/);
 });
 
@@ -87,8 +91,8 @@ test('without a shell, the driver starts but supports no isolation level', async
 });
 
 test('levelMax disables higher isolation levels', async (t) => {
-  const world = await startedWorld(t, await makeDirectory(t), { levelMax: 0 });
-  assert.deepEqual(world.capabilities?.isolationLevels, [0]);
+  const world = await startedWorld(t, await makeDirectory(t), { levelMax: 'none' });
+  assert.deepEqual(world.capabilities?.isolationLevels, ['none']);
   assert.equal((await world.run(['true'])).exit.exitCode, 0);
 });
 
@@ -98,8 +102,8 @@ test('attempts run below a directory that other users cannot traverse', {
   const closed = await makeDirectory(t);
   await chmod(closed, 0o700);
   const world = await startedWorld(t, join(closed, 'attempts'));
-  assert.deepEqual(world.capabilities?.isolationLevels, [0, 1, 2]);
-  for (const isolationLevel of [0, 1, 2]) {
+  assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits', 'sandbox']);
+  for (const isolationLevel of ['none', 'limits', 'sandbox'] as const) {
     const { exit, stdout, directory } = await world.run(['sh', '-c', 'pwd; echo x >file'], {
       isolationLevel,
     });
@@ -120,7 +124,7 @@ test('a hidden directory stays hidden inside a visible system directory', {
   await writeFile(join(shown, 'open'), 'text');
   const home = await makeDirectory(t, '/opt');
   const world = await startedWorld(t, join(home, 'attempts'), { hiddenDirectories: [home] });
-  const { stdout } = await world.run(['find', shown, home], { isolationLevel: 2 });
+  const { stdout } = await world.run(['find', shown, home], { isolationLevel: 'sandbox' });
   assert.equal(stdout, `${shown}\n${shown}/open\n${home}\n`);
 });
 
@@ -131,7 +135,7 @@ test('a strict daemon umask does not disable any isolation level', {
   t.after(() => process.umask(before));
   const world = await startedWorld(t, await makeDirectory(t));
   await chmod(world.root, 0o711);
-  assert.deepEqual(world.capabilities?.isolationLevels, [0, 1, 2]);
+  assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits', 'sandbox']);
 });
 
 test('attempts run behind a symlink into a private directory', {
@@ -143,7 +147,7 @@ test('attempts run behind a symlink into a private directory', {
   const link = join(await makeDirectory(t), 'attempts');
   await symlink(join(closed, 'real'), link);
   const world = await startedWorld(t, link);
-  assert.deepEqual(world.capabilities?.isolationLevels, [0, 1, 2]);
+  assert.deepEqual(world.capabilities?.isolationLevels, ['none', 'limits', 'sandbox']);
 });
 
 test('attempt uids start at the configured base', { skip: needsRoot }, async (t) => {

@@ -1,5 +1,7 @@
 /** Runs the driver conformance tests against the exec driver. */
+
 import { after, describe } from 'node:test';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import { callTests, commandTests, stdinTests } from './driver-basics.ts';
 import { enterTests } from './driver-enter.ts';
 import { execDriver } from './driver-exec.ts';
@@ -20,16 +22,19 @@ import { endSharedWorlds } from './driver-world.ts';
 
 const isRoot = process.getuid?.() === 0;
 /**
- * Level 1 is level 0 plus limits. Without per-attempt uids, the two otherwise share all code paths.
+ * `limits` is `none` plus limits. Without per-attempt uids, the two otherwise share all code paths.
  */
-const levels = isRoot ? [0, 1, 2] : [1, 2];
-/** Levels for behaviour that does not depend on whether limits are set, so level 0 adds nothing. */
-const limitedLevels = [1, 2];
+const levels: readonly IsolationLevel[] = isRoot
+  ? ['none', 'limits', 'sandbox']
+  : ['limits', 'sandbox'];
+/** Levels for behaviour that does not depend on whether limits are set, so `none` adds nothing. */
+const limitedLevels: readonly IsolationLevel[] = ['limits', 'sandbox'];
 /**
  * Behaviour that is the same for any daemon user runs at every level as root, otherwise only
  * sandboxed.
  */
-const levelsForUser = (candidates: readonly number[]) => (isRoot ? candidates : [2]);
+const levelsForUser = (candidates: readonly IsolationLevel[]) =>
+  isRoot ? candidates : (['sandbox'] as const);
 
 describe('the exec driver', () => {
   after(endSharedWorlds);

@@ -30,7 +30,7 @@ test('a nearly full disk never marks a command as failed before it runs', {
 }, async (t) => {
   const disk = createSmallDisk(16);
   const world = worldOn(t, disk);
-  const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 0;
+  const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 'none';
   for (let kibibytes = 0; kibibytes <= 24; kibibytes += 4) {
     const { key, directory } = await world.makeDirectory();
     disk.fill(kibibytes << 10);
@@ -58,7 +58,7 @@ test('a command with short output succeeds although the disk fills up', {
 }, async (t) => {
   const disk = createSmallDisk(16);
   const world = worldOn(t, disk);
-  const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 0;
+  const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 'none';
   const { key, directory } = await world.makeDirectory();
   const command = ['sh', '-c', 'cat /dev/zero >x; echo done'];
   const { exited } = await world.launchIn(key, directory, command, { isolationLevel });
@@ -72,7 +72,7 @@ test("an attempt that exhausts the disk's inodes is killed", {
 }, async (t) => {
   const disk = createSmallDisk(64, 12_000);
   const world = worldOn(t, disk);
-  const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 0;
+  const isolationLevel = (await world.start()).isolationLevels.at(-1) ?? 'none';
   const { key, directory } = await world.makeDirectory();
   const greedy = ['sh', '-c', 'i=0; while true >$i; do i=$((i + 1)); done; exec sleep 600'];
   const { exited } = await world.launchIn(key, directory, greedy, { isolationLevel });

@@ -2,6 +2,7 @@
  * Driver conformance tests with hostile commands: uid isolation, symlink attacks, forged state and
  * the sandbox.
  */
+
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { randomUUID } from 'node:crypto';
@@ -12,6 +13,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
 import { driverLimits } from '../../src/drivers/limits.ts';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
@@ -30,7 +32,7 @@ import {
 const needsRoot = process.getuid?.() === 0 ? false : 'per-attempt uids require root';
 
 /** Registers tests of the isolation that per-attempt uids provide at every level. */
-export function ownUidTests(subject: DriverSubject, level: number): void {
+export function ownUidTests(subject: DriverSubject, level: IsolationLevel): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
@@ -117,7 +119,7 @@ export function ownUidTests(subject: DriverSubject, level: number): void {
  * Registers tests of the defaults that protect the daemon and the node from attempts without
  * limits.
  */
-export function defaultLimitTests(subject: DriverSubject, level: number): void {
+export function defaultLimitTests(subject: DriverSubject, level: IsolationLevel): void {
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
   const atLevel: Partial<Launch> = { isolationLevel: level };
 
@@ -153,7 +155,7 @@ export function defaultLimitTests(subject: DriverSubject, level: number): void {
  * daemon reads and writes the attempt directory as root, both while the attempt runs and
  * afterwards.
  */
-export function symlinkAttackTests(subject: DriverSubject, level: number): void {
+export function symlinkAttackTests(subject: DriverSubject, level: IsolationLevel): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
@@ -235,7 +237,7 @@ export function forgeryTests(subject: DriverSubject): void {
     skip: needsRoot,
   }, async (t) => {
     const world = await makeWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const open = await mkdtemp(join(tmpdir(), 'muster-open-'));
     // Create the file here: a file that the attempt owns would be removed when the attempt ends.
     await writeFile(join(open, 'seen'), '');
@@ -259,7 +261,7 @@ while out >= 0:
     assert.equal(attack.exit.interrupted, false);
     await untilNoneWith(open);
     const env = { PATH: '/usr/bin:/bin', TOKEN: 'secret' };
-    await world.run(['sleep', '0.5'], { isolationLevel: 2, network: 'host', env });
+    await world.run(['sleep', '0.5'], { isolationLevel: 'sandbox', network: 'host', env });
     assert.equal(await readFile(join(open, 'seen'), 'utf8'), '');
   });
 
@@ -306,11 +308,11 @@ while out >= 0:
 /** Registers tests of the sandbox, which isolates even a command that runs as the daemon's user. */
 export function sandboxTests(subject: DriverSubject): void {
   const title = (text: string) => `${subject.name}, sandbox: ${text}`;
-  const atLevel: Partial<Launch> = { isolationLevel: 2 };
+  const atLevel: Partial<Launch> = { isolationLevel: 'sandbox' };
 
   test(title('there is no network access unless it is requested'), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const server = createServer((socket) => socket.end('hello')).listen(0, '127.0.0.1');
     t.after(() => server.close());
     await new Promise((resolve) => server.once('listening', resolve));
@@ -327,7 +329,7 @@ export function sandboxTests(subject: DriverSubject): void {
 
   test(title('ports used by one attempt are free for the next'), async (t) => {
     const world = await makeWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     // The server closes first, so its port stays in TIME_WAIT in this network namespace for a
     // minute.
     const script = `
@@ -346,7 +348,7 @@ print(client.recv(1))`;
 
   test(title("the host's files, processes and devices are hidden"), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const script = `ls -d /home /root /srv /mnt /sys/[!d]* /sys/devices/[!s]* /var/log '${world.root}' ${process.cwd()}; ls / /dev; ls -d /proc/[0-9]*`;
     const { stdout } = await world.run(['sh', '-c', script], atLevel);
     assert.doesNotMatch(stdout, /home|root|srv|mnt|\/sys\/|log|muster-driver/);
@@ -359,7 +361,7 @@ print(client.recv(1))`;
     skip: needsRoot,
   }, async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     // The sandbox has no files of its own at this path. The device numbers are those of /dev/full.
     const directory = await mkdtemp('/run/muster-device-');
     t.after(() => rm(directory, { recursive: true }));
@@ -375,7 +377,7 @@ print(client.recv(1))`;
     title('system directories are read-only; temporary and work directories are writable'),
     async (t) => {
       const world = await sharedWorld(t, subject);
-      if (!needsLevel(t, world, 2)) return;
+      if (!needsLevel(t, world, 'sandbox')) return;
       const script = `for at in / /usr /etc /opt /run /var /tmp /var/tmp /dev/shm /work; do
       (echo x >$at/file) 2>/dev/null && echo $at; done; exit 0`;
       const { stdout } = await world.run(['sh', '-c', script], atLevel);
@@ -386,7 +388,7 @@ print(client.recv(1))`;
 
   test(title('the user has a name and no capabilities'), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const script =
       'import os,pwd; print(pwd.getpwuid(os.getuid()).pw_name, os.getuid(), os.getgid(), os.path.expanduser("~"))';
     assert.equal(
@@ -400,7 +402,7 @@ print(client.recv(1))`;
 
   test(title('seccomp denies namespaces, mounts, keyrings, bpf and io_uring'), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const { stdout } = await world.run(['python3', '-c', deniedCalls], atLevel);
     const denied = Object.fromEntries(
       stdout
@@ -416,14 +418,14 @@ print(client.recv(1))`;
 
   test(title('processes can trace each other but nothing outside the attempt'), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const { stdout } = await world.run(['python3', '-c', tracedChild], atLevel);
     assert.equal(stdout, 'traced\n');
   });
 
   test(title('a command can list the CPUs and resolve its host name'), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const script =
       'import socket; print(open("/sys/devices/system/cpu/possible").read(), socket.gethostbyname(socket.gethostname()))';
     const { stdout } = await world.run(['python3', '-c', script], atLevel);
@@ -433,7 +435,7 @@ print(client.recv(1))`;
 
   test(title('limits are readable under /sys/fs/cgroup, as in a container'), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const script =
       'cat /sys/fs/cgroup/memory.max; echo 0 >/sys/fs/cgroup/cgroup.procs && echo open';
     const { stdout } = await world.run(['sh', '-c', script], { ...atLevel, memoryBytes: 64 << 20 });
@@ -444,7 +446,7 @@ print(client.recv(1))`;
 
   test(title('threads and child processes work under the seccomp filter'), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     const script =
       'import threading,subprocess\nt=threading.Thread(target=lambda: print("thread", flush=True)); t.start(); t.join()\nprint(subprocess.run(["echo","child"],capture_output=True,text=True).stdout)';
     assert.equal((await world.run(['python3', '-c', script], atLevel)).stdout, 'thread\nchild\n\n');
@@ -452,7 +454,7 @@ print(client.recv(1))`;
 
   test(title("directories that the node's owner hides are not visible"), async (t) => {
     const world = await sharedWorld(t, subject);
-    if (!needsLevel(t, world, 2)) return;
+    if (!needsLevel(t, world, 'sandbox')) return;
     await mkdir(join(world.root, 'other'));
     t.after(() => rm(join(world.root, 'other'), { recursive: true, force: true }));
     const { stdout } = await world.run(['ls', '-d', world.root, '/run/muster-uids'], atLevel);

@@ -46,19 +46,19 @@ function bring(
   source: Source,
   onProgress: (progress: string) => void = () => {},
 ) {
-  return driver.pullImage({ ...source, isolationLevel: 2 }, onProgress);
+  return driver.pullImage({ ...source, isolationLevel: 'sandbox' }, onProgress);
 }
 
 /** Starts a driver. A test that inspects the image store or its downloads must pass `makeWorld`. */
 async function start(t: TestContext, createWorld = sharedWorld): Promise<DriverWorld | undefined> {
   if (!needsBusybox(t)) return undefined;
   const world = await createWorld(t, subject);
-  return needsLevel(t, world, 2) ? world : undefined;
+  return needsLevel(t, world, 'sandbox') ? world : undefined;
 }
 
 async function ready(t: TestContext, world: DriverWorld, image: TestImage = {}) {
   const id = await bring(world, sourceOf(await makeImage(t, image)));
-  return { image: id, isolationLevel: 2, env: {} };
+  return { image: id, isolationLevel: 'sandbox' as const, env: {} };
 }
 
 describe('an image in a sandbox', () => {
@@ -263,7 +263,7 @@ describe('an image in a sandbox', () => {
         fetch: () => assert.fail('the cached image was fetched again'),
       },
     });
-    const launch = { image: again, isolationLevel: 2 };
+    const launch = { image: again, isolationLevel: 'sandbox' as const };
     const { exit } = await world.run(
       ['sh', '-c', 'echo evil >/etc/passwd; rm -r /bin; ls /bin'],
       launch,
@@ -280,7 +280,7 @@ describe('an image in a sandbox', () => {
       execFileSync('gzip', ['-k', path]);
       for (const archive of [path, `${path}.gz`]) {
         const image = await bring(world, sourceOf(archive));
-        const { stdout } = await world.run([], { image, isolationLevel: 2, env: {} });
+        const { stdout } = await world.run([], { image, isolationLevel: 'sandbox', env: {} });
         assert.equal(stdout, 'its own\n');
       }
     }
@@ -293,7 +293,7 @@ describe('an image in a sandbox', () => {
     const { name } = registry;
     const updates: string[] = [];
     const image = await bring(world, { name }, (progress) => updates.push(progress));
-    const { stdout } = await world.run([], { image, isolationLevel: 2, env: {} });
+    const { stdout } = await world.run([], { image, isolationLevel: 'sandbox', env: {} });
     assert.equal(stdout, 'its own\n');
     assert.match(updates.at(-1) ?? '', /^fetching 127.*: 100 % of \d+ MiB$/);
 
@@ -320,7 +320,7 @@ describe('an image in a sandbox', () => {
     const other = storeOf('other');
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
     const name = `${registry.name}@${registry.digest}`;
-    await nas.pullImage({ name, isolationLevel: 2 }, silent);
+    await nas.pullImage({ name, isolationLevel: 'sandbox' }, silent);
     registry.fault = 'busy';
     await assert.rejects(bring(world, { name, fetchFromPeerNode: async () => 'nobody has it' }), {
       details: /nobody has it$/,
@@ -347,7 +347,7 @@ describe('an image in a sandbox', () => {
     const image = await bring(world, { name, fetchFromPeerNode: () => from(nas) }, (it) =>
       updates.push(it),
     );
-    const { stdout } = await world.run([], { image, isolationLevel: 2, env: {} });
+    const { stdout } = await world.run([], { image, isolationLevel: 'sandbox', env: {} });
     assert.equal(stdout, 'its own\n');
     assert.match(updates[0] ?? '', /^fetching 127.*: \d+ % of .* from nas$/);
     // A node that fetched the image from a peer can serve it to other nodes.
@@ -357,7 +357,7 @@ describe('an image in a sandbox', () => {
       pack: (it: string) => driver.packImage(it),
     };
     await other.pullImage(
-      { name, isolationLevel: 2, fetchFromPeerNode: () => from(second) },
+      { name, isolationLevel: 'sandbox', fetchFromPeerNode: () => from(second) },
       silent,
     );
     assert.equal(await other.find(name.replace(/\w{4}$/, '0000')), null);
@@ -370,7 +370,7 @@ describe('an image in a sandbox', () => {
     t.after(() => rm(directory, { recursive: true, force: true }));
     const machine = new ImageStore(directory, createSystemClock());
     const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
-    await machine.pullImage({ name: registry.name, isolationLevel: 2 }, silent);
+    await machine.pullImage({ name: registry.name, isolationLevel: 'sandbox' }, silent);
     const found = await machine.find(registry.name);
     assert.equal(found?.digest, registry.digest);
     const fetchFromPeerNode = async () => ({
@@ -401,7 +401,7 @@ describe('an image in a sandbox', () => {
     stalledPull.catch(() => {});
     await until('the endless download has started', () => bad.endless > 0);
     const image = await bring(world, { name: good.name });
-    const { stdout } = await world.run([], { image, isolationLevel: 2, env: {} });
+    const { stdout } = await world.run([], { image, isolationLevel: 'sandbox', env: {} });
     assert.equal(stdout, 'its own\n');
     end.abort();
     await stalledPull.catch(() => {});

@@ -1,11 +1,13 @@
 /** Driver conformance tests for lease expiry. */
+
 import assert from 'node:assert/strict';
 import test from 'node:test';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { type DriverSubject, launchAt, needsLevel, sharedWorld } from './driver-world.ts';
 
 /** Registers the lease tests at one isolation level. */
-export function leaseTests(subject: DriverSubject, level: number): void {
+export function leaseTests(subject: DriverSubject, level: IsolationLevel): void {
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
   const atLevel: Partial<Launch> = { ...launchAt(level), leased: true };
 

@@ -1,9 +1,11 @@
 /** Driver conformance tests for memory, process, disk, output and CPU limits. */
+
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
+import { type IsolationLevel, isSandboxed } from '../../src/drivers/model/isolation.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
@@ -26,7 +28,7 @@ const limitRaiser =
   'import resource as r,sys\ns,h=r.getrlimit(r.RLIMIT_NPROC)\nprint(s,h)\ntry: r.setrlimit(r.RLIMIT_NPROC,(h+1,h+1))\nexcept (ValueError,OSError): sys.exit(0)\nsys.exit(1)';
 
 /** Registers tests of how limits are enforced and reported at one isolation level. */
-export function limitTests(subject: DriverSubject, level: number): void {
+export function limitTests(subject: DriverSubject, level: IsolationLevel): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 
@@ -87,7 +89,7 @@ export function limitTests(subject: DriverSubject, level: number): void {
       pids: 20,
     });
     assert.equal(exit.exitCode, 1);
-    if (world.capabilities?.limits === 'rlimit' && level < 2) {
+    if (world.capabilities?.limits === 'rlimit' && !isSandboxed(level)) {
       // With a shared uid, unrelated processes also count against the limit, so the number varies.
       return assert.ok(Number(stdout) < 80, stdout);
     }
@@ -99,7 +101,7 @@ export function limitTests(subject: DriverSubject, level: number): void {
   test(title('the default process limit applies and cannot be raised'), async (t) => {
     const world = await sharedWorld(t, subject);
     if (!needsLevel(t, world, level)) return;
-    if (level < 2 && !world.capabilities?.ownUid)
+    if (!isSandboxed(level) && !world.capabilities?.ownUid)
       return t.skip('needs a sandbox or per-attempt uids');
     const { exit, stdout } = await world.run(['python3', '-c', limitRaiser], {
       isolationLevel: level,
@@ -112,7 +114,7 @@ export function limitTests(subject: DriverSubject, level: number): void {
   });
 
   // Without a sandbox, /dev/shm belongs to the host.
-  if (level >= 2)
+  if (isSandboxed(level))
     test(title('files in /dev/shm count against the memory limit'), async (t) => {
       const world = await sharedWorld(t, subject);
       if (!needsLevel(t, world, level)) return;

@@ -6,13 +6,15 @@ import { until } from '../support/until.ts';
 import { execDriver } from './driver-exec.ts';
 import { launchAt, makeWorld, needsLevel } from './driver-world.ts';
 
-// Level 1 also covers any leak of level 0. An unprivileged run only needs to cover its sandbox.
-for (const level of process.getuid?.() === 0 ? [1, 2] : [2]) {
+// `limits` also covers any leak of `none`. An unprivileged run only needs to cover its sandbox.
+for (const level of process.getuid?.() === 0
+  ? (['limits', 'sandbox'] as const)
+  : (['sandbox'] as const)) {
   const title = (text: string) => `level ${level}: ${text}`;
   const atLevel = launchAt(level);
 
-  // Only level 2 as root runs the full load. The other configurations use a smaller one.
-  const isThorough = level === 2 && process.getuid?.() === 0;
+  // Only the sandbox as root runs the full load. The other configurations use a smaller one.
+  const isThorough = level === 'sandbox' && process.getuid?.() === 0;
   const count = isThorough ? 200 : 40;
   // A single attempt reveals a systematic leak, but rare leaks need many.
   test(

@@ -11,7 +11,7 @@ import { execDriver } from './driver-exec.ts';
 import { checkSharedVolumes, checkWritableShare } from './driver-storage.ts';
 import { endSharedWorlds, needsLevel, sharedWorld } from './driver-world.ts';
 
-const sandboxed = { isolationLevel: 2 };
+const sandboxed = { isolationLevel: 'sandbox' as const };
 
 after(endSharedWorlds);
 
@@ -26,7 +26,7 @@ async function makeShare(t: TestContext): Promise<string> {
 
 test('a mount point can be inside a volume, a cache, a shared directory or /work', async (t) => {
   const world = await sharedWorld(t, execDriver);
-  if (!needsLevel(t, world, 2)) return;
+  if (!needsLevel(t, world, 'sandbox')) return;
   const share = await makeShare(t);
   // Inner mounts are listed first, so the driver has to order them.
   const volumes = {
@@ -54,7 +54,7 @@ test('a mount point can be inside a volume, a cache, a shared directory or /work
 
 test('a link that an earlier task left cannot move a mount over /proc or onto the host', async (t) => {
   const world = await sharedWorld(t, execDriver);
-  if (!needsLevel(t, world, 2)) return;
+  if (!needsLevel(t, world, 'sandbox')) return;
   const share = await makeShare(t);
   await chmod(share, 0o777);
   // While bwrap mounts, the host's root directory is at /oldroot.
@@ -94,7 +94,7 @@ const swapLink =
 
 test('a running task cannot race the mount points in its volume or cache', async (t) => {
   const world = await sharedWorld(t, execDriver);
-  if (!needsLevel(t, world, 2)) return;
+  if (!needsLevel(t, world, 'sandbox')) return;
   const script = `mkdir /a/point .cache/r/point; (cd /a; ${swapLink}) & cd .cache/r; ${swapLink}`;
   const caches = { '/work/.cache/r': 'raced' };
   const racer = await world.launch(['sh', '-c', script], {
@@ -120,7 +120,7 @@ test('a running task cannot race the mount points in its volume or cache', async
 
 test('a mount point in a shared directory is rejected if another user could race it', async (t) => {
   const world = await sharedWorld(t, execDriver);
-  if (!needsLevel(t, world, 2)) return;
+  if (!needsLevel(t, world, 'sandbox')) return;
   const share = await makeShare(t);
   const sub = join(share, 'sub');
   const mountAt = (path: string) =>
@@ -154,7 +154,7 @@ test('a mount point in a shared directory is rejected if another user could race
 
 test('the node rejects reserved and ambiguous mount points without the controller', async (t) => {
   const world = await sharedWorld(t, execDriver);
-  if (!needsLevel(t, world, 2)) return;
+  if (!needsLevel(t, world, 'sandbox')) return;
   const cases: readonly Partial<Launch>[] = [
     { volumes: { '/proc': 'b' } },
     { volumes: { '/work': 'b' } },
@@ -170,7 +170,7 @@ test('the node rejects reserved and ambiguous mount points without the controlle
 
 test('a cache is not mounted through a symbolic link in the work directory', async (t) => {
   const world = await sharedWorld(t, execDriver);
-  if (!needsLevel(t, world, 2)) return;
+  if (!needsLevel(t, world, 'sandbox')) return;
   const caches = { '/work/.cache/proc': 'c' };
   const { key, directory } = await world.makeDirectory();
   await symlink('..', join(directory, 'work', '.cache'));
@@ -185,12 +185,13 @@ test('a cache is not mounted through a symbolic link in the work directory', asy
 
 test('sandboxes share a volume, and mount subpaths, seeds and files', async (t) => {
   const world = await sharedWorld(t, execDriver);
-  if (needsLevel(t, world, 2)) await checkSharedVolumes(world, sandboxed);
+  if (needsLevel(t, world, 'sandbox')) await checkSharedVolumes(world, sandboxed);
 });
 
 for (const fileSystem of ['local', 'FUSE'] as const) {
   test(`a sandbox writes to a ${fileSystem} share as its owner, and cannot leave setuid files`, async (t) => {
     const world = await sharedWorld(t, execDriver);
-    if (needsLevel(t, world, 2)) await checkWritableShare(t, world, sandboxed, { fileSystem });
+    if (needsLevel(t, world, 'sandbox'))
+      await checkWritableShare(t, world, sandboxed, { fileSystem });
   });
 }

@@ -50,7 +50,7 @@ async function rig(t: TestContext) {
   const serve = async (address: string, network: 'none' | 'outbound' = 'none') => {
     const { http: host = 0 } = await ports.choose({ http: {} });
     const attempt = await world.launch(['python3', '-c', server, address], {
-      isolationLevel: 2,
+      isolationLevel: 'sandbox',
       network,
       ports: [{ host, container: 8080 }],
     });

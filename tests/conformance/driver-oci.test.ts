@@ -38,12 +38,12 @@ function withImage(
 ) {
   return async (t: TestContext) => {
     const world = await worldOf(t, createWorld);
-    if (world) await body(world, await loadImage(world, await settingsImage(), 2), t);
+    if (world) await body(world, await loadImage(world, await settingsImage(), 'sandbox'), t);
   };
 }
 
 const load = async (t: TestContext, world: DriverWorld, image: TestImage) =>
-  await loadImage(world, await makeImage(t, image), 2);
+  await loadImage(world, await makeImage(t, image), 'sandbox');
 
 /** Returns the pid of the container's `sleep`, once it runs. */
 async function sleeper(seconds: string): Promise<number> {
@@ -57,7 +57,7 @@ const modes = [{}, { container: { cap_add: ['NET_ADMIN'] } }];
 describe('an image in an OCI container', () => {
   after(endSharedWorlds);
 
-  defineContainerTests(2, worldOf);
+  defineContainerTests('sandbox', worldOf);
 
   test(
     'root in a container is never root on the host, and neither is runc',
@@ -225,7 +225,10 @@ describe('an image in an OCI container', () => {
     'takes over a volume that a sandbox has written',
     withImage(async (world, base) => {
       const volumes = volumeAt('/data', 'earlier');
-      await world.run(['sh', '-c', 'umask 77; echo a >/data/a'], { isolationLevel: 2, volumes });
+      await world.run(['sh', '-c', 'umask 77; echo a >/data/a'], {
+        isolationLevel: 'sandbox',
+        volumes,
+      });
       const launch = { ...base, volumes, container: { user: 'web' } };
       const { stdout } = await world.run(['sh', '-c', 'echo b >>/data/a; cat /data/a'], launch);
       assert.equal(stdout, 'a\nb\n');
@@ -334,7 +337,7 @@ describe('an image in an OCI container', () => {
   test('is not started with settings that a node without an OCI runtime would ignore', async (t) => {
     if (!needsBusybox(t)) return;
     const world = await makeWorld(t, execDriverWithoutOci);
-    const base = await loadImage(world, await settingsImage(), 2);
+    const base = await loadImage(world, await settingsImage(), 'sandbox');
     assert.equal(world.capabilities?.ociFeatures, undefined);
     await assert.rejects(world.run(['true'], { ...base, container: { read_only: true } }), {
       code: 'UNSATISFIABLE',

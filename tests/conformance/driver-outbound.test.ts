@@ -19,7 +19,7 @@ import {
   sharedWorld,
 } from './driver-world.ts';
 
-const outbound = { isolationLevel: 2, network: 'outbound' } as const;
+const outbound = { isolationLevel: 'sandbox', network: 'outbound' } as const;
 const lanAddress = Object.values(networkInterfaces())
   .flatMap((each) => each ?? [])
   .find(({ family, internal }) => family === 'IPv4' && !internal)?.address;
@@ -27,7 +27,7 @@ const lanAddress = Object.values(networkInterfaces())
 after(endSharedWorlds);
 
 function needsOutbound(t: TestContext, world: DriverWorld): boolean {
-  if (!needsLevel(t, world, 2)) return false;
+  if (!needsLevel(t, world, 'sandbox')) return false;
   try {
     accessSync('/dev/net/tun', constants.W_OK);
   } catch {

@@ -2,10 +2,12 @@
  * Driver conformance tests for output capture when the attempt or another process interferes with
  * it.
  */
+
 import assert from 'node:assert/strict';
 import { mkdir, readdir, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'node:test';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import { readProcessStat } from '../../src/lib/system/process-table.ts';
 import { until } from '../support/until.ts';
 import {
@@ -20,7 +22,7 @@ import {
 } from './driver-world.ts';
 
 /** Registers the output tests at one isolation level. */
-export function outputTests(subject: DriverSubject, level: number): void {
+export function outputTests(subject: DriverSubject, level: IsolationLevel): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 

@@ -1,6 +1,8 @@
 /** Driver conformance tests for pausing and resuming attempts. */
+
 import assert from 'node:assert/strict';
 import test from 'node:test';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import { readProcessStat } from '../../src/lib/system/process-table.ts';
 import { until } from '../support/until.ts';
 import {
@@ -13,7 +15,7 @@ import {
 } from './driver-world.ts';
 
 /** Registers the pause tests at one isolation level. */
-export function pauseTests(subject: DriverSubject, level: number): void {
+export function pauseTests(subject: DriverSubject, level: IsolationLevel): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 

@@ -34,7 +34,7 @@ describe('the portable driver', () => {
   after(endSharedWorlds);
   callTests(subject);
   for (const register of [commandTests, stdinTests, processTests, pauseTests, leaseTests])
-    register(subject, 0);
+    register(subject, 'none');
 
   test('output beyond the limit ends the attempt, and is not stored', async (t) => {
     const world = await sharedWorld(t, subject);

@@ -1,6 +1,8 @@
 /** Driver conformance tests for signal delivery, process tree cleanup and usage reporting. */
+
 import assert from 'node:assert/strict';
 import test from 'node:test';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
@@ -19,7 +21,7 @@ function processTreeScript(seconds: string): string {
 }
 
 /** Registers the process tests at one isolation level. */
-export function processTests(subject: DriverSubject, level: number): void {
+export function processTests(subject: DriverSubject, level: IsolationLevel): void {
   const atLevel = launchAt(level);
   const title = (text: string) => `${subject.name}, level ${level}: ${text}`;
 

@@ -1,10 +1,12 @@
 /**
  * Driver conformance tests for attempts that outlive their daemon and are adopted by its successor.
  */
+
 import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'node:test';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { until } from '../support/until.ts';
 import { DaemonProcess } from './driver-daemon-process.ts';
@@ -51,7 +53,7 @@ function launchOf(
     command: ['sh', '-c', script],
     env: { PATH: '/usr/bin:/bin' },
     stdin: false,
-    isolationLevel: 0,
+    isolationLevel: 'none',
     network: 'none',
     outputBytes: 1 << 20,
     leased: false,
@@ -84,7 +86,7 @@ interface RestartCase {
  */
 function registerRestartCases(
   subject: DriverSubject,
-  level: number,
+  level: IsolationLevel,
   all: readonly RestartCase[],
 ): void {
   let prepared: Promise<readonly [DriverWorld, readonly LaunchedAttempt[]] | null> | undefined;
@@ -99,7 +101,11 @@ function registerRestartCases(
   }
 }
 
-async function restartDaemon(subject: DriverSubject, level: number, all: readonly RestartCase[]) {
+async function restartDaemon(
+  subject: DriverSubject,
+  level: IsolationLevel,
+  all: readonly RestartCase[],
+) {
   const { daemon, successor } = await makeDaemonAndSuccessor({ after: addSharedCleanup }, subject);
   const levels = await daemon.waitForEvent('ready');
   if (!Array.isArray(levels) || !levels.includes(level)) return null;
@@ -139,7 +145,7 @@ async function finishWithoutDaemon(ref: AttemptRef): Promise<void> {
 }
 
 /** Registers tests that attempts survive a daemon crash, at one isolation level. */
-export function restartTests(subject: DriverSubject, level: number): void {
+export function restartTests(subject: DriverSubject, level: IsolationLevel): void {
   const lost = uniqueSeconds();
   const fed = uniqueSeconds();
   const leased = uniqueSeconds();

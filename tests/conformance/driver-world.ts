@@ -2,12 +2,14 @@
  * Test harness for the driver conformance tests: starts drivers, launches attempts and finds their
  * processes.
  */
+
 import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
 import { chmod, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
+import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
 import type {
   AttemptKey,
   Driver,
@@ -144,7 +146,7 @@ export class DriverWorld {
       command,
       env: { PATH: '/usr/local/bin:/usr/bin:/bin' },
       stdin: false,
-      isolationLevel: 0,
+      isolationLevel: 'none',
       network: 'none',
       outputBytes: 64 << 20,
       leased: false,
@@ -240,19 +242,19 @@ export async function removeRoot(root: string): Promise<void> {
 }
 
 /**
- * Returns the base launch options for an isolation level. Level 1 gets limits too high to be
+ * Returns the base launch options for an isolation level. `limits` gets limits too high to be
  * reached.
  */
-export function launchAt(level: number): Partial<Launch> {
-  return level === 1
-    ? { isolationLevel: 1, memoryBytes: 512 << 20, pids: 400 }
+export function launchAt(level: IsolationLevel): Partial<Launch> {
+  return level === 'limits'
+    ? { isolationLevel: 'limits', memoryBytes: 512 << 20, pids: 400 }
     : { isolationLevel: level };
 }
 
 /**
  * Returns whether the driver supports the isolation level. If not, skips the test with the reason.
  */
-export function needsLevel(t: TestContext, world: DriverWorld, level: number): boolean {
+export function needsLevel(t: TestContext, world: DriverWorld, level: IsolationLevel): boolean {
   if (world.capabilities?.isolationLevels.includes(level)) return true;
   t.skip(world.capabilities?.notes.join('; ') || `isolation level ${level} is not available`);
   return false;

@@ -243,7 +243,9 @@ describe('a worker', () => {
     const startWorker = await makeWorkers(t);
     const rig = await startWorker();
     const levels = rig.worker.capabilities?.isolationLevels ?? [];
-    const named = (['none', 'limits', 'sandbox'] as const).filter((_, at) => levels.includes(at));
+    const named = (['none', 'limits', 'sandbox'] as const).filter((level) =>
+      levels.includes(level),
+    );
     for (const isolation of named) {
       rig.assign(isolation, 'echo secret; chmod 0 /proc/self/fd/1 /proc/self/fd/2', { isolation });
       const { status, result } = await rig.resultOf(isolation);
@@ -306,7 +308,9 @@ describe('a worker', () => {
     const startWorker = await makeWorkers(t);
     const rig = await startWorker();
     const levels = rig.worker.capabilities?.isolationLevels ?? [];
-    const named = (['none', 'limits', 'sandbox'] as const).filter((_, at) => levels.includes(at));
+    const named = (['none', 'limits', 'sandbox'] as const).filter((level) =>
+      levels.includes(level),
+    );
     for (const isolation of named) {
       const write = "printf '#!/bin/sh\\r\\necho hi\\r\\n' >a.sh; chmod +x a.sh; exec ./a.sh";
       rig.assign(isolation, write, { isolation, command: ['sh', '-c', write, 'a.sh'] });

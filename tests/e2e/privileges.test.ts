@@ -322,7 +322,7 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       command: ['true'],
       env: {},
       stdin: false,
-      isolationLevel: 2,
+      isolationLevel: 'sandbox' as const,
       network: 'none' as const,
       outputBytes: 100,
       leased: false,
@@ -334,7 +334,7 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
     };
     const attacks: Record<string, () => Promise<unknown>> = {
       'another directory': () => channel.call('driver.launch', { ...launch, directory: '/etc' }),
-      'no sandbox': () => channel.call('driver.launch', { ...launch, isolationLevel: 0 }),
+      'no sandbox': () => channel.call('driver.launch', { ...launch, isolationLevel: 'none' }),
       'a disk device': () => channel.call('driver.launch', { ...launch, devices: ['/dev/mem'] }),
       'an unshared directory': () =>
         channel.call('driver.launch', { ...launch, mounts: { '/m': '/etc' } }),
@@ -392,7 +392,13 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       await mkdir(join(directory, 'work'), { recursive: true });
       await channel.call('driver.launch', {
         ...{ key: keyOf(taskId), directory, command: ['sleep', '601'], env: {}, stdin: false },
-        ...{ isolationLevel: 2, network: 'none', outputBytes: 100, leased: false, ...limits },
+        ...{
+          isolationLevel: 'sandbox',
+          network: 'none',
+          outputBytes: 100,
+          leased: false,
+          ...limits,
+        },
       });
     };
     const sleeper = async (seconds: number) =>
@@ -447,7 +453,7 @@ while True: client.sendto(b'x', ('192.0.2.1', 9)); time.sleep(0.2)`;
       echo "${pid} $(cut -d' ' -f22 /proc/${pid}/stat) $rest" >claim; rm status; mkdir status`;
     await channel.call('driver.launch', {
       ...{ key, directory, command: ['sh', '-c', script], env: {}, stdin: false },
-      ...{ isolationLevel: 0, network: 'host', outputBytes: 100, leased: false },
+      ...{ isolationLevel: 'none', network: 'host', outputBytes: 100, leased: false },
     });
     await until('the attempt is adopted', () => channel.call('driver.adopt', { key, directory }));
     const command = ['touch', join(canaries, 'entered')];

@@ -63,7 +63,7 @@ export class Daemon {
       closedReason: null,
       whenClosed: 'finish' as const,
       drivers: new Set(['exec']),
-      isolationLevels: new Set([0, 2]),
+      isolationLevels: new Set(['none', 'sandbox'] as const),
       policy: defaultPolicy,
     };
     this.executor = new Executor(lending, timing);

@@ -167,7 +167,6 @@ export const backEdges: readonly BackEdge[] = [
       'tasks/model/placement/resources.ts',
       'tasks/model/placement/selector.ts',
       'tasks/model/records.ts',
-      'tasks/model/spec.ts',
       'tasks/model/states.ts',
       'tasks/model/timing.ts',
       'tasks/ports/blobs.ts',

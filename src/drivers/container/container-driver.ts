@@ -18,6 +18,7 @@ import type { Usage } from '../../tasks/model/outcome.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
 import { imageCheckOf } from '../images/model/image-check.ts';
+import { isAtLeast } from '../model/isolation.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
 import { stagesDirectory } from '../mounts/mount-stage.ts';
 import { setuidProfile } from '../mounts/setuid-profile.ts';
@@ -61,7 +62,6 @@ import { startNetworkContainer } from './network-container.ts';
 /** Limit on the size of `container.json`. */
 const recordBytesMax = 1 << 20;
 
-export const containerLevel = 3;
 /** Interval at which running attempts are polled. */
 const pollMs = 500;
 const firstStartPollMs = 200;
@@ -501,7 +501,7 @@ export class ContainerDriver implements Driver {
     const { killReason } = attempt;
     return exitReport({
       record: {
-        isolationLevel: containerLevel,
+        isolationLevel: 'container',
         stdin: record.stdin,
         leased: isLeaseExpired,
         outputBytes: record.outputBytes,
@@ -664,7 +664,8 @@ export class ContainerDriver implements Driver {
   /** See `NetworkContainers`. */
   async startNetworkContainer(launch: Launch, address: string) {
     const { engine } = this.#host;
-    if (launch.isolationLevel < containerLevel || engine?.program !== 'docker') return undefined;
+    if (!isAtLeast(launch.isolationLevel, 'container') || engine?.program !== 'docker')
+      return undefined;
     const name = `${nameOf(launch.directory)}-network`;
     return { name, pid: await startNetworkContainer(engine, name, launch, address) };
   }
@@ -704,7 +705,7 @@ async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readon
 function capabilitiesOf({ isUsable, problem }: EngineStatus): DriverCapabilities {
   return {
     driver: 'container',
-    isolationLevels: isUsable ? [containerLevel] : [],
+    isolationLevels: isUsable ? ['container'] : [],
     ownUid: true,
     limits: 'cgroup-v1',
     notes: problem === undefined ? [] : [`container: ${problem}`],

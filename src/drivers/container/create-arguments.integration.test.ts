@@ -10,7 +10,7 @@ const launch = {
   command: ['--gpus', 'x'],
   env: { TOKEN: 'hunter2' },
   stdin: false,
-  isolationLevel: 3,
+  isolationLevel: 'container' as const,
   network: 'none' as const,
   outputBytes: 1,
   leased: false,

@@ -1,9 +1,11 @@
 /** Tests that an attempt directory is used by only one launch. */
+
 import assert from 'node:assert/strict';
 import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
+import { levelOfNumber } from '../model/isolation.ts';
 import type { Launch } from '../ports.ts';
 import { runnerDirectory } from '../process/runner.ts';
 import type { ContainerDriver } from './container-driver.ts';
@@ -25,7 +27,7 @@ test('an attempt cannot be launched in both drivers, or twice in an engine', asy
     await mkdir(directory);
     // The routing reads no other field.
     const launch = (level = '') =>
-      driver.launch({ directory, isolationLevel: Number(level) } as Launch);
+      driver.launch({ directory, isolationLevel: levelOfNumber(Number(level)) } as Launch);
     const first = launch(levels[0]);
     await assert.rejects(launch(levels[1]), /already been started/);
     await first;

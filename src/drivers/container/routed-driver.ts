@@ -1,16 +1,18 @@
 /** Combines the exec driver and the container driver into one. */
+
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { type IsolationLevel, levelNumber } from '../model/isolation.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverEvents, Launch } from '../ports.ts';
 import { runnerDirectory } from '../process/runner.ts';
-import { type ContainerDriver, containerLevel } from './container-driver.ts';
+import type { ContainerDriver } from './container-driver.ts';
 
 /**
  * Routes attempts at the container isolation level to the container driver, and all others to the
  * exec driver.
  */
 export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
-  const driverForLevel = (level: number) => (level === containerLevel ? container : exec);
+  const driverForLevel = (level: IsolationLevel) => (level === 'container' ? container : exec);
   const driverOf = (key: AttemptKey) => (container.has(key) ? container : exec);
   /** The directories of the launches in progress. */
   const launching = new Set<string>();
@@ -43,7 +45,7 @@ export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
         return {
           ...ofExec,
           isolationLevels: [...ofExec.isolationLevels, ...ofContainer.isolationLevels].toSorted(
-            (a, b) => a - b,
+            (a, b) => levelNumber(a) - levelNumber(b),
           ),
           notes: [...ofExec.notes, ...ofContainer.notes],
         };

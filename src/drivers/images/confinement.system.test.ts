@@ -42,7 +42,7 @@ function setUp(t: TestContext) {
   const store = new ImageStore(path, clock);
   const pull = (bytes: Buffer) => {
     const archive = { sha256: digestOf(bytes).slice(7), fetch: async () => Readable.from([bytes]) };
-    return store.pullImage({ name: './image.tar', isolationLevel: 2, archive }, silent);
+    return store.pullImage({ name: './image.tar', isolationLevel: 'sandbox', archive }, silent);
   };
   return { home, secret, path, store, pull };
 }
@@ -109,7 +109,7 @@ test('the unpacking process is unprivileged and confined, and its crash fails on
   };
   const source = {
     name: '127.0.0.1:9/bomb',
-    isolationLevel: 2,
+    isolationLevel: 'sandbox' as const,
     fetchFromPeerNode: async () => sent,
   };
   const failure = store.pullImage(source, silent).catch((error: unknown) => error);
@@ -130,7 +130,7 @@ test('the registry client is unprivileged, and its crash fails only its pull', a
   if (!needsBusybox(t)) return;
   const { path, store } = setUp(t);
   const registry = await startRegistry(t, await makeImage(t, { isOci: true }));
-  const pull = () => store.pullImage({ name: registry.name, isolationLevel: 2 }, silent);
+  const pull = () => store.pullImage({ name: registry.name, isolationLevel: 'sandbox' }, silent);
   registry.fault = 'endless';
   const failed = assert.rejects(pull(), {
     code: 'UNAVAILABLE',

@@ -2,6 +2,7 @@
  * The exec driver's support for microVMs: it builds the boot files, selects KVM or emulation with a test
  * boot, and stores the images. It is loaded only on a node that has QEMU, busybox and a kernel.
  */
+
 import { createHash } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -9,6 +10,7 @@ import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { driverLimits } from '../limits.ts';
+import type { IsolationLevel } from '../model/isolation.ts';
 import type { Launch } from '../ports.ts';
 import { driverDirectoryName } from '../process/host.ts';
 import type { ExecHost } from '../process/host-types.ts';
@@ -21,7 +23,7 @@ import {
 } from '../process/self-test.ts';
 import buildScript from './build.sh' with { type: 'text' };
 import initScript from './guest-init.sh' with { type: 'text' };
-import { type MicrovmMode, microvmLevel } from './model/microvm.ts';
+import type { MicrovmMode } from './model/microvm.ts';
 import { type MicrovmPlace, type PreparedMicrovm, prepareMicrovm } from './prepare-microvm.ts';
 import type { MicrovmRequirements } from './requirements.ts';
 
@@ -131,7 +133,7 @@ export class Microvms {
     await boot.remove(testedFile);
     await this.#build(boot);
     const bootWithin = (timeoutMs: number) =>
-      this.#run('the test boot', microvmLevel, ['true'], { timeoutMs });
+      this.#run('the test boot', 'microvm', ['true'], { timeoutMs });
     this.#usesKvm = statDevice('/dev/kvm') !== undefined;
     if (this.#usesKvm) {
       await bootWithin(driverLimits.microvmKvmBootMsMax).catch(() => {
@@ -150,7 +152,7 @@ export class Microvms {
   async #build(boot: Directory): Promise<void> {
     const { busybox, kernel, modules } = this.#deps.requirements;
     const command = [busybox, 'sh', '-c', buildScript, 'build.sh', busybox];
-    await this.#run('building the boot files', 2, command, {
+    await this.#run('building the boot files', 'sandbox', command, {
       async before(work) {
         using source = Directory.open(dirname(kernel));
         await copy(source, basename(kernel), work, 'vmlinuz');
@@ -174,7 +176,12 @@ export class Microvms {
     });
   }
 
-  async #run(what: string, level: number, command: readonly string[], options: ProbeOptions) {
+  async #run(
+    what: string,
+    level: IsolationLevel,
+    command: readonly string[],
+    options: ProbeOptions,
+  ) {
     this.#stopping.signal.throwIfAborted();
     // Kill the probe before its own timeout, which would not wait for its processes to exit.
     const { timeoutMs = driverLimits.microvmBootMsMax } = options;

@@ -28,7 +28,7 @@ test('replacing an uploaded file with a link cannot redirect its mount', { skip 
     command: [],
     env: {},
     stdin: false,
-    isolationLevel: 3,
+    isolationLevel: 'container',
     network: 'none',
     leased: false,
     outputBytes: 0,

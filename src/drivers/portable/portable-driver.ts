@@ -60,7 +60,7 @@ export class PortableDriver implements Driver {
     await mkdir(join(this.#options.attemptsDirectory, 'sockets'), { recursive: true, mode: 0o700 });
     this.#events = events;
     const notes = ['sandbox: Muster has none for Windows or macOS'];
-    return { driver: this.name, isolationLevels: [0], ownUid: false, limits: 'none', notes };
+    return { driver: this.name, isolationLevels: ['none'], ownUid: false, limits: 'none', notes };
   }
 
   async stop(): Promise<void> {
@@ -197,7 +197,7 @@ export class PortableDriver implements Driver {
       startedAt,
       endedAt,
       usage: {},
-      isolationLevel: 0,
+      isolationLevel: 'none',
     };
   }
 
@@ -310,7 +310,7 @@ function defaultVariables(directory: string): Readonly<Record<string, string>> {
 
 function checkLaunch(launch: Launch, env: Readonly<Record<string, string>>, root: string): void {
   const { command, directory, isolationLevel, image, terminal, losesOldest } = launch;
-  if (isolationLevel !== 0 || image !== undefined) throw needsLinux('isolation');
+  if (isolationLevel !== 'none' || image !== undefined) throw needsLinux('isolation');
   if (terminal || losesOldest) throw needsLinux(terminal ? 'a terminal' : 'a service');
   const invalid = (problem: string) => new MusterError('INVALID_ARGUMENT', problem);
   if (command.length === 0) throw invalid('the command is empty');

@@ -158,7 +158,7 @@ class Supervisor {
           startedAt,
           endedAt: this.#clock.wallNow(),
           usage: memoryPeakBytes > 0 ? { cpu_ms: cpuMs, memory_peak_bytes: memoryPeakBytes } : {},
-          isolationLevel: 0,
+          isolationLevel: 'none',
         });
       })
       // Without the file, as on a full disk, the driver reports the attempt as interrupted.

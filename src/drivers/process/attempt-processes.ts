@@ -11,6 +11,7 @@ import {
   processUid,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
+import { isSandboxed } from '../model/isolation.ts';
 import { isInContainerOf } from '../oci/namespaces.ts';
 import { containerProcesses, firstProcess } from '../oci/running-container.ts';
 import type { AttemptKey } from '../ports.ts';
@@ -132,7 +133,7 @@ export async function commandProcesses(host: ExecHost, attempt: Attempt) {
     const first = await firstProcess(host, attempt);
     return first ? containerProcesses(table, first.pid) : [];
   }
-  if (record.isolationLevel >= 2) {
+  if (isSandboxed(record.isolationLevel)) {
     const inside = new Set(insideSandbox(table, supervisor, attempt));
     return table.filter(({ pid }) => inside.has(pid));
   }

@@ -9,7 +9,7 @@ import { Attempt } from './attempt.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
 
 const record = {
-  isolationLevel: 1,
+  isolationLevel: 'limits' as const,
   stdin: false,
   leased: false,
   outputBytes: 10,

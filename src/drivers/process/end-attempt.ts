@@ -1,8 +1,10 @@
 /** Cleans up after an attempt has exited, and builds its exit report. */
+
 import { readFileSync } from 'node:fs';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
+import { isSandboxed } from '../model/isolation.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Attempt, FoundEnd } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
@@ -95,7 +97,8 @@ async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: Foun
   // Skip the search for leftover processes if an earlier daemon already cleaned up, or if a sandbox
   // exited normally, which kills all its processes. A sandbox that was killed during setup does
   // need the search, because it can leave a child that waits forever.
-  const isCleanSandboxExit = record.isolationLevel >= 2 && (report?.status ?? 0) <= exitStatusMax;
+  const isCleanSandboxExit =
+    isSandboxed(record.isolationLevel) && (report?.status ?? 0) <= exitStatusMax;
   const isClear = deps.host.uidBase !== undefined || isCleanSandboxExit;
   if (isClear && !isOrphaned) return;
   await group?.kill();
@@ -108,7 +111,7 @@ async function clear(deps: AttemptEndingDeps, attempt: Attempt, { report }: Foun
  * children, or if the attempt was adopted from an earlier daemon.
  */
 async function mayBeForged({ facts: { record, runner } }: Attempt): Promise<boolean> {
-  if (record.isolationLevel >= 2) return false;
+  if (isSandboxed(record.isolationLevel)) return false;
   if (!runner) return true;
   if (runner.isGone || !hasChildren(runner.pid)) return false;
   await runner.kill();

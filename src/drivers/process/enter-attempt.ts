@@ -10,6 +10,7 @@ import {
   readEnvironment,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
+import { isSandboxed } from '../model/isolation.ts';
 import type { CommandDescriptor, TerminalCommand } from '../pty/ports.ts';
 import { withoutSetuid } from '../sandbox/seccomp.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
@@ -57,11 +58,11 @@ export async function enterAttempt(
   clock: Clock,
 ): Promise<TerminalCommand> {
   const pid = await runningCommand(host, attempt, clock);
-  const isSandboxed = attempt.facts.record.isolationLevel >= 2;
+  const hasSandbox = isSandboxed(attempt.facts.record.isolationLevel);
   // If the sandbox has its own process count, do not copy its process limit. The entering command
   // would get the limit while still on the host, where it is too low. The sandbox enforces it after
   // entry.
-  const hasOwnProcessCount = isSandboxed && host.sandbox?.processCountWrapper !== undefined;
+  const hasOwnProcessCount = hasSandbox && host.sandbox?.processCountWrapper !== undefined;
   const rlimits = {
     ...(await rlimitsOf(pid)),
     ...(hasOwnProcessCount && { processes: undefined }),
@@ -82,18 +83,18 @@ export async function enterAttempt(
     // process is found and killed when the attempt ends.
     env: [...env, [attemptVariable, attempt.name]],
     // An image may specify a different working directory.
-    directory: isSandboxed ? (new Map(env).get('PWD') ?? '/work') : work,
+    directory: hasSandbox ? (new Map(env).get('PWD') ?? '/work') : work,
     command: isMainCommand ? await readTerminalCommand(pid) : command,
-    isSandboxed,
+    hasSandbox,
   });
-  const entry = isSandboxed
+  const entry = hasSandbox
     ? await sandboxEntry(host, attempt, pid)
     : { command: userEntryCommand(host, attempt), descriptors: [] };
   return {
     argv: [sh, '-c', outside, 'sh', ...entry.command, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
     env: { PATH: programPath },
     directory: '/',
-    ...(isSandboxed && { within: { pid, uid: attempt.facts.uid ?? process.getuid?.() ?? 0 } }),
+    ...(hasSandbox && { within: { pid, uid: attempt.facts.uid ?? process.getuid?.() ?? 0 } }),
     ...(isMainCommand && { isMainCommand }),
     descriptors: [{ kind: 'text', text: inside }, ...entry.descriptors],
   };
@@ -127,7 +128,8 @@ async function commandProcess(attempt: Attempt, supervisor: number): Promise<num
   // Skip the lease guard, a sibling of the command that is forked from the supervisor and never
   // calls exec.
   const outermost = await firstThatExecuted(childrenOf(supervisor), supervisor);
-  if (attempt.facts.record.isolationLevel < 2 || outermost === undefined) return outermost;
+  if (!isSandboxed(attempt.facts.record.isolationLevel) || outermost === undefined)
+    return outermost;
   const [init] = childrenOf(outermost);
   return init === undefined ? undefined : firstThatExecuted(childrenOf(init).slice(0, 1), init);
 }
@@ -316,16 +318,16 @@ function renderInside(settings: {
   readonly env: readonly (readonly [string, string])[];
   readonly directory: string;
   readonly command: readonly string[];
-  readonly isSandboxed: boolean;
+  readonly hasSandbox: boolean;
 }): string {
-  const { env, directory, command, isSandboxed } = settings;
+  const { env, directory, command, hasSandbox } = settings;
   return [
     'exec 3<&-',
-    ...(isSandboxed ? ['cd /work'] : []),
+    ...(hasSandbox ? ['cd /work'] : []),
     `cd ${shellQuote(directory)}`,
     ...env.map(([name, value]) => `export ${name}=${shellQuote(value)}`),
     'export TERM=xterm-256color',
-    ...commandLines(command.map(shellQuote).join(' '), isSandboxed),
+    ...commandLines(command.map(shellQuote).join(' '), hasSandbox),
     '',
   ].join('\n');
 }
@@ -339,9 +341,9 @@ function renderInside(settings: {
  * sandbox. So it writes the command's status to an outer shell, which exits with it. A command
  * suspended with Ctrl-Z is resumed, because there is no prompt to return to.
  */
-function commandLines(command: string, isSandboxed: boolean): readonly string[] {
+function commandLines(command: string, hasSandbox: boolean): readonly string[] {
   if (command === '') return [defaultShell];
-  if (!isSandboxed) return [`exec ${command}`];
+  if (!hasSandbox) return [`exec ${command}`];
   const ownGroup = [
     'exec 7>&1 >&8 8>&-',
     surviveSignals,

@@ -1,4 +1,4 @@
-/** The exec driver, which runs attempts as host processes at isolation levels 0 to 2, and in microVMs. */
+/** The exec driver, which runs attempts as host processes, in sandboxes and in microVMs. */
 
 import { resolve } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
@@ -12,7 +12,7 @@ import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { isContainerImage } from '../images/image-store.ts';
 import type { Microvms } from '../microvm/microvms.ts';
-import { microvmLevel } from '../microvm/model/microvm.ts';
+import { type IsolationLevel, isAtLeast, isSandboxed } from '../model/isolation.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
@@ -87,8 +87,8 @@ export interface ExecDriverOptions {
   readonly volumes?: VolumeDirectories;
   readonly clock: Clock;
   readonly log: Log;
-  /** The highest isolation level that the node's owner allows. Defaults to 2. */
-  readonly levelMax?: number;
+  /** The highest isolation level that the node's owner allows. Defaults to `sandbox`. */
+  readonly levelMax?: IsolationLevel;
   /**
    * When running as root, the first of the `uidsPerDaemon` uids for attempts. Nothing else may use
    * them, because all their processes are killed. By default the driver claims a range.
@@ -150,7 +150,7 @@ export class ExecDriver implements Driver {
   /** Cleanup that is still in progress for ended attempts. */
   readonly #ending = new Set<Promise<void>>();
   #runtimeOrNull: Runtime | null = null;
-  #levels: readonly number[] = [];
+  #levels: readonly IsolationLevel[] = [];
   /** Undefined if cgroups do not work on this machine. */
   #cgroups: Cgroups | undefined;
   /** The result of the latest self-test, which does not cover microVMs. */
@@ -199,15 +199,16 @@ export class ExecDriver implements Driver {
     this.#tested = tested;
     // If no command ran, the self-test has not tested cgroups.
     if (limits === 'rlimit' && isolationLevels.length > 0) this.#cgroups = undefined;
-    if (isolationLevels.includes(2) && !this.#microvms) await this.#startMicrovms();
+    if (isolationLevels.includes('sandbox') && !this.#microvms) await this.#startMicrovms();
     return this.#withMicrovms(tested);
   }
 
   /** Loads the code for microVMs if the machine has QEMU. Their test boot runs in the background. */
   async #startMicrovms(): Promise<void> {
     const { host, events } = this.#runtime;
-    const { levelMax = 2, microvmKernel, clock } = this.#options;
-    if (levelMax < microvmLevel || !(host.programs['qemu-system-x86_64'] ?? microvmKernel)) return;
+    const { levelMax = 'sandbox', microvmKernel, clock } = this.#options;
+    if (!isAtLeast(levelMax, 'microvm') || !(host.programs['qemu-system-x86_64'] ?? microvmKernel))
+      return;
     const { findMicrovmRequirements } = await import('../microvm/requirements.ts');
     const requirements = await findMicrovmRequirements(host.programs, microvmKernel);
     if ('problem' in requirements) {
@@ -226,7 +227,7 @@ export class ExecDriver implements Driver {
   #withMicrovms(tested: DriverCapabilities): DriverCapabilities {
     const { mode, problem } = this.#microvms ?? {};
     const works = mode !== undefined && problem === undefined;
-    this.#levels = [...tested.isolationLevels, ...(works ? [microvmLevel] : [])];
+    this.#levels = [...tested.isolationLevels, ...(works ? (['microvm'] as const) : [])];
     const notes = problem === undefined ? this.#microvmNotes : [`microvm: ${problem}`];
     return {
       ...tested,
@@ -247,7 +248,7 @@ export class ExecDriver implements Driver {
   /** Runs the self-test. If it fails, it is repeated in the background after `retestMs`. */
   async #test(retestMs: number): Promise<DriverCapabilities> {
     const { host } = this.#runtime;
-    const { levelMax = 2, networks, clock } = this.#options;
+    const { levelMax = 'sandbox', networks, clock } = this.#options;
     const { hasOutbound, hasFailed, ...tested } = await selfTest(this, host, levelMax, clock);
     if (hasFailed && !this.#isStopped)
       this.#cancelRetest = clock.after(retestMs, () => void this.#retest(retestMs));
@@ -391,7 +392,7 @@ export class ExecDriver implements Driver {
    * other attempts.
    */
   async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {
-    const microvms = image[0].isolationLevel === microvmLevel ? this.#microvms : undefined;
+    const microvms = image[0].isolationLevel === 'microvm' ? this.#microvms : undefined;
     const id = await (microvms ?? this.#runtime.host).images.pullImage(...image);
     await microvms?.ready();
     return id;
@@ -418,7 +419,7 @@ export class ExecDriver implements Driver {
         },
       );
     }
-    if (launch.isolationLevel === microvmLevel) await this.#microvms?.ready();
+    if (launch.isolationLevel === 'microvm') await this.#microvms?.ready();
     await this.launchUnchecked(launch).catch((error: unknown) => {
       throw toMusterError(error);
     });
@@ -436,7 +437,7 @@ export class ExecDriver implements Driver {
     checkLaunch(this.#runtime.host, launch);
     const name = attemptName(launch.key);
     await this.#exclusively(name, async () => {
-      const user = { isSandboxed: launch.isolationLevel >= 2, account: launch.account };
+      const user = { isSandboxed: isSandboxed(launch.isolationLevel), account: launch.account };
       const runner = await this.#runtime.pool.acquire(networkOf(this.#runtime.host, launch), user);
       try {
         const attempt = await this.#prepare(launch, runner, events);
@@ -763,7 +764,7 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
-    if (attempt.facts.record.isolationLevel === microvmLevel)
+    if (attempt.facts.record.isolationLevel === 'microvm')
       return await signalAttempt(this.#runtime.host, this.#clock, attempt, signal);
     const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
     const { stopSignal = 'SIGTERM' } = attempt.facts.record;
@@ -823,7 +824,7 @@ export class ExecDriver implements Driver {
     hasTerminal = true,
   ): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
-    if (attempt?.facts.record.isolationLevel === microvmLevel) {
+    if (attempt?.facts.record.isolationLevel === 'microvm') {
       const isMain = command.length === 0 && attempt.facts.record.terminal === true;
       if (isMain) return { ...(await this.#enterMicrovm(attempt, 'main')), isMainCommand: true };
       return await this.#enterMicrovm(attempt, hasTerminal ? 'terminal' : 'check', command);
@@ -838,7 +839,7 @@ export class ExecDriver implements Driver {
 
   async enterConsole(key: AttemptKey): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
-    if (attempt?.facts.record.isolationLevel === microvmLevel)
+    if (attempt?.facts.record.isolationLevel === 'microvm')
       return await this.#enterMicrovm(attempt, 'console');
     throw new MusterError('NOT_FOUND', 'this attempt is not running in a microVM on this node', {
       details: attemptName(key),

@@ -6,7 +6,11 @@ import type { Launch } from '../ports.ts';
 import type { ExecHost } from './host-types.ts';
 import { networkOf, withQemuLimits } from './launch-attempt.ts';
 
-const container = { isolationLevel: 2, network: 'none', image: `image${containerSuffix}` } as const;
+const container = {
+  isolationLevel: 'sandbox',
+  network: 'none',
+  image: `image${containerSuffix}`,
+} as const;
 // `networkOf` reads no other fields.
 const choose = (hasEmptyNetworks: boolean, launch: Partial<Launch>) =>
   networkOf({ sandbox: { hasEmptyNetworks } } as ExecHost, { ...container, ...launch } as Launch);

@@ -11,7 +11,8 @@ import { isContainerImage } from '../images/image-store.ts';
 import { imageVariableName } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
 import type { Microvms } from '../microvm/microvms.ts';
-import { microvmLevel, withMicrovmOverhead } from '../microvm/model/microvm.ts';
+import { withMicrovmOverhead } from '../microvm/model/microvm.ts';
+import { isSandboxed } from '../model/isolation.ts';
 import {
   fileMountPoints,
   prepareBindMounts,
@@ -83,7 +84,7 @@ export async function prepareAttempt(
   let output: ReturnType<OutputPipes['open']> | undefined;
   let container: PreparedContainer | undefined;
   const containerImage = isContainerImage(launch.image) ? launch.image : undefined;
-  const isMicrovm = launch.isolationLevel === microvmLevel;
+  const isMicrovm = launch.isolationLevel === 'microvm';
   let limited = containerImage ? withRuntimeOverhead(launch) : launch;
   if (isMicrovm) limited = withQemuLimits(launch, cgroups !== undefined);
   try {
@@ -94,7 +95,7 @@ export async function prepareAttempt(
     // Write a container's secrets as for the `container` isolation level, because any user in the image
     // may read them.
     if (launch.secrets && containerImage)
-      secretsFolder = await writeSecrets({ ...launch, isolationLevel: 3 }, undefined);
+      secretsFolder = await writeSecrets({ ...launch, isolationLevel: 'container' }, undefined);
     else if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
     const name = directoryName(host, directory);
     const visibleDirectory = join(host.visibleDirectory, name);
@@ -190,7 +191,7 @@ async function prepareSandbox(
  * @throws UNSATISFIABLE if an OCI container would get the host network without requesting it
  */
 export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork {
-  if (launch.isolationLevel < 2 || launch.network === 'host') return 'host';
+  if (!isSandboxed(launch.isolationLevel) || launch.network === 'host') return 'host';
   if (launch.joinedNetwork) return launch.joinedNetwork;
   if (launch.network === 'outbound') return 'online';
   if (!sandbox?.hasEmptyNetworks) {
@@ -274,10 +275,10 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
   if (!/^[\w.-]+$/.test(key)) reject('a task id may contain only letters, digits, _, - and .', key);
   if (launch.command.length === 0 && !launch.image)
     reject('no command specified', launch.directory);
-  if (launch.image !== undefined && launch.isolationLevel < 2) {
+  if (launch.image !== undefined && !isSandboxed(launch.isolationLevel)) {
     reject('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
   }
-  const isMicrovm = launch.isolationLevel === microvmLevel;
+  const isMicrovm = launch.isolationLevel === 'microvm';
   if (isMicrovm && isContainerImage(launch.image))
     reject('the image was not unpacked for a microVM', launch.image);
   if ((launch.container || isPrivileged(launch)) && !isContainerImage(launch.image) && !isMicrovm)
@@ -290,16 +291,17 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
   }
   for (const [target, value] of Object.entries(launch.secrets ?? {})) {
     const isFile = target.startsWith('/');
-    if (isFile && launch.isolationLevel < 2) reject('secret files require a sandbox', target);
+    if (isFile && !isSandboxed(launch.isolationLevel))
+      reject('secret files require a sandbox', target);
     if (!(isFile ? /^\/run\/secrets\/\w[\w.-]*$/ : /^[A-Za-z_]\w*$/).test(target)) {
       reject('a secret must be a variable or a file in /run/secrets', target);
     }
     if (value.includes('\0')) reject('a secret cannot contain a NUL byte', target);
   }
-  if ((launch.mounts ?? launch.files) && launch.isolationLevel < 2)
+  if ((launch.mounts ?? launch.files) && !isSandboxed(launch.isolationLevel))
     reject('mounts require a sandbox', `isolation level ${launch.isolationLevel}`);
   for (const [target, volume] of Object.entries(launch.volumes ?? {})) {
-    if (launch.isolationLevel < 2) reject('volumes require a sandbox', volume);
+    if (!isSandboxed(launch.isolationLevel)) reject('volumes require a sandbox', volume);
     if (!/^\w[\w.-]*$/.test(volume)) reject('invalid volume name', volume);
     if (!target.startsWith('/') || target.includes('\0')) reject('invalid volume path', target);
   }
@@ -323,7 +325,7 @@ const guardProcesses = 2;
 function groupLimits(launch: Launch): GroupLimits | undefined {
   const { memoryBytes, cpus, pids, isolationLevel } = launch;
   if (memoryBytes === undefined && cpus === undefined && pids === undefined) return undefined;
-  const overhead = isolationLevel >= 2 ? sandboxProcesses : 0;
+  const overhead = isSandboxed(isolationLevel) ? sandboxProcesses : 0;
   return {
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
     ...(cpus === undefined ? {} : { cpus }),
@@ -352,10 +354,11 @@ async function processLimits(
   const { memoryBytes, pids, fileSizeBytes, leased, isolationLevel } = launch;
   const size = fileSizeBytes === undefined ? {} : { fileSizeBytes };
   const memory = hasGroup || memoryBytes === undefined ? {} : { dataBytes: memoryBytes };
-  const hasOwnProcessCount = isolationLevel >= 2 && sandbox?.processCountWrapper !== undefined;
+  const hasOwnProcessCount =
+    isSandboxed(isolationLevel) && sandbox?.processCountWrapper !== undefined;
   const isCounted = pids === undefined ? ownUid !== undefined || hasOwnProcessCount : !hasGroup;
   if (!isCounted) return { ...size, ...memory };
-  const overhead = isolationLevel >= 2 ? sandboxProcesses : 0;
+  const overhead = isSandboxed(isolationLevel) ? sandboxProcesses : 0;
   const inside = overhead + (pids ?? driverLimits.processesDefault);
   if (hasOwnProcessCount) return { ...size, ...memory, processes: inside };
   const supervisors = runnerProcesses + (leased ? guardProcesses : 0);

@@ -26,7 +26,13 @@ function makeDirectory(t: TestContext): string {
 
 function settingsOf(directory: string, extra: Partial<LaunchSettings>): LaunchSettings {
   return {
-    record: { isolationLevel: 0, stdin: false, leased: false, outputBytes: 1, grouped: false },
+    record: {
+      isolationLevel: 'none' as const,
+      stdin: false,
+      leased: false,
+      outputBytes: 1,
+      grouped: false,
+    },
     directory,
     outputs: [`${directory}/stdout`, `${directory}/stderr`],
     command: ['true'],
@@ -134,7 +140,7 @@ for (const shell of testShells) {
 
 test('the launch record can be parsed from the script’s first line', () => {
   const record = {
-    isolationLevel: 2,
+    isolationLevel: 'sandbox' as const,
     stdin: true,
     leased: true,
     outputBytes: 5,
@@ -164,4 +170,12 @@ test('a sandboxed command’s variables appear on no command line', () => {
 test('shellQuote produces a single word', () => {
   assert.equal(shellQuote("a'b"), "'a'\\''b'");
   assert.equal(shellQuote(''), "''");
+});
+
+test('the launch record stores the isolation level as a number, as earlier releases did', () => {
+  const stored = { isolationLevel: 2, stdin: false, leased: false, outputBytes: 1, grouped: false };
+  const line = `# muster ${JSON.stringify(stored)}\n`;
+  const record = { ...stored, isolationLevel: 'sandbox' } as const;
+  assert.deepEqual(parseLaunchRecord(line), record);
+  assert.ok(renderLaunchScript(settingsOf('/x', { record })).startsWith(line));
 });

@@ -8,7 +8,7 @@ import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { attemptVariable, type ProcessIdentity } from '../../lib/system/process-table.ts';
 import type { StopSignal } from '../images/model/documents.ts';
 import type { ImageCheck } from '../images/model/image-check.ts';
-import { microvmLevel } from '../microvm/model/microvm.ts';
+import { type IsolationLevel, levelNumber, levelOfNumber } from '../model/isolation.ts';
 import type { SandboxHost } from './host-types.ts';
 import { runnerDirectory, shellQuote } from './runner.ts';
 import { secretFiles } from './secret-files.ts';
@@ -170,7 +170,7 @@ export function renderUlimits({ fileSizeBytes, dataBytes, processes }: Rlimits):
  * secrets. A microVM reads that file in the guest, so that a secret cannot set a variable for QEMU.
  */
 function secretVariables({ secretsFolder, isolationLevel }: LaunchRecord): string[] {
-  return secretsFolder === undefined || isolationLevel === microvmLevel
+  return secretsFolder === undefined || isolationLevel === 'microvm'
     ? []
     : [shellQuote(`${secretsFolder}/${secretFiles.variables}`)];
 }
@@ -206,7 +206,7 @@ function sandboxRedirects(
  * script's first line.
  */
 export interface LaunchRecord {
-  readonly isolationLevel: number;
+  readonly isolationLevel: IsolationLevel;
   readonly stdin: boolean;
   readonly leased: boolean;
   readonly outputBytes: number;
@@ -253,8 +253,13 @@ export interface LaunchRecord {
 
 const prefix = '# muster ';
 
+type StoredRecord = Omit<LaunchRecord, 'isolationLevel'> & {
+  readonly isolationLevel: number;
+};
+
 function renderLaunchRecord(record: LaunchRecord): string {
-  return `${prefix}${JSON.stringify(record)}\n`;
+  const stored: StoredRecord = { ...record, isolationLevel: levelNumber(record.isolationLevel) };
+  return `${prefix}${JSON.stringify(stored)}\n`;
 }
 
 /** Parses the record from a start script. Undefined if it is truncated or missing. */
@@ -263,7 +268,8 @@ export function parseLaunchRecord(script: string): LaunchRecord | undefined {
   if (end < 0 || !script.startsWith(prefix)) return undefined;
   try {
     // Written by `renderLaunchRecord` into a file that only the daemon's user can write.
-    return JSON.parse(script.slice(prefix.length, end)) as LaunchRecord;
+    const stored = JSON.parse(script.slice(prefix.length, end)) as StoredRecord;
+    return { ...stored, isolationLevel: levelOfNumber(stored.isolationLevel) };
   } catch {
     return undefined;
   }

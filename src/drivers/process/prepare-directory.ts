@@ -10,6 +10,7 @@ import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
+import { isSandboxed } from '../model/isolation.ts';
 import type { BindMount } from '../mounts/bind-mounts.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import { programEnvironment } from '../oci/namespaces.ts';
@@ -103,7 +104,8 @@ export async function giveWorkTo(attempt: Directory, uid: number): Promise<void>
 /** Writes the files that the runner and bwrap read. Call `openDirectory` first. */
 export async function writeStartFiles(settings: DirectorySettings): Promise<void> {
   const { host, launch, record, image, name, group, rlimits, containerCommand } = settings;
-  const sandbox = record.isolationLevel >= 2 && !containerCommand ? host.sandbox : undefined;
+  const sandbox =
+    isSandboxed(record.isolationLevel) && !containerCommand ? host.sandbox : undefined;
   const visibleDirectory = join(host.visibleDirectory, name);
   const marker = attemptName(launch.key);
   const work = sandbox
@@ -220,7 +222,13 @@ async function openDevices(
   const opened = (launch.devices ?? []).map(async (path): Promise<[string, string]> => {
     const found = statDevice(path);
     const isOpen = found === undefined || (found.mode & 0o006) === 0o006;
-    if (isOpen || !found.isCharacterDevice() || !mknod || !uid || record.isolationLevel < 2)
+    if (
+      isOpen ||
+      !found.isCharacterDevice() ||
+      !mknod ||
+      !uid ||
+      !isSandboxed(record.isolationLevel)
+    )
       return [path, path];
     const name = `device-${basename(path)}`;
     const own = join(launch.directory, name);
@@ -275,7 +283,7 @@ export function wrappersOf({ uidBase, programs }: ExecHost, launch: Launch): str
   const { setsid, setpriv, env = 'env' } = programs;
   const special = Object.entries(launch.env).filter(([name]) => shellVariable.test(name));
   const wrappers: string[][] = [];
-  if (launch.isolationLevel >= 2) return wrappers;
+  if (isSandboxed(launch.isolationLevel)) return wrappers;
   if (uidBase === undefined && setsid) wrappers.push([setsid, '--']);
   if (launch.leased && setpriv) wrappers.push([setpriv, '--pdeathsig', 'KILL', '--']);
   if (special.length > 0) wrappers.push([env, ...special.map((entry) => entry.join('='))]);

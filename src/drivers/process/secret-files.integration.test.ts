@@ -14,7 +14,7 @@ const launchIn = (directory: string) => ({
   env: {},
   secrets: { A: 'b' },
   stdin: false,
-  isolationLevel: 2,
+  isolationLevel: 'sandbox' as const,
   network: 'none' as const,
   outputBytes: 1,
   leased: false,

@@ -4,6 +4,7 @@ import { randomUUID } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { isAtLeast } from '../model/isolation.ts';
 import type { Launch } from '../ports.ts';
 import { shellQuote } from './runner.ts';
 
@@ -56,7 +57,7 @@ export async function writeSecrets(
   using directory = parent.openDirectory(name);
   await directory.writeFile(attemptFile, attempt, 0o600);
   const { files } = secretFiles;
-  const isContainer = isolationLevel > 2;
+  const isContainer = isAtLeast(isolationLevel, 'container');
   await directory.makeDirectory(files, 0o750);
   const write = async (path: string, text: string) => {
     await directory.writeFile(path, text, isContainer ? 0o444 : 0o400);
@@ -66,7 +67,7 @@ export async function writeSecrets(
   const variables = entries.filter(([target]) => !target.startsWith('/'));
   await write(
     secretFiles.variables,
-    isolationLevel === 2 ? optionsOf(variables) : exportsOf(variables),
+    isolationLevel === 'sandbox' ? optionsOf(variables) : exportsOf(variables),
   );
   for (const [target, value] of entries) {
     if (target.startsWith('/')) await write(files + target.slice(secretsMountPath.length), value);

@@ -8,6 +8,7 @@ import { basename, dirname, join } from 'node:path';
 import { toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { type IsolationLevel, isAtLeast, isSandboxed, levelNumber } from '../model/isolation.ts';
 import type { NetworkMode } from '../network/model/network-mode.ts';
 import type { Driver, DriverCapabilities, DriverEvents, DriverExit, Launch } from '../ports.ts';
 import { driverDirectoryName } from './host.ts';
@@ -83,18 +84,18 @@ type SelfTestResult = Pick<DriverCapabilities, 'isolationLevels' | 'limits' | 'n
 export async function selfTest(
   driver: DriverUnderTest,
   host: ExecHost,
-  levelMax: number,
+  levelMax: IsolationLevel,
   clock: Clock,
 ): Promise<SelfTestResult> {
   const run: Run = (...probe) => runProbe({ driver, host, clock }, ...probe);
-  const plain = run(0, ['sh', '-c', 'echo muster; exit 7'], false).then(
+  const plain = run('none', ['sh', '-c', 'echo muster; exit 7'], false).then(
     ({ exit, stdout, stderr }) =>
       exit.exitCode === 7 && stdout === 'muster\n'
         ? null
         : `commands do not run: ${explain(exit, stderr)}`,
   );
-  const limited = levelMax >= 1 ? testLimits(run, host) : null;
-  const sandboxed = levelMax >= 2 && host.sandbox ? testSandbox(run, host) : null;
+  const limited = isAtLeast(levelMax, 'limits') ? testLimits(run, host) : null;
+  const sandboxed = isSandboxed(levelMax) && host.sandbox ? testSandbox(run, host) : null;
   const outbound = sandboxed && testOutbound(run);
   const [plainProblem, limitResult, sandboxProblem, outboundProblem] = await Promise.all([
     plain,
@@ -113,10 +114,16 @@ export async function selfTest(
   }
   const hasSandbox = sandboxed !== null && sandboxProblem === null;
   return {
-    isolationLevels: [0, ...(limitResult?.isEnforced ? [1] : []), ...(hasSandbox ? [2] : [])],
+    isolationLevels: [
+      'none',
+      ...(limitResult?.isEnforced ? (['limits'] as const) : []),
+      ...(hasSandbox ? (['sandbox'] as const) : []),
+    ],
     limits: limitResult?.limits ?? 'rlimit',
     notes: [
-      ...(levelMax < 2 ? [`levels above ${levelMax} are disabled by the owner`] : host.notes),
+      ...(!isSandboxed(levelMax)
+        ? [`levels above ${levelNumber(levelMax)} are disabled by the owner`]
+        : host.notes),
       ...(limitResult?.notes ?? []),
       ...(sandboxProblem === null ? [] : [sandboxProblem]),
       ...(hasSandbox && outboundProblem !== null ? [outboundProblem] : []),
@@ -127,7 +134,7 @@ export async function selfTest(
 }
 
 type Run = (
-  level: number,
+  level: IsolationLevel,
   command: readonly string[],
   limited: boolean,
   options?: ProbeOptions,
@@ -140,7 +147,7 @@ interface LimitResult {
 }
 
 async function testLimits(run: Run, host: ExecHost): Promise<LimitResult> {
-  const { exit, stderr } = await run(1, ['sh', '-c', memoryEater], true);
+  const { exit, stderr } = await run('limits', ['sh', '-c', memoryEater], true);
   if (host.cgroups && exit.reason?.startsWith('OOM killed')) {
     return { isEnforced: true, limits: host.cgroups.kind, notes: [] };
   }
@@ -158,7 +165,11 @@ async function testLimits(run: Run, host: ExecHost): Promise<LimitResult> {
 
 async function testSandbox(run: Run, host: ExecHost): Promise<string | null> {
   const hostFile = join(host.attemptsDirectory, driverDirectoryName, 'runner.sh');
-  const { exit, stdout, stderr } = await run(2, ['sh', '-c', sandboxProbe, 'sh', hostFile], false);
+  const { exit, stdout, stderr } = await run(
+    'sandbox',
+    ['sh', '-c', sandboxProbe, 'sh', hostFile],
+    false,
+  );
   if (exit.exitCode === 0 && stdout === expectedSandboxOutput) return null;
   if (exit.exitCode !== 0)
     return `sandbox: bubblewrap does not work here: ${explain(exit, stderr)}`;
@@ -166,7 +177,7 @@ async function testSandbox(run: Run, host: ExecHost): Promise<string | null> {
 }
 
 async function testOutbound(run: Run): Promise<string | null> {
-  const { exit, stdout, stderr } = await run(2, ['sh', '-c', listDevices], false, {
+  const { exit, stdout, stderr } = await run('sandbox', ['sh', '-c', listDevices], false, {
     network: 'outbound',
   });
   if (exit.exitCode === 0 && stdout.includes('device tap0:')) return null;
@@ -185,7 +196,7 @@ export function explain({ exitCode, signal, reason }: DriverExit, stderr: string
 /** Runs a command as an attempt that only the caller observes. Never rejects. */
 export async function runProbe(
   deps: { driver: DriverUnderTest; host: ExecHost; clock: Clock },
-  level: number,
+  level: IsolationLevel,
   command: readonly string[],
   limited: boolean,
   options: ProbeOptions = {},
@@ -241,7 +252,7 @@ export async function runProbe(
   }
 }
 
-function notStarted(isolationLevel: number, reason: string): DriverExit {
+function notStarted(isolationLevel: IsolationLevel, reason: string): DriverExit {
   const times = { startedAt: 0, endedAt: 0 };
   return { exitCode: null, reason, interrupted: false, usage: {}, isolationLevel, ...times };
 }

@@ -5,7 +5,7 @@ import type { RunnerReport } from './runner.ts';
 import { type AttemptFindings, exitReport } from './settle-attempt.ts';
 
 const record = {
-  isolationLevel: 1,
+  isolationLevel: 'limits' as const,
   stdin: false,
   leased: false,
   outputBytes: 10,

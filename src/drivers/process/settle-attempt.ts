@@ -6,8 +6,8 @@ import { Directory } from '../../lib/linux/directory.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { notStarted } from '../../tasks/model/states.ts';
-import { microvmLevel } from '../microvm/model/microvm.ts';
 import { readMicrovmResult } from '../microvm/result.ts';
+import { isSandboxed } from '../model/isolation.ts';
 import { wasCreated } from '../oci/running-container.ts';
 import type { DriverExit } from '../ports.ts';
 import { commandRan } from '../sandbox/bubblewrap.ts';
@@ -49,9 +49,9 @@ export async function settleAttempt(
   // For a sandbox, take the CPU time from the uid's cgroup counters. The shell's `times`, which the
   // lower isolation levels use, misses a sandbox's processes because bwrap does not wait for its
   // init.
-  const cpuMs = record.isolationLevel >= 2 ? metered?.cpuMs : undefined;
+  const cpuMs = isSandboxed(record.isolationLevel) ? metered?.cpuMs : undefined;
   const isOutputLost = files.stat(unwrittenFile) !== undefined;
-  const guest = record.isolationLevel === microvmLevel ? await readMicrovmResult(files) : undefined;
+  const guest = record.isolationLevel === 'microvm' ? await readMicrovmResult(files) : undefined;
   const hostOomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
   const oomKills = hostOomKills + (guest?.oomKills ?? 0);
   const [isExceeded, problem] = await Promise.all([
@@ -86,7 +86,7 @@ export async function settleAttempt(
       ...(oomKills === 0 ? {} : { oom_kills: oomKills }),
       // Omit the stdin usage of a microVM, because QEMU reads the input even if the guest's command
       // does not.
-      ...(record.isolationLevel !== microvmLevel && stdinUsage),
+      ...(record.isolationLevel !== 'microvm' && stdinUsage),
     },
   });
 }
@@ -115,7 +115,8 @@ export function outputReason(outputBytes: number): string {
  */
 function countedCpuMs(attempt: Attempt, report: RunnerReport | undefined): number | undefined {
   const total = report?.childrenCpuMs;
-  if (total === undefined || attempt.facts.record.isolationLevel >= 2) return attempt.sampledCpuMs;
+  if (total === undefined || isSandboxed(attempt.facts.record.isolationLevel))
+    return attempt.sampledCpuMs;
   return total - attempt.facts.cpuMsBefore;
 }
 
@@ -149,7 +150,7 @@ async function startProblem(
   }
   // bwrap and the other wrappers fail with statuses that the command could also return, so look for
   // other evidence that the command never ran.
-  if (record.isolationLevel >= 2 && (report.status === 1 || isOutputLost)) {
+  if (isSandboxed(record.isolationLevel) && (report.status === 1 || isOutputLost)) {
     const sandboxStatus = await readHead(files, `${runnerDirectory}/sandbox`);
     if (commandRan(sandboxStatus)) return undefined;
     const text = await errorText();

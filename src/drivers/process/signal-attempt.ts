@@ -13,7 +13,7 @@ import {
   sendSignal,
 } from '../../lib/system/process-table.ts';
 import { type StopSignal, signalNumber } from '../images/model/documents.ts';
-import { microvmLevel } from '../microvm/model/microvm.ts';
+import { isSandboxed } from '../model/isolation.ts';
 import type { Driver } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import {
@@ -46,7 +46,7 @@ export async function signalAttempt(
   const supervisor = supervisorPid(attempt, host.bootId);
   if (supervisor === undefined) return;
   if (signal === 'SIGKILL') return killAttempt(attempt, supervisor);
-  if (attempt.facts.record.isolationLevel >= 2)
+  if (isSandboxed(attempt.facts.record.isolationLevel))
     return signalSandbox(clock, attempt, supervisor, signal);
   if (attempt.facts.uid !== undefined) return signalUid(host, attempt.facts.uid, signal);
   const pids = await sharedUidProcesses(attempt, supervisor, await scanProcesses());
@@ -80,7 +80,7 @@ async function signalSandbox(
     const { table } = await scanProcesses();
     const inside = insideSandbox(table, supervisor, attempt);
     // QEMU would exit at once, so only the launcher receives the signal, and forwards it to the guest.
-    const isMicrovm = attempt.facts.record.isolationLevel === microvmLevel;
+    const isMicrovm = attempt.facts.record.isolationLevel === 'microvm';
     const targets = isMicrovm ? oldestOf(table, inside) : inside;
     for (const pid of targets) sendSignal(pid, signalNumber(signal));
     if (inside.length > 0) return;

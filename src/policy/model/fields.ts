@@ -10,12 +10,13 @@ import {
   parseImageName,
   registryName,
 } from '../../drivers/images/model/reference.ts';
+import { isolationNames } from '../../drivers/model/isolation.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import type { Candidate } from '../../tasks/model/placement/candidate.ts';
 import { demandOf } from '../../tasks/model/placement/demand.ts';
 import { networkDemandOf } from '../../tasks/model/placement/node-policy.ts';
 import { hasSetupNetwork } from '../../tasks/model/setup.ts';
-import { isolationLevels, priorities, type TaskSpec } from '../../tasks/model/spec.ts';
+import { priorities, type TaskSpec } from '../../tasks/model/spec.ts';
 import { blobsOf, hostMountsOf, mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { policyLimits } from '../limits.ts';
 
@@ -284,9 +285,7 @@ export const nodeFields: Readonly<Record<string, NodeField>> = {
     os: field('string', 'Such as `"linux debian Debian GNU/Linux 13"`.', ({ os = '' }) => os),
     tags: field('list(string)', 'Tags from the node’s configuration.', ({ tags }) => [...tags]),
     isolation: field('list(string)', 'Supported isolation levels, such as `"sandbox"`.', (node) =>
-      Object.entries(isolationLevels).flatMap(([name, level]) =>
-        node.isolationLevels.has(level) ? name : [],
-      ),
+      isolationNames.filter((level) => node.isolationLevels.has(level)),
     ),
     cpus: field('double', 'CPUs lent to the cluster.', ({ capacity }) => capacity.milliCpus / 1000),
     memory_bytes: field('int', 'Memory lent to the cluster.', (node) => node.capacity.memoryBytes),
@@ -363,9 +362,9 @@ export const enumerations: ReadonlyMap<string, readonly string[]> = new Map<
 >([
   ['task.kind', ['task', 'service']],
   ['task.priority', Object.keys(priorities)],
-  ['task.isolation', ['', ...Object.keys(isolationLevels)]],
+  ['task.isolation', ['', ...isolationNames]],
   ['user.role', apiRoles],
-  ['node.isolation', Object.keys(isolationLevels)],
+  ['node.isolation', [...isolationNames]],
 ]);
 
 export const variables = { task: taskFields, user: userFields, node: nodeFields };

@@ -6,7 +6,6 @@ import { taskLimits } from '../../tasks/limits.ts';
 import { type Candidate, noResources } from '../../tasks/model/placement/candidate.ts';
 import { features } from '../../tasks/model/placement/demand.ts';
 import { NodeGpus } from '../../tasks/model/placement/node-gpus.ts';
-import { isolationLevels } from '../../tasks/model/spec.ts';
 import { wallTimeMarginMs } from './allocation.ts';
 import type { PoolOffer } from './definition.ts';
 
@@ -48,7 +47,7 @@ export function shapeOf(pool: string, offer: PoolOffer, isUntrusted: boolean): C
     tags: new Set([...offer.tags, 'linux', architecture, 'worker']),
     drivers: new Set(['exec']),
     features: new Set(features),
-    isolationLevels: new Set(sandbox ? [isolationLevels.sandbox] : [isolationLevels.none]),
+    isolationLevels: new Set(sandbox ? ['sandbox'] : ['none']),
     policy: sandbox
       ? {
           min_role: 'submitter',

@@ -144,7 +144,7 @@ export class RemoteDriver implements WorkerDriver {
         startedAt: now,
         endedAt: now,
         usage: {},
-        isolationLevel: 0,
+        isolationLevel: 'none',
       });
     }
   }

@@ -5,7 +5,6 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { unrestrictedLending } from '../../cluster/lending/model/rules.ts';
-import { microvmLevel } from '../../drivers/microvm/model/microvm.ts';
 import type { Launch } from '../../drivers/ports.ts';
 import { Admission } from './admission.ts';
 
@@ -19,7 +18,7 @@ test('a microVM without a memory limit stays within the cap, with its kernel and
     const launch = {
       key: { taskId, attempt: 1 },
       directory,
-      isolationLevel: microvmLevel,
+      isolationLevel: 'microvm',
     } as Launch;
     return admission.admit(launch, rules, 0);
   };

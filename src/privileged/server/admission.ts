@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { closedByClock } from '../../cluster/lending/model/lending-gate.ts';
 import type { LendingRules } from '../../cluster/lending/model/rules.ts';
 import { driverLimits } from '../../drivers/limits.ts';
-import { microvmLevel, withMicrovmOverhead } from '../../drivers/microvm/model/microvm.ts';
+import { withMicrovmOverhead } from '../../drivers/microvm/model/microvm.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -44,7 +44,7 @@ export class Admission {
     const { cpus = 0, memoryBytes = defaultMemoryBytes } = launch;
     // Give a microVM without a memory limit the default size. If it got the whole cap, QEMU and the
     // guest kernel would exceed the cap.
-    const isMicrovm = launch.isolationLevel === microvmLevel;
+    const isMicrovm = launch.isolationLevel === 'microvm';
     const guestBytes = launch.memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
     const wanted = {
       milliCpus: Math.ceil(cpus * 1000),

@@ -7,7 +7,6 @@ import { withResolvedRepository } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
-import { isolationLevels } from '../../tasks/model/spec.ts';
 import { readApprovedRules } from '../approved-rules.ts';
 import { assertLaunchAllowed, assertOwnDirectory, assertPrivilegesAllowed } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
@@ -50,7 +49,7 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       assertLaunchAllowed(config, launch);
       const rules = await readApprovedRules(home, config);
       assertPrivilegesAllowed(rules, launch);
-      const isContainer = launch.isolationLevel === isolationLevels.container;
+      const isContainer = launch.isolationLevel === 'container';
       const mounts: Record<string, string> = {};
       const mountOptions = { ...launch.mountOptions };
       for (const [target, source] of Object.entries(launch.mounts ?? {})) {

@@ -13,7 +13,7 @@ const launch: Launch = {
   command: ['true'],
   env: {},
   stdin: false,
-  isolationLevel: 2,
+  isolationLevel: 'sandbox',
   network: 'outbound',
   outputBytes: 1,
   leased: false,
@@ -25,8 +25,8 @@ test('a compromised daemon cannot use the host network if the owner forbids it',
   assertLaunchAllowed(configOf('forbid'), launch);
   const onHost: readonly Partial<Launch>[] = [
     { network: 'host' },
-    { network: 'host', isolationLevel: 3 },
-    { isolationLevel: 1 },
+    { network: 'host', isolationLevel: 'container' },
+    { isolationLevel: 'limits' },
   ];
   for (const change of onHost) {
     assertLaunchAllowed(configOf('operators'), { ...launch, ...change });
@@ -42,7 +42,7 @@ test('a compromised daemon cannot give a volume to an attempt without a sandbox'
   const withVolume = { ...launch, volumes: { '/data': 'data' } };
   assertLaunchAllowed(config, withVolume);
   assert.throws(
-    () => assertLaunchAllowed(config, { ...withVolume, isolationLevel: 1 }),
+    () => assertLaunchAllowed(config, { ...withVolume, isolationLevel: 'limits' }),
     /require a sandbox/,
   );
 });

@@ -7,12 +7,12 @@ import { basename, dirname, join } from 'node:path';
 import type { LendingRules } from '../../cluster/lending/model/rules.ts';
 import { isPrivileged } from '../../drivers/container/launch-options.ts';
 import { consentCommand } from '../../drivers/container/model/privileges.ts';
+import { isSandboxed } from '../../drivers/model/isolation.ts';
 import { hostNetworkRefusal, hostNetworkRuleOf } from '../../drivers/network/model/network-mode.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
 import { allowedLevels } from '../../tasks/model/isolation-settings.ts';
-import { isolationLevels } from '../../tasks/model/spec.ts';
 
 /** The device files of NVIDIA, AMD, Intel and Jetson GPUs, and of WSL. */
 const gpuDevice =
@@ -43,8 +43,8 @@ export function assertLaunchAllowed(
 ): void {
   const capabilities = { isolationLevels: [isolationLevel], ownUid: true };
   if (allowedLevels(capabilities, config['worker.isolation_min'].text).length === 0)
-    throw denied('worker.isolation_min forbids this isolation level', String(isolationLevel));
-  if (network === 'host' || isolationLevel < isolationLevels.sandbox) {
+    throw denied('worker.isolation_min forbids this isolation level', isolationLevel);
+  if (network === 'host' || !isSandboxed(isolationLevel)) {
     // Assume the operator role. Only the daemon knows users' roles, and a compromised one could
     // claim any role, so only the `forbid` rule can be enforced here.
     const refusal = hostNetworkRefusal(
@@ -53,8 +53,8 @@ export function assertLaunchAllowed(
     );
     if (refusal !== null) throw denied(refusal, network);
   }
-  if ((volumes ?? caches) !== undefined && isolationLevel < isolationLevels.sandbox)
-    throw denied('volumes and caches require a sandbox', String(isolationLevel));
+  if ((volumes ?? caches) !== undefined && !isSandboxed(isolationLevel))
+    throw denied('volumes and caches require a sandbox', isolationLevel);
   const device = devices.find((path) => !gpuDevice.test(path));
   if (device !== undefined) throw denied('the device is not a GPU', device);
 }

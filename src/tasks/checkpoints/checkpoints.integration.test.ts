@@ -106,7 +106,7 @@ async function setup(t: TestContext) {
       startedAt: 0,
       endedAt: Date.now(),
       usage: {},
-      isolationLevel: 0,
+      isolationLevel: 'none' as const,
     };
     return saver.saveFinal({ ...ended, ...exit }, AbortSignal.abort());
   };

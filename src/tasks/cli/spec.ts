@@ -5,17 +5,12 @@ import { parseEnv } from 'node:util';
 import { invalidFlagValue } from '../../cli/command.ts';
 import type { Environment } from '../../cli/environment.ts';
 import { imageVariableName } from '../../drivers/images/model/documents.ts';
+import type { IsolationLevel } from '../../drivers/model/isolation.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { parseHandle } from '../../memory/model/frames.ts';
 import type { ArraySelection } from '../arrays/model/index-ranges.ts';
 import { parseMount, parseVolume } from '../model/mount-options.ts';
-import type {
-  DependencyCondition,
-  FileRef,
-  IsolationName,
-  PriorityName,
-  TaskSpec,
-} from '../model/spec.ts';
+import type { DependencyCondition, FileRef, PriorityName, TaskSpec } from '../model/spec.ts';
 import type { ScheduleView } from '../schedules/api.ts';
 import { type ContainerFlags, containerOptionsOf } from './container-flags.ts';
 import { normalizeGlob } from './outputs.ts';
@@ -35,7 +30,7 @@ export interface RunOptions extends ContainerFlags {
   readonly pids?: number;
   readonly image?: string;
   readonly entrypoint?: string;
-  readonly isolation?: IsolationName;
+  readonly isolation?: IsolationLevel;
   readonly network?: boolean;
   readonly hostNetwork?: boolean;
   readonly port?: readonly string[];

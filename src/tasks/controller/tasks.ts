@@ -13,6 +13,7 @@ import type { Access, GrantKind, Resource } from '../../accounts/model/grants.ts
 import { type ApiRole, type Creator, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+import { type IsolationLevel, isSandboxed } from '../../drivers/model/isolation.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
 import { sortRows } from '../../lib/list-query.ts';
@@ -44,13 +45,7 @@ import { hostNetworkSuggestion } from '../model/placement/explanation.ts';
 import { roleRefusal } from '../model/placement/node-policy.ts';
 import type { TaskRecord } from '../model/records.ts';
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
-import {
-  type FileRef,
-  type IsolationName,
-  isolationLevels,
-  type TaskSpec,
-  type VolumeMount,
-} from '../model/spec.ts';
+import type { FileRef, TaskSpec, VolumeMount } from '../model/spec.ts';
 import {
   activeStates,
   endedStates,
@@ -925,9 +920,9 @@ export class TaskOperations {
  */
 function checkIsolationRole(
   { principal }: AuthenticatedCaller,
-  isolation: IsolationName | undefined,
+  isolation: IsolationLevel | undefined,
 ) {
-  if (isolation === undefined || isolationLevels[isolation] >= isolationLevels.sandbox) return;
+  if (isolation === undefined || isSandboxed(isolation)) return;
   if (hasRole(principal.role, 'operator')) return;
   throw new MusterError(
     'PERMISSION_DENIED',

@@ -289,7 +289,7 @@ function lending(overrides: Partial<Lending>): Lending {
     closedReason: null,
     whenClosed: 'finish',
     drivers: new Set(['exec']),
-    isolationLevels: new Set([0]),
+    isolationLevels: new Set(['none']),
     policy: defaultPolicy,
     ...overrides,
   };

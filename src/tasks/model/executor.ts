@@ -15,6 +15,7 @@
 
 import type { CloseAction } from '../../cluster/lending/model/rules.ts';
 import type { NodePolicy } from '../../cluster/nodes/model/policy.ts';
+import { formatLevels, type IsolationLevel } from '../../drivers/model/isolation.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { parseTraceContext } from '../../lib/request-context.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
@@ -95,7 +96,7 @@ interface TrackedAttempt {
  */
 export interface Lending extends CurrentLending {
   readonly drivers: ReadonlySet<string>;
-  readonly isolationLevels: ReadonlySet<number>;
+  readonly isolationLevels: ReadonlySet<IsolationLevel>;
   readonly policy: NodePolicy;
   /** The owner's limit on the grace period between SIGTERM and SIGKILL. Absent means no limit. */
   readonly graceMsMax?: number;
@@ -455,7 +456,7 @@ export class Executor {
     if (!drivers.has(driver)) return `driver ${driver} is not available`;
     if (isolationLevels.size === 0) return 'the node cannot run commands at the moment';
     if (needed && !needed.some((level) => isolationLevels.has(level))) {
-      return `isolation level ${needed.join(' or ')} is not available`;
+      return `isolation level ${formatLevels(needed, ' or ')} is not available`;
     }
     if (spec.on_disconnect === 'exclusive' && this.#leaseUntilMs <= nowMs) {
       return 'the node holds no lease';

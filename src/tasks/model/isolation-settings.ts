@@ -1,6 +1,6 @@
 /** Applies the settings `worker.isolation_min` and `worker.isolation_max`. */
+import { type IsolationLevel, isAtLeast, isolationNames } from '../../drivers/model/isolation.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
-import { isolationLevels } from './spec.ts';
 
 /**
  * Returns the isolation levels that tasks may use on this node. If the node cannot give tasks their
@@ -12,18 +12,19 @@ export function allowedLevels(
   {
     isolationLevels: levels,
     ownUid,
-  }: { readonly isolationLevels: readonly number[]; readonly ownUid: boolean },
+  }: { readonly isolationLevels: readonly IsolationLevel[]; readonly ownUid: boolean },
   configuredMin: string | null,
-): readonly number[] {
-  const defaultMin = ownUid || !levels.includes(isolationLevels.sandbox) ? 'none' : 'sandbox';
-  const min =
-    Object.entries(isolationLevels).find(([name]) => name === (configuredMin ?? defaultMin))?.[1] ??
-    0;
-  return levels.filter((level) => level >= min);
+): readonly IsolationLevel[] {
+  const defaultMin = ownUid || !levels.includes('sandbox') ? 'none' : 'sandbox';
+  const min = levelNamed(configuredMin ?? defaultMin);
+  return levels.filter((level) => isAtLeast(level, min));
 }
 
 /** Returns the highest isolation level that the node tries to use. */
-export function highestLevel(config: Config): number {
-  const text = textOf(config, 'worker.isolation_max');
-  return Object.entries(isolationLevels).find(([name]) => name === text)?.[1] ?? 0;
+export function highestLevel(config: Config): IsolationLevel {
+  return levelNamed(textOf(config, 'worker.isolation_max'));
+}
+
+function levelNamed(text: string): IsolationLevel {
+  return isolationNames.find((level) => level === text) ?? 'none';
 }

@@ -1,4 +1,5 @@
 /** The rules for replicas that a node restarts by itself while it has no controller. */
+import { type IsolationLevel, isAtLeast, levelNumber } from '../../drivers/model/isolation.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Assignment } from './assignment.ts';
 import type { TaskSpec } from './spec.ts';
@@ -39,7 +40,7 @@ export interface Fetched {
 export interface SavedReplica extends Fetched {
   /** Includes the host ports of the last launch. */
   readonly assignment: Assignment;
-  readonly isolationLevel: number;
+  readonly isolationLevel: IsolationLevel;
   readonly restarts: number;
   /** The host ports of earlier launches, to which gateways may still have routes. */
   readonly earlierPorts: readonly NonNullable<Assignment['ports']>[];
@@ -54,14 +55,22 @@ export function fetchedValues({ image, secrets }: Fetched): Fetched {
  * Returns the values of a replica's last launch that apply at this isolation level. Throws UNAVAILABLE
  * if the level is weaker than before, as when the container engine has not started yet after a reboot.
  */
-export function reusableValues(saved: SavedReplica | undefined, isolationLevel: number): Fetched {
+export function reusableValues(
+  saved: SavedReplica | undefined,
+  isolationLevel: IsolationLevel,
+): Fetched {
   if (saved === undefined) return {};
   if (isolationLevel === saved.isolationLevel) return fetchedValues(saved);
   // Each driver has its own images, so the image id does not apply at another level.
-  if (isolationLevel > saved.isolationLevel) return saved.secrets ? { secrets: saved.secrets } : {};
-  throw new MusterError('UNAVAILABLE', `isolation level ${saved.isolationLevel} is not available`, {
-    details: 'run muster doctor on the node',
-  });
+  if (isAtLeast(isolationLevel, saved.isolationLevel))
+    return saved.secrets ? { secrets: saved.secrets } : {};
+  throw new MusterError(
+    'UNAVAILABLE',
+    `isolation level ${levelNumber(saved.isolationLevel)} is not available`,
+    {
+      details: 'run muster doctor on the node',
+    },
+  );
 }
 
 /** The state of a replica on its node. `waiting` means that the node will restart it. */

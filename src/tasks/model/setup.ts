@@ -1,4 +1,5 @@
 /** The rules for a task's setup command: how it runs, and which tasks share its environment. */
+import { type IsolationLevel, levelNumber } from '../../drivers/model/isolation.ts';
 import { canonicalJson } from '../../lib/canonical-json.ts';
 import type { TaskSpec } from './spec.ts';
 
@@ -56,7 +57,7 @@ export interface SetupFacts {
   readonly account: string;
   /** A key with a lower role must not build an environment for the other tasks of its account. */
   readonly role: string | undefined;
-  readonly isolationLevel: number;
+  readonly isolationLevel: IsolationLevel;
   readonly imageId: string | undefined;
   /** The digest of the synced files that pass `setupDependencyTest`. */
   readonly dependencyDigest: string;
@@ -74,7 +75,10 @@ export function setupIdentities(spec: TaskSpec, facts: SetupFacts) {
   );
   const isDependency = setupDependencyTest(setup);
   const byLockFiles = canonicalJson({
-    ...{ ...facts, setup, workdir, secrets, mounts, volumes, files, role_max },
+    ...facts,
+    // Stored environments were named with the number.
+    isolationLevel: levelNumber(facts.isolationLevel),
+    ...{ setup, workdir, secrets, mounts, volumes, files, role_max },
     env: Object.fromEntries(env),
     hasNetwork: hasSetupNetwork(spec),
     inputs: inputs.filter(({ path }) => isDependency(path)),

@@ -3,9 +3,11 @@
  * inputs resolved, the payload of `task_assign`. Fields are in snake case because the same object
  * is used in the API, the store and the control link.
  */
+
 import { apiRoles } from '../../accounts/model/roles.ts';
 import { BuildOptions } from '../../drivers/container/model/build-options.ts';
 import { ContainerOptions } from '../../drivers/container/model/container-options.ts';
+import { isolationNames } from '../../drivers/model/isolation.ts';
 import { ProjectNetwork } from '../../drivers/network/projects/model/project-network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
 import { memoryLimits } from '../../memory/limits.ts';
@@ -16,16 +18,6 @@ export type PriorityName = keyof typeof priorities;
 
 /** Strategies for choosing among the nodes that have capacity for a task. */
 export const placements = ['pack', 'spread'] as const;
-
-/** Isolation levels, from weakest to strongest. */
-export const isolationLevels = {
-  none: 0,
-  limits: 1,
-  sandbox: 2,
-  container: 3,
-  microvm: 4,
-} as const;
-export type IsolationName = keyof typeof isolationLevels;
 
 /**
  * Rejects unknown properties. Without this, a `Type.Record` accepts keys that do not match its
@@ -528,7 +520,7 @@ export const TaskSpec = Type.Object(
         },
         closed,
       ),
-      isolation: Type.Enum(['none', 'limits', 'sandbox', 'container', 'microvm'], {
+      isolation: Type.Enum([...isolationNames], {
         description: 'isolation level; default: the highest that the node supports, up to sandbox',
       }),
       network: Type.Boolean({

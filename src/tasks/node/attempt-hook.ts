@@ -8,6 +8,7 @@
  * At each step, the worker calls the hooks one at a time, in the order of `src/daemon/node/attempt-hooks.ts`.
  * An attempt outlives the daemon, so a later step must not rely on the memory of an earlier one.
  */
+import type { IsolationLevel } from '../../drivers/model/isolation.ts';
 import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { DriverExit } from '../../drivers/ports.ts';
 import type { Assignment } from '../model/assignment.ts';
@@ -62,7 +63,7 @@ export interface Attempt {
 }
 
 export interface PreparingAttempt extends Attempt {
-  readonly isolationLevel: number;
+  readonly isolationLevel: IsolationLevel;
   /** Aborted when the attempt is to be stopped. */
   readonly abort: AbortSignal;
   /**

@@ -1,9 +1,9 @@
 /** The report of an exited attempt, which begins with its exit status and logs, and to which hooks add. */
+import { isSandboxed, levelNumber } from '../../drivers/model/isolation.ts';
 import type { DriverExit } from '../../drivers/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { AttemptOutcome, OutputTail } from '../model/outcome.ts';
-import { isolationLevels } from '../model/spec.ts';
 import { notStarted } from '../model/states.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 
@@ -57,7 +57,7 @@ export async function readReport(
     outcome: {
       exit_code: exit.exitCode,
       execution_ms: Math.max(0, exit.endedAt - exit.startedAt),
-      isolation_level: exit.isolationLevel,
+      isolation_level: levelNumber(exit.isolationLevel),
       usage: exit.usage,
       stdout,
       stderr,
@@ -112,7 +112,7 @@ async function diagnoseFailure(
       .explainStartFailure(directory, { command, files, exitCode, neverRan })
       .catch(() => undefined));
   if (diagnosis) return neverRan ? notStarted + diagnosis : diagnosis;
-  if (reason !== undefined || network || isolationLevel < isolationLevels.sandbox) return undefined;
+  if (reason !== undefined || network || !isSandboxed(isolationLevel)) return undefined;
   const isOffline = offline.test(Buffer.from(stderr.tail_base64, 'base64').toString());
   return isOffline ? 'the task had no network access; enable it with --network' : undefined;
 }

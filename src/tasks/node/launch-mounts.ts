@@ -1,8 +1,9 @@
 /** Translates the `volumes`, `mounts` and `files` of a spec into the fields of a launch. */
+import type { IsolationLevel } from '../../drivers/model/isolation.ts';
 import type { Launch, MountOptions } from '../../drivers/ports.ts';
 import type { Assignment } from '../model/assignment.ts';
 import { uploadsDirectory } from '../model/mount-points.ts';
-import { type FileRef, isolationLevels } from '../model/spec.ts';
+import type { FileRef } from '../model/spec.ts';
 import { hostMountsOf, volumesOf } from '../model/storage-spec.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
@@ -30,7 +31,7 @@ export function uploadsOf(assignment: Assignment): readonly FileRef[] {
 export async function mountsOf(
   { sharedDirectory }: Pick<WorkerDeps, 'sharedDirectory'>,
   assignment: Assignment,
-  isolationLevel: number,
+  isolationLevel: IsolationLevel,
 ): Promise<Pick<Launch, 'volumes' | 'mounts' | 'mountOptions' | 'files'>> {
   const volumes: Record<string, string> = {};
   const mounts: Record<string, string> = {};
@@ -47,7 +48,7 @@ export async function mountsOf(
   for (const { target, source, writable = false, create = false } of hostMountsOf(
     assignment.spec,
   )) {
-    const isContainer = isolationLevel === isolationLevels.container;
+    const isContainer = isolationLevel === 'container';
     const { path, ...share } = await sharedDirectory({ source, writable, create }, isContainer);
     mounts[target] = path;
     mountOptions[target] = { writable, create, ...share };

@@ -4,6 +4,7 @@ import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { driverLimits } from '../../drivers/limits.ts';
+import { type IsolationLevel, isSandboxed } from '../../drivers/model/isolation.ts';
 import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -13,14 +14,14 @@ import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
 import { rankCommand, rankVariables } from '../model/multi-node.ts';
 import { setupVariables } from '../model/setup.ts';
-import { isolationLevels, progressFile } from '../model/spec.ts';
+import { progressFile } from '../model/spec.ts';
 import { mountsOf } from './launch-mounts.ts';
 import type { WorkerDeps } from './worker-deps.ts';
 
 interface LaunchRequest {
   readonly assignment: Assignment;
   readonly directory: string;
-  readonly isolationLevel: number;
+  readonly isolationLevel: IsolationLevel;
   readonly network: NetworkMode;
   readonly fetched: Fetched;
   /** The remaining lease time, or Infinity if the attempt needs no lease. */
@@ -128,9 +129,9 @@ function processSpecOf(
   const hasOwnNetwork = network !== 'host';
   const { taskId, attempt, spec, existingVolumes, gpus: reserved = [] } = request.assignment;
   const { rendezvous } = request.assignment;
-  const access = gpus.access(reserved, isolationLevel >= isolationLevels.sandbox);
-  const isContainer = isolationLevel === isolationLevels.container;
-  const isMicrovm = isolationLevel === isolationLevels.microvm;
+  const access = gpus.access(reserved, isSandboxed(isolationLevel));
+  const isContainer = isolationLevel === 'container';
+  const isMicrovm = isolationLevel === 'microvm';
   const ports = portsOf(request.assignment, hasOwnNetwork);
   // Programs listen on loopback. Only the gateway exposes them to the network.
   // The members of a project also connect to each other. Those with fixed ports get no variables,
@@ -149,7 +150,7 @@ function processSpecOf(
   const listeners = ports.map(({ name, container: port }) => {
     return { port, protocol: spec.ports?.[name]?.protocol ?? 'tcp' };
   });
-  const work = posix.join(isolationLevel >= isolationLevels.sandbox ? '/' : directory, 'work');
+  const work = posix.join(isSandboxed(isolationLevel) ? '/' : directory, 'work');
   const { pids, output_bytes: outputBytes } = spec.limits ?? {};
   // Cap the file size at the disk limit, so that the kernel stops an oversized file immediately.
   const fileSizeBytes = spec.limits?.file_size_bytes ?? diskBytes;

@@ -58,7 +58,13 @@ async function startWorker(
     driver: {
       async start(handlers: DriverEvents) {
         events = handlers;
-        return { driver: 'exec', isolationLevels: [0], ownUid: false, limits: 'none', notes: [] };
+        return {
+          driver: 'exec',
+          isolationLevels: ['none'],
+          ownUid: false,
+          limits: 'none',
+          notes: [],
+        };
       },
       stop: ignore,
       launch: async (launch: Launch) => record('launch', void launches.push(launch)),
@@ -133,7 +139,7 @@ async function startWorker(
         exitCode: 0,
         interrupted: false,
         usage: {},
-        isolationLevel: 0,
+        isolationLevel: 'none',
         ...times,
         ...exit,
       });

@@ -8,6 +8,7 @@
  */
 
 import { Readable } from 'node:stream';
+import type { IsolationLevel } from '../../drivers/model/isolation.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
 import { type ErrorCode, type MusterError, toMusterError } from '../../lib/errors.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
@@ -435,7 +436,7 @@ export class Worker {
   async #prepareAndLaunch(
     attempt: ActiveAttempt,
     directory: string,
-    isolationLevel: number,
+    isolationLevel: IsolationLevel,
     reused: Prepared,
   ): Promise<Prepared> {
     const { driver, clock } = this.#deps;
@@ -501,7 +502,7 @@ export class Worker {
     return { isolationLevel, network: this.#networkOf(spec, isolationLevel) };
   }
 
-  #networkOf(spec: TaskSpec, isolationLevel: number) {
+  #networkOf(spec: TaskSpec, isolationLevel: IsolationLevel) {
     const { networkFeatures = [] } = this.#capabilities ?? {};
     return chooseNetwork(networkDemandOf(spec), isolationLevel, networkFeatures);
   }

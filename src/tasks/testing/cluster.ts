@@ -1,6 +1,8 @@
 /** A test harness for the dispatcher, and fixtures for tasks, nodes and link messages. */
+
 import assert from 'node:assert/strict';
 import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
+import { type IsolationLevel, levelNumber } from '../../drivers/model/isolation.ts';
 import { makeTaskId } from '../../lib/ids.ts';
 import type { DataOf, LinkMessage, OutgoingMessage } from '../../platform/link/model/messages.ts';
 import type { AttemptOutcome } from '../model/outcome.ts';
@@ -32,7 +34,7 @@ export interface Registration {
   readonly tags?: readonly string[];
   readonly drivers?: readonly string[];
   readonly features?: readonly string[];
-  readonly isolationLevels?: readonly number[];
+  readonly isolationLevels?: readonly IsolationLevel[];
   readonly attempts?: DataOf<'register'>['attempts'];
 }
 
@@ -55,7 +57,7 @@ export function registration(overrides: Registration = {}): DataOf<'register'> {
     capabilities: [...(overrides.tags ?? [])],
     drivers: [...(overrides.drivers ?? ['exec'])],
     ...(overrides.features && { features: [...overrides.features] }),
-    isolation_levels: [...(overrides.isolationLevels ?? [0, 1, 2])],
+    isolation_levels: overrides.isolationLevels?.map(levelNumber) ?? [0, 1, 2],
     attempts: overrides.attempts ?? [],
     heartbeat_ms: 5000,
     addresses: [],

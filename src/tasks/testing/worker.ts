@@ -26,7 +26,7 @@ export class TestWorker {
       closedReason: null,
       whenClosed: 'finish',
       drivers: new Set(['exec']),
-      isolationLevels: new Set([0, 1]),
+      isolationLevels: new Set(['none', 'limits']),
       policy: defaultPolicy,
       graceMsMax,
     });

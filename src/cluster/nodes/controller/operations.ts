@@ -2,6 +2,7 @@
 
 import type { Audit, Call } from '../../../accounts/controller/audit.ts';
 import type { Identities } from '../../../accounts/controller/identities.ts';
+import { levelNumber } from '../../../drivers/model/isolation.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -326,7 +327,7 @@ export function nodeView(node: NodeStatus): NodeView {
     tasks_running: node.attemptCount,
     tags: node.profile?.tags ?? [],
     drivers: node.profile?.drivers ?? [],
-    isolation_levels: node.profile?.isolationLevels ?? [],
+    isolation_levels: node.profile?.isolationLevels.map(levelNumber) ?? [],
     transfer_bytes_per_second: node.profile?.transferBytesPerSecond ?? null,
     ...(node.profile?.microvm && { microvm: node.profile.microvm }),
     uptime_s: node.metrics.uptime ?? null,

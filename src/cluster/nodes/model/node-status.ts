@@ -1,5 +1,6 @@
 /** Combines a node's stored record with the scheduler's live state. */
 
+import { levelOfNumber } from '../../../drivers/model/isolation.ts';
 import type { FleetNode, NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
 import { effectiveRoles } from '../../identity/model/trust.ts';
@@ -38,7 +39,7 @@ export function nodeStatus(
       hostname: registration.device_info.hostname,
       tags: registration.capabilities,
       drivers: registration.drivers,
-      isolationLevels: registration.isolation_levels,
+      isolationLevels: registration.isolation_levels.map(levelOfNumber),
       microvm: registration.policy?.microvm,
       transferBytesPerSecond: registration.policy?.transfer_bytes_per_second,
     },

@@ -5,23 +5,26 @@ import { allowedLevels } from '../../../tasks/model/isolation-settings.ts';
 import { exposureOf } from './registration.ts';
 
 test('a node without separate uids offers only the sandbox, unless configured otherwise', () => {
-  const asRoot = { ownUid: true, isolationLevels: [0, 1, 2] };
-  const asUser = { ownUid: false, isolationLevels: [0, 1, 2] };
-  const onPhone = { ownUid: false, isolationLevels: [0, 1] };
-  assert.deepEqual(allowedLevels(asRoot, null), [0, 1, 2]);
-  assert.deepEqual(allowedLevels(asUser, null), [2]);
-  assert.deepEqual(allowedLevels(asUser, 'none'), [0, 1, 2]);
-  assert.deepEqual(allowedLevels(asUser, 'limits'), [1, 2]);
-  assert.deepEqual(allowedLevels(onPhone, null), [0, 1]);
+  const asRoot = { ownUid: true, isolationLevels: ['none', 'limits', 'sandbox'] } as const;
+  const asUser = { ownUid: false, isolationLevels: ['none', 'limits', 'sandbox'] } as const;
+  const onPhone = { ownUid: false, isolationLevels: ['none', 'limits'] } as const;
+  assert.deepEqual(allowedLevels(asRoot, null), ['none', 'limits', 'sandbox']);
+  assert.deepEqual(allowedLevels(asUser, null), ['sandbox']);
+  assert.deepEqual(allowedLevels(asUser, 'none'), ['none', 'limits', 'sandbox']);
+  assert.deepEqual(allowedLevels(asUser, 'limits'), ['limits', 'sandbox']);
+  assert.deepEqual(allowedLevels(onPhone, null), ['none', 'limits']);
   assert.deepEqual(allowedLevels(onPhone, 'sandbox'), []);
 });
 
 test('warns when tasks run with the privileges of the daemon, unless the owner opted in', () => {
   const notes = ['sandbox: bubblewrap is not installed; apt install bubblewrap'];
   const machine = { driver: 'exec', limits: 'rlimit', notes } as const;
-  const exposed = { ...machine, ownUid: false, isolationLevels: [0, 1] };
+  const exposed = { ...machine, ownUid: false, isolationLevels: ['none', 'limits'] } as const;
   assert.match(exposureOf(exposed, null) ?? '', /read the keys .* \(bubblewrap is not installed/);
   assert.equal(exposureOf(exposed, 'none'), null);
   assert.equal(exposureOf({ ...exposed, ownUid: true }, null), null);
-  assert.equal(exposureOf({ ...exposed, isolationLevels: [0, 1, 2] }, null), null);
+  assert.equal(
+    exposureOf({ ...exposed, isolationLevels: ['none', 'limits', 'sandbox'] }, null),
+    null,
+  );
 });

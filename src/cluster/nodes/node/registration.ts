@@ -4,6 +4,7 @@
 
 import { hash } from 'node:crypto';
 import { apiRoles } from '../../../accounts/model/roles.ts';
+import { type IsolationLevel, levelNumber } from '../../../drivers/model/isolation.ts';
 import { hostNetworkRuleOf } from '../../../drivers/network/model/network-mode.ts';
 import type { DriverCapabilities } from '../../../drivers/ports.ts';
 import { portableSystem } from '../../../lib/operating-system.ts';
@@ -24,7 +25,6 @@ import {
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
 import { features, portableFeatures } from '../../../tasks/model/placement/demand.ts';
-import { isolationLevels } from '../../../tasks/model/spec.ts';
 import { canonicalText } from '../../identity/model/restricted-nodes.ts';
 import { joinAddressOf } from '../../identity/node/membership.ts';
 import type { Gpu, MachineProfile } from '../../inventory/model/schemas.ts';
@@ -38,7 +38,7 @@ interface WorkerState {
   /** Free disk space at startup, used when there is no current measurement. */
   readonly diskBytes: number;
   readonly driver: string;
-  readonly isolationLevels: readonly number[];
+  readonly isolationLevels: readonly IsolationLevel[];
   readonly attempts: DataOf<'register'>['attempts'];
   /** 0 if the node runs no gateway. */
   readonly gatewayPort: number;
@@ -100,7 +100,7 @@ export function registration(
       pingFeature,
       signedStateFeature,
     ],
-    isolation_levels: [...runs.isolationLevels],
+    isolation_levels: runs.isolationLevels.map(levelNumber),
     policy: runs.policy,
     attempts: runs.attempts,
     heartbeat_ms: timingOf(config).heartbeatMs,
@@ -150,7 +150,7 @@ export function exposureOf(
   { isolationLevels: levels, ownUid, notes }: DriverCapabilities,
   configuredMin: string | null,
 ): string | null {
-  const isExposed = !ownUid && levels.length > 0 && !levels.includes(isolationLevels.sandbox);
+  const isExposed = !ownUid && levels.length > 0 && !levels.includes('sandbox');
   if (!isExposed || configuredMin !== null) return null;
   const why = notes.find((note) => note.startsWith('sandbox: '))?.slice('sandbox: '.length);
   const reason = why === undefined ? '' : ` (${why})`;

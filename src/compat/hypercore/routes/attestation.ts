@@ -1,8 +1,9 @@
 /** Maps a node's observations and signed state to Hypercore's beacon and proof messages. */
+
 import { createHash } from 'node:crypto';
 import type { NodeDetailView } from '../../../cluster/nodes/api.ts';
 import type { SignedState, StateStatement } from '../../../cluster/nodes/model/signed-state.ts';
-import { isolationLevels } from '../../../tasks/model/spec.ts';
+import { levelOfNumber } from '../../../drivers/model/isolation.ts';
 
 /** Both JSON and protobuf.js take the value of a `bytes` field in base64. */
 type Signed = SignedState & { readonly publicKey: string };
@@ -11,8 +12,8 @@ const secondsOf = ({ verifiedAt }: Signed) => Math.floor(verifiedAt / 1000);
 
 /** Returns the fields of `NodeStateResponse` that attest to the node's state. */
 export function attestationOf(node: NodeDetailView, signed: Signed) {
-  const { observed, isolation_levels: levels } = node;
-  const { sandbox, container, microvm } = isolationLevels;
+  const { observed } = node;
+  const levels = node.isolation_levels.map(levelOfNumber);
   return {
     beacon: {
       beacon_node_id: node.id,
@@ -20,8 +21,8 @@ export function attestationOf(node: NodeDetailView, signed: Signed) {
       timestamp: secondsOf(signed),
       reputation_score: String(observed.reliability),
       node_capabilities: [
-        ...(levels.includes(sandbox) || levels.includes(container) ? ['container'] : []),
-        ...(levels.includes(microvm) ? ['vm'] : []),
+        ...(levels.includes('sandbox') || levels.includes('container') ? ['container'] : []),
+        ...(levels.includes('microvm') ? ['vm'] : []),
         ...node.tags,
       ],
       latency_ms: observed.latency_ms ?? 0,

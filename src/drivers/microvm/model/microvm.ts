@@ -1,8 +1,6 @@
 /** The facts about microVMs that the controller, the daemon and the driver share. */
 import { driverLimits } from '../../limits.ts';
 
-export const microvmLevel = 4;
-
 /** How a node runs guests. It reports `testing` until its first test boot has ended. */
 export const microvmModes = ['kvm', 'emulated', 'testing'] as const;
 export type MicrovmMode = (typeof microvmModes)[number];

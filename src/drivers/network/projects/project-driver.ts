@@ -3,6 +3,7 @@
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
 import { isContainerImage } from '../../images/image-store.ts';
+import { isSandboxed } from '../../model/isolation.ts';
 import type {
   AttemptKey,
   Driver,
@@ -70,7 +71,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
     async launch(launch) {
       const { key, project, isolationLevel, network } = launch;
       if (project === undefined) return await driver.launch(launch);
-      if (networks === undefined || isolationLevel < 2 || network === 'host') {
+      if (networks === undefined || !isSandboxed(isolationLevel) || network === 'host') {
         throw new MusterError('INVALID_ARGUMENT', 'a project network requires a sandbox', {
           details: `isolation level ${isolationLevel}, network ${network}`,
         });
@@ -109,7 +110,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
 /** Gives a container the name of its service as the default host name. */
 function withHostname(launch: Launch, { names: [name = ''] }: ProjectNetwork): Launch {
   // At level 2, an image that is not unpacked for runc runs in bubblewrap, which rejects container settings.
-  const isBubblewrap = launch.isolationLevel === 2 && !isContainerImage(launch.image);
+  const isBubblewrap = launch.isolationLevel === 'sandbox' && !isContainerImage(launch.image);
   if (launch.image === undefined || isBubblewrap) return launch;
   return {
     ...launch,

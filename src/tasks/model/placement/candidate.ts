@@ -4,6 +4,7 @@ import type { SystemMetrics } from '../../../cluster/inventory/model/schemas.ts'
 import type { Shares } from '../../../cluster/lending/model/shares.ts';
 import type { NodeObservations } from '../../../cluster/nodes/model/observations.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
+import type { IsolationLevel } from '../../../drivers/model/isolation.ts';
 import type { NodeGpus } from './node-gpus.ts';
 import type { Resources } from './resources.ts';
 import type { VolumeLocations } from './volume-locations.ts';
@@ -55,7 +56,7 @@ export interface Candidate {
   readonly drivers: ReadonlySet<string>;
   /** The spec fields that the node's version supports. See `features`. */
   readonly features: ReadonlySet<string>;
-  readonly isolationLevels: ReadonlySet<number>;
+  readonly isolationLevels: ReadonlySet<IsolationLevel>;
   readonly policy: NodePolicy;
   /** The locations of all volumes in the cluster. Absent if there are none. */
   readonly volumes?: VolumeLocations;

@@ -1,12 +1,14 @@
 /** Decides whether a node can apply a task's container settings, and may run it if it is privileged. */
+
 import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
 import { consentCommand, privilegedReasons } from '../../../drivers/container/model/privileges.ts';
+import { type IsolationLevel, isAtLeast } from '../../../drivers/model/isolation.ts';
 import {
   type OciFeature,
   ociFeaturesOf,
   ociRequirements,
 } from '../../../drivers/oci/model/oci-features.ts';
-import { isolationLevels, type TaskSpec } from '../spec.ts';
+import type { TaskSpec } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
 import { chooseLevel } from './node-policy.ts';
 
@@ -19,7 +21,7 @@ export interface ContainerDemand {
 interface Demanded {
   readonly container: ContainerDemand | null;
   readonly role: ApiRole;
-  readonly isolationLevels: readonly number[] | null;
+  readonly isolationLevels: readonly IsolationLevel[] | null;
 }
 
 /** Returns null if the task has no container settings and is not privileged. */
@@ -33,7 +35,7 @@ export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
 /** Returns why the node cannot apply the container settings, or null if it can. */
 export function containerRefusal(node: Candidate, demand: Demanded): string | null {
   if (demand.container === null) return null;
-  if (chooseLevel(node.isolationLevels, demand.isolationLevels) >= isolationLevels.container)
+  if (isAtLeast(chooseLevel(node.isolationLevels, demand.isolationLevels), 'container'))
     return null;
   const { oci_features: available = [] } = node.policy;
   const missing = demand.container.ociFeatures.find((name) => !available.includes(name));

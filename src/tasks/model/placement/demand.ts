@@ -6,9 +6,10 @@ import { type ApiRole, lesserRole } from '../../../accounts/model/roles.ts';
 import type { MountRequest } from '../../../cluster/lending/model/shares.ts';
 import { driverLimits } from '../../../drivers/limits.ts';
 import { withMicrovmOverhead } from '../../../drivers/microvm/model/microvm.ts';
+import type { IsolationLevel } from '../../../drivers/model/isolation.ts';
 import { taskLimits } from '../../limits.ts';
 import { hasSetupNetwork } from '../setup.ts';
-import { isolationLevels, priorities, type TaskSpec } from '../spec.ts';
+import { priorities, type TaskSpec } from '../spec.ts';
 import {
   hostMountsOf,
   mountedVolumesOf,
@@ -237,13 +238,12 @@ export function needsSandbox(spec: TaskSpec): boolean {
  * Returns the acceptable isolation levels, or null for any. An image needs a container or a
  * sandbox.
  */
-export function levelsOf(spec: TaskSpec): readonly number[] | null {
-  const { sandbox, container } = isolationLevels;
+export function levelsOf(spec: TaskSpec): readonly IsolationLevel[] | null {
   const { isolation, image } = spec;
-  if (isolation !== undefined) return [isolationLevels[isolation]];
+  if (isolation !== undefined) return [isolation];
   const isLinked = (spec.links ?? spec.project_network) !== undefined;
-  if (image === undefined) return isLinked || needsSandbox(spec) ? [sandbox] : null;
-  return [sandbox, container];
+  if (image === undefined) return isLinked || needsSandbox(spec) ? ['sandbox'] : null;
+  return ['sandbox', 'container'];
 }
 
 function memoryBytesOf({ resources, limits, isolation }: TaskSpec): number {

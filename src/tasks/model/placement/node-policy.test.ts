@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ApiRole } from '../../../accounts/model/roles.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
+import type { IsolationLevel } from '../../../drivers/model/isolation.ts';
 import type { NetworkFeature } from '../../../drivers/network/model/network-mode.ts';
 import { message, newRecord } from '../../testing/cluster.ts';
 import { Executor } from '../executor.ts';
@@ -14,11 +15,11 @@ import { chooseNetwork, defaultPolicy, networkDemandOf } from './node-policy.ts'
 const ports = { http: {} };
 
 test('a task gets the host network only on request, or if the node cannot create its network', () => {
-  const nodes: readonly [number, readonly NetworkFeature[]][] = [
-    [2, ['outbound', 'ports']],
-    [2, ['outbound']],
-    [2, ['ports']],
-    [3, []],
+  const nodes: readonly [IsolationLevel, readonly NetworkFeature[]][] = [
+    ['sandbox', ['outbound', 'ports']],
+    ['sandbox', ['outbound']],
+    ['sandbox', ['ports']],
+    ['container', []],
   ];
   const cases: readonly [Partial<TaskSpec>, string][] = [
     [{}, 'none none none none'],
@@ -42,7 +43,7 @@ function responseTo(policy: Partial<NodePolicy>, role: ApiRole, spec: Partial<Ta
     closedReason: null,
     whenClosed: 'finish',
     drivers: new Set(['exec']),
-    isolationLevels: new Set([0, 1, 2]),
+    isolationLevels: new Set(['none', 'limits', 'sandbox']),
     policy: { ...defaultPolicy, ...policy },
   });
   const draft = assignDraft(

@@ -4,15 +4,17 @@
  * those are chosen here too. The scheduler runs the checks to choose a node, and the node repeats
  * them for each assignment.
  */
+
 import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
+import { type IsolationLevel, isAtLeast, isSandboxed } from '../../../drivers/model/isolation.ts';
 import {
   hostNetworkRefusal,
   type NetworkFeature,
   type NetworkMode,
 } from '../../../drivers/network/model/network-mode.ts';
 import { hasRestrictedPort } from '../port-spec.ts';
-import { isolationLevels, type TaskSpec } from '../spec.ts';
+import type { TaskSpec } from '../spec.ts';
 
 /** Assumed for a node that reports no policy. */
 export const defaultPolicy: NodePolicy = {
@@ -43,7 +45,7 @@ export interface PolicyDemand {
   /** The role of the task's owner. */
   readonly role: ApiRole;
   /** Acceptable isolation levels. Null means the node's highest level, up to sandbox. */
-  readonly isolationLevels: readonly number[] | null;
+  readonly isolationLevels: readonly IsolationLevel[] | null;
   /** Null if the task requests no network access. */
   readonly network: NetworkDemand | null;
 }
@@ -83,13 +85,13 @@ export function networkDemandOf(spec: TaskSpec): NetworkDemand | null {
 
 /** Returns the level at which a node runs a task: the highest acceptable one that it offers. */
 export function chooseLevel(
-  offered: Iterable<number>,
-  acceptable: readonly number[] | null,
-): number {
-  let best = 0;
+  offered: Iterable<IsolationLevel>,
+  acceptable: readonly IsolationLevel[] | null,
+): IsolationLevel {
+  let best: IsolationLevel = 'none';
   for (const level of offered) {
-    if (acceptable?.includes(level) ?? level <= isolationLevels.sandbox)
-      best = Math.max(best, level);
+    const isAcceptable = acceptable?.includes(level) ?? isAtLeast('sandbox', level);
+    if (isAcceptable && isAtLeast(level, best)) best = level;
   }
   return best;
 }
@@ -101,12 +103,12 @@ export function chooseLevel(
  */
 export function chooseNetwork(
   demand: NetworkDemand | null,
-  level: number,
+  level: IsolationLevel,
   features: readonly NetworkFeature[],
 ): NetworkMode {
-  if (level < isolationLevels.sandbox || demand?.isHost) return 'host';
+  if (!isSandboxed(level) || demand?.isHost) return 'host';
   if (demand === null) return 'none';
-  if (level === isolationLevels.container || demand.isInProject)
+  if (level === 'container' || demand.isInProject)
     return demand.isOutboundInContainer ? 'outbound' : 'none';
   if ((demand.hasPorts || demand.hasLinks) && !features.includes('ports')) return 'host';
   if (!demand.isOutboundInSandbox) return 'none';
@@ -131,7 +133,7 @@ export function roleRefusal({ min_role: minRole }: NodePolicy, role: ApiRole): s
  */
 export function networkRefusal(
   policy: NodePolicy,
-  levels: Iterable<number>,
+  levels: Iterable<IsolationLevel>,
   { network, role, isolationLevels: acceptable }: PolicyDemand,
 ): string | null {
   // A node without a sandbox, such as a phone, cannot keep any task off its network. It still runs
@@ -151,19 +153,18 @@ export function networkRefusal(
   }
   const refusal = hostNetworkRefusal(policy.host_network, hasRole(role, 'operator'));
   if (refusal === null || network?.isHost) return refusal;
-  const cause =
-    level < isolationLevels.sandbox ? 'the task would run without a sandbox' : cannotCreate;
+  const cause = !isSandboxed(level) ? 'the task would run without a sandbox' : cannotCreate;
   return `${cause}, and ${refusal}`;
 }
 
 /** Returns what must change so that a task for which `chooseNetwork` returns `host` gets its own network. */
 function isolationRemedy(
   { isHost }: NetworkDemand,
-  level: number,
+  level: IsolationLevel,
   features: readonly NetworkFeature[],
 ): string {
   if (isHost) return 'remove --host-network';
-  if (level < isolationLevels.sandbox)
+  if (!isSandboxed(level))
     return 'use --isolation sandbox, on a node that has bubblewrap and was started as root (sudo muster up)';
   if (features.includes('ports'))
     return 'install slirp4netns and iproute2 on the node, then run muster doctor and muster restart there';

@@ -33,7 +33,7 @@ function node(id: string, of: Partial<Candidate> = {}): Candidate {
     tags: new Set(['fast', 'ssd']),
     drivers: new Set(['exec']),
     features: new Set(),
-    isolationLevels: new Set([0, 1, 2]),
+    isolationLevels: new Set(['none', 'limits', 'sandbox']),
     policy: { ...defaultPolicy, host_network: 'everyone' },
     attemptCount: 0,
     wasLastAttemptLost: false,
@@ -104,7 +104,7 @@ test('fractional CPUs are rounded up to thousandths, never down to zero', () => 
 
 test('an isolation level below the minimum of a node is explained by the setting', () => {
   const [only] = explain(
-    [node('a', { isolationLevels: new Set([2]) })],
+    [node('a', { isolationLevels: new Set(['sandbox']) })],
     demand({ isolation: 'none' }),
   ).nodes;
   const { detail = '' } = only?.rules.find(({ pass }) => !pass) ?? {};
@@ -365,8 +365,11 @@ test('container settings and privileges select only nodes that can honour them',
     node('bubblewrap', { features }),
     node('runc', { features, policy: policyWith('container') }),
     node('tini', { features, policy: policyWith('container', 'init'), allowsPrivileged: true }),
-    node('docker', { features, isolationLevels: new Set([2, 3]) }),
-    node('old', { features: new Set(['image']), isolationLevels: new Set([2, 3]) }),
+    node('docker', { features, isolationLevels: new Set(['sandbox', 'container']) }),
+    node('old', {
+      features: new Set(['image']),
+      isolationLevels: new Set(['sandbox', 'container']),
+    }),
   ];
   const keys = new Set<string>();
   const fitting = (spec: Partial<TaskSpec>, role: 'admin' | 'operator' = 'admin') => {

@@ -10,7 +10,7 @@ function nodeFor(spec: Partial<TaskSpec>, platforms = ['windows', 'darwin']): st
   const cluster = new TestCluster();
   for (const platform of platforms) {
     const supported = platform === 'linux' ? features : portableFeatures;
-    cluster.join(platform, { platform, features: supported, isolationLevels: [0] });
+    cluster.join(platform, { platform, features: supported, isolationLevels: ['none'] });
   }
   cluster.submit(spec);
   return cluster

@@ -1,6 +1,7 @@
 /** The placement rules: the filters that a node must pass to run a task. */
 
 import { missingShare } from '../../../cluster/lending/model/shares.ts';
+import { formatLevels, isAtLeast } from '../../../drivers/model/isolation.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import {
   isPortableSystem,
@@ -8,7 +9,6 @@ import {
   portableSystems,
 } from '../../../lib/operating-system.ts';
 import { taskLimits } from '../../limits.ts';
-import { isolationLevels } from '../spec.ts';
 import type { Candidate } from './candidate.ts';
 import { containerRefusal, privilegeRefusal } from './container-demand.ts';
 import type { Demand, Feature } from './demand.ts';
@@ -137,12 +137,12 @@ export const rules: readonly Rule[] = [
       needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
     describe: ({ isolationLevels: levels }, { isolationLevels: needed }) => {
       if (levels.size === 0) return 'the node cannot run commands: run muster doctor on it';
-      if (needed === null) return `needs any level, the node has ${list(levels)}`;
-      if (needed.includes(isolationLevels.microvm))
+      if (needed === null) return `needs any level, the node has ${formatLevels(levels)}`;
+      if (needed.includes('microvm'))
         return 'the node cannot run microVMs: run muster doctor on it';
-      const isRefused = Math.max(...needed) < Math.min(...levels);
+      const isRefused = needed.every((one) => [...levels].every((level) => !isAtLeast(one, level)));
       const setting = isRefused ? ' (worker.isolation_min on that node sets the minimum)' : '';
-      return `needs level ${needed.join(' or ')}, the node has ${list(levels)}${setting}`;
+      return `needs level ${formatLevels(needed, ' or ')}, the node has ${formatLevels(levels)}${setting}`;
     },
   },
   {
@@ -170,8 +170,7 @@ export const rules: readonly Rule[] = [
       demand.container?.isPrivileged === true ||
       demand.network?.isInProject === true ||
       (features.has('links') && !demand.network?.isHost) ||
-      (demand.isolationLevels?.includes(isolationLevels.container) === true &&
-        levels.has(isolationLevels.container)),
+      (demand.isolationLevels?.includes('container') === true && levels.has('container')),
     describe: (_node, { hasSystemPort }) =>
       hasSystemPort
         ? 'a port below 1024 requires a node that runs as root, and a sandbox cannot use it with --host-network'

@@ -19,6 +19,7 @@ import {
 import { NodeObservations } from '../../../cluster/nodes/model/observations.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import type { MicrovmMode } from '../../../drivers/microvm/model/microvm.ts';
+import { type IsolationLevel, levelOfNumber } from '../../../drivers/model/isolation.ts';
 import { canonicalAddress } from '../../../lib/ip-address.ts';
 import type { OutboundCause } from '../../../lib/reach.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
@@ -101,7 +102,7 @@ export interface NodeProfile {
   readonly hostname: string;
   readonly tags: readonly string[];
   readonly drivers: readonly string[];
-  readonly isolationLevels: readonly number[];
+  readonly isolationLevels: readonly IsolationLevel[];
   readonly microvm?: MicrovmMode | undefined;
   readonly transferBytesPerSecond?: number | undefined;
 }
@@ -216,7 +217,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
   tags: ReadonlySet<string> = new Set();
   drivers: ReadonlySet<string> = new Set();
   features: ReadonlySet<string> = new Set();
-  isolationLevels: ReadonlySet<number> = new Set();
+  isolationLevels: ReadonlySet<IsolationLevel> = new Set();
   policy: NodePolicy = defaultPolicy;
   /**
    * The node's latest registration, or null if it has not registered since this controller started.
@@ -417,7 +418,7 @@ export class FleetNode implements RankedNode, LivenessFacts {
     this.tags = new Set(data.capabilities);
     this.drivers = new Set(data.drivers);
     this.features = new Set(data.features);
-    this.isolationLevels = new Set(data.isolation_levels);
+    this.isolationLevels = new Set(data.isolation_levels.map(levelOfNumber));
     this.policy = data.policy ?? defaultPolicy;
     this.resized();
     this.changed();

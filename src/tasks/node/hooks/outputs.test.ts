@@ -19,7 +19,14 @@ async function collect(stubs: object, abort: AbortSignal, spec: object = {}, end
   const attempt = {
     assignment: { taskId: 'a', attempt: 1, spec: { command: ['x'], outputs: ['out'], ...spec } },
     directory: '/directory',
-    exit: { exitCode: 0, startedAt: 0, endedAt: 1, isolationLevel: 0, usage: {}, ...ended },
+    exit: {
+      exitCode: 0,
+      startedAt: 0,
+      endedAt: 1,
+      isolationLevel: 'none' as const,
+      usage: {},
+      ...ended,
+    },
     timer: new TransferTimer(deps.clock),
     abort,
   } as unknown as ExitedAttempt;
@@ -57,7 +64,7 @@ test('an output that cannot be stored is reported, and the others are still stor
 });
 
 test('a failure caused by missing network access suggests --network', async () => {
-  const reasonFor = async (stderr: string, spec: object = {}, isolationLevel = 2) => {
+  const reasonFor = async (stderr: string, spec: object = {}, isolationLevel = 'sandbox') => {
     const directories = {
       tail: async () => ({
         size_bytes: stderr.length,
@@ -76,7 +83,7 @@ test('a failure caused by missing network access suggests --network', async () =
   assert.match((await reasonFor('Temporary failure in name resolution')) ?? '', /--network/);
   assert.equal(await reasonFor(curl, { network: true }), undefined);
   assert.equal(await reasonFor(curl, { ports: {} }), undefined);
-  assert.equal(await reasonFor(curl, {}, 1), undefined);
+  assert.equal(await reasonFor(curl, {}, 'limits'), undefined);
   assert.equal(await reasonFor('no such option'), undefined);
 });
 

@@ -4,11 +4,13 @@
  * A node sends only its signature, and the controller rebuilds the signed bytes from the task record.
  * Any change to the output of `statementText` therefore invalidates all stored receipts.
  */
+
 import { nodeUri } from '../../../cluster/identity/model/node-id.ts';
+import { levelNumber } from '../../../drivers/model/isolation.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../../model/outcome.ts';
-import { isolationLevels, type TaskSpec } from '../../model/spec.ts';
+import type { TaskSpec } from '../../model/spec.ts';
 
 export const statementType = 'https://in-toto.io/Statement/v1';
 export const predicateType = 'https://slsa.dev/provenance/v1';
@@ -106,7 +108,7 @@ function publicFields(spec: TaskSpec) {
 function imageDescriptors({ image }: TaskSpec, outcome: AttemptOutcome, facts: ReceiptFacts) {
   if (image === undefined || facts.image_sha256 === undefined) return [];
   // Docker and Podman identify an image by their own image ID instead of its manifest.
-  const kind = outcome.isolation_level === isolationLevels.container ? 'image-id' : 'manifest';
+  const kind = outcome.isolation_level === levelNumber('container') ? 'image-id' : 'manifest';
   return [{ ...descriptor(image, facts.image_sha256), annotations: { digest_of: kind } }];
 }
 
