@@ -41,6 +41,8 @@ export interface LocalUser {
 export interface IdentitySource {
   findByKey(text: string): KeyIdentity | undefined;
   findBySession(secret: string): SessionIdentity | undefined;
+  /** Returns the id of the principal that has a name such as `key:ci` now. */
+  principalIdOf(name: string): string;
   /** Implemented only on the active controller. The default node is the controller's own. */
   localUserOf?(nodeId?: string): LocalUser | undefined;
 }

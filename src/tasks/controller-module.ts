@@ -6,7 +6,6 @@
 
 import type { Grants } from '../accounts/controller/grants.ts';
 import type { Identities } from '../accounts/controller/identities.ts';
-import type { Keys } from '../accounts/controller/keys.ts';
 import type { Users } from '../accounts/controller/users.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
@@ -120,8 +119,6 @@ interface TasksDeps {
   readonly events: Events;
   readonly enrolment: Enrolment;
   readonly accounts: {
-    readonly keys: Keys;
-    readonly users: Users;
     readonly identities: Identities;
     readonly grants: Grants;
   };
@@ -139,7 +136,7 @@ interface TasksDeps {
 export function tasksModule(context: Context, { accounts, taskCreators, ...deps }: TasksDeps) {
   const { store, clock, log, node, blobs, fileRetention, stdinDirectory } = context;
   const { nodeDirectory, links, queue, events, enrolment } = deps;
-  const { keys, users, identities } = accounts;
+  const { identities } = accounts;
 
   function neededFiles(): ReadonlySet<string> {
     const { services, groups, schedules } = taskCreators;
@@ -188,8 +185,6 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
     ...taskCreators,
     grants: accounts.grants,
     checkpoints,
-    keys,
-    users,
     identities,
     store,
     clock,

@@ -3,13 +3,16 @@
  * were created by a removed key, user or node.
  */
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
 import {
   type ApiRole,
   type Creator,
   isCreatedBy,
+  isUserName,
   lesserRole,
   linkActor,
+  parseLinkActor,
   type UserRecord,
 } from '../model/roles.ts';
 import type {
@@ -87,18 +90,46 @@ export class Identities implements IdentitySource {
     return node.roles.includes('controller') && role !== 'admin' ? undefined : { name, role };
   }
 
+  principalIdOf(name: string): string {
+    return principalId(name, this.heldSince(name) ?? 0);
+  }
+
+  /** Returns the id of the principal that owns a resource. */
+  ownerIdOf(resource: Owned): string {
+    return ownerIdAtCreation(resource, this.heldSince(resource.owner));
+  }
+
   /**
-   * Returns the user who has taken over the work that an owner such as `node:rig` or `local` created before
-   * the node was mapped, or null.
-   * @param createdAt When the work was created. It may belong to an earlier node of the same name.
+   * Returns when the current holder of a principal's name got it, in wall-clock ms, or undefined if the
+   * name has no holder. The result is 0 for `local`, `group` and host accounts.
    */
-  mappedUserOf(owner: string, createdAt = Number.POSITIVE_INFINITY): string | null {
+  heldSince(principalName: string): number | undefined {
+    const link = parseLinkActor(principalName);
+    if (link) return this.heldSince(link.creator);
+    const [kind, name = ''] = principalName.split(/:(.*)/s);
+    if (kind === 'key') return this.#keys.findByName(name)?.createdAt;
+    if (kind === 'user' && isUserName(name)) return this.#users.find(name)?.createdAt;
+    if (kind !== 'node') return 0;
+    const [nodeName] = name.split('/');
+    const node = this.#nodes
+      .listNodes()
+      .find((one) => one.name === nodeName && one.state === 'active');
+    return node?.namedAt ?? node?.joinedAt;
+  }
+
+  /** Returns the id of the user who has taken over a resource because its owner's node was mapped. */
+  mappedUserIdOf(resource: Owned): string | undefined {
+    const user = this.#mappedUserOf(resource.owner);
+    if (user === null || this.ownerIdOf(resource) !== this.principalIdOf(resource.owner))
+      return undefined;
+    return this.principalIdOf(`user:${user}`);
+  }
+
+  /** Returns the user that an owner such as `node:rig` or `local` is mapped to, or null. */
+  #mappedUserOf(owner: string): string | null {
     if (owner !== 'local' && !owner.startsWith('node:')) return null;
-    for (const { id, name, roles, namedAt, joinedAt } of this.#nodes.listNodes()) {
-      const isOwner =
-        owner === 'local'
-          ? roles.includes('controller')
-          : owner === `node:${name}` && createdAt >= (namedAt ?? joinedAt);
+    for (const { id, name, roles } of this.#nodes.listNodes()) {
+      const isOwner = owner === 'local' ? roles.includes('controller') : owner === `node:${name}`;
       const user = isOwner ? this.localUserOf(id) : undefined;
       if (user?.role) return user.name;
     }
@@ -157,7 +188,7 @@ export class Identities implements IdentitySource {
     const [kind, name = ''] = owner.split(/:(.*)/s);
     if (kind === 'user') return name;
     const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
-    return key?.user ?? this.mappedUserOf(owner);
+    return key?.user ?? this.#mappedUserOf(owner);
   }
 
   /**

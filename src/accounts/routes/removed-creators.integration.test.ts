@@ -90,7 +90,14 @@ test('an operation that fails on a full disk leaves keys, sessions and links unc
 test('a pending operation fails if the caller loses its role in the meantime', async () => {
   let isAdmin = true;
   const caller: Caller = {
-    principal: { kind: 'key', actor: 'key:x', keyId: 'x', role: 'admin', user: null },
+    principal: {
+      kind: 'key',
+      id: 'key:x/0',
+      actor: 'key:x',
+      keyId: 'x',
+      role: 'admin',
+      user: null,
+    },
     source: 'test',
     isStillAuthorised: () => isAdmin,
   };

@@ -19,7 +19,7 @@ test('a node can be stopped when the disk is too full for the audit log', async 
   const audit = new Audit(store, new ManualClock());
   const endpoints = new EndpointHandlers(auditMiddleware(audit)).add(host, hostOperations(daemon));
   const caller: Caller = {
-    principal: { kind: 'local', actor: 'local', role: 'admin' },
+    principal: { kind: 'local', id: 'local/0', actor: 'local', role: 'admin' },
     source: 'local',
   };
   const response = await endpoints.invoke('POST /node/shutdown', {}, contextForCaller(caller));

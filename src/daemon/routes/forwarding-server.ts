@@ -1,4 +1,5 @@
 /** The API server of every node. It forwards requests, unless a controller's app replaces it. */
+
 import { promotion } from '../../cluster/controllers/api.ts';
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import type { MeasuredMachine } from '../../cluster/discovery/model/descriptor.ts';
@@ -6,6 +7,7 @@ import { type MemberView, members } from '../../cluster/gossip/api.ts';
 import { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
+import { principalId } from '../../lib/principals.ts';
 import { LocalLogOperations } from '../../observability/logs/controller.ts';
 import { EndpointHandlers, roleCheckMiddleware } from '../../platform/http/api/handlers.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
@@ -66,7 +68,11 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
         clock,
         failedSignins: new FailedSignins(clock),
         peers: new Peers(rejectNodes),
-        identities: { findByKey: rejectCredentials, findBySession: rejectCredentials },
+        identities: {
+          findByKey: rejectCredentials,
+          findBySession: rejectCredentials,
+          principalIdOf: (name) => principalId(name, 0),
+        },
         refused: () => {},
       }),
       bodies,

@@ -21,7 +21,7 @@ import { mcpLimits } from '../limits.ts';
 import { lines } from './tool.ts';
 
 const admin: Caller = {
-  principal: { kind: 'local', actor: 'local', role: 'admin' },
+  principal: { kind: 'local', id: 'local/0', actor: 'local', role: 'admin' },
   source: 'local',
 };
 let cluster: TestCluster;

@@ -10,8 +10,9 @@ import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { PeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { principalId } from '../../lib/principals.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
-import type { Caller, CredentialKind, Principal } from './api/caller.ts';
+import { type Caller, type CredentialKind, type NamedPrincipal, userOf } from './api/caller.ts';
 import type { App } from './app-types.ts';
 import { requireSameOrigin } from './browser-security.ts';
 import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
@@ -27,7 +28,12 @@ interface AuthenticatorDeps {
   refused(source: string, what: CredentialKind): void;
 }
 
-const local: Principal = { kind: 'local', actor: 'local', role: 'admin' };
+interface NamedCaller {
+  readonly principal: NamedPrincipal | null;
+  readonly source: string;
+}
+
+const local: NamedPrincipal = { kind: 'local', actor: 'local', role: 'admin' };
 
 /** Determines the caller of a request. */
 export class Authenticator {
@@ -57,6 +63,18 @@ export class Authenticator {
   caller(request: IncomingMessage): Caller {
     const assigned = assignedCallerOf(request);
     if (assigned !== undefined) return assigned;
+    const { principal, source } = this.#namedCaller(request);
+    if (principal === null) return { principal, source };
+    const { identities } = this.#deps;
+    const id = identities.principalIdOf(principal.actor);
+    if (principal.credential !== undefined)
+      return { principal: { ...principal, id, userId: id }, source };
+    const user = userOf({ principal });
+    const account = user !== null && { userId: identities.principalIdOf(`user:${user}`) };
+    return { principal: { ...principal, id, ...account }, source };
+  }
+
+  #namedCaller(request: IncomingMessage): NamedCaller {
     if (!(request.socket instanceof TLSSocket)) {
       const user = this.#deps.identities.localUserOf?.();
       return { principal: user ? actingAs(user.name, local) : local, source: 'local' };
@@ -90,7 +108,7 @@ export class Authenticator {
     return { principal: this.#byCertificate(request), source };
   }
 
-  #byKey(source: string, key: string): Caller {
+  #byKey(source: string, key: string): NamedCaller {
     const found = this.#deps.identities.findByKey(key);
     if (found !== undefined) {
       const { name, keyId, role, user, scopes } = found;
@@ -135,7 +153,7 @@ export class Authenticator {
     }
   }
 
-  #byCertificate(request: IncomingMessage): Principal | null {
+  #byCertificate(request: IncomingMessage): NamedPrincipal | null {
     const node = this.#peer(request);
     if (node === null) return null;
     return {
@@ -170,7 +188,7 @@ function untrustedForwarder({ name }: NodeRecord): MusterError {
   );
 }
 
-function actingAs(user: string, principal: Principal): Principal {
+function actingAs(user: string, principal: NamedPrincipal): NamedPrincipal {
   return { ...principal, actor: `user:${user}`, credential: principal.actor };
 }
 
@@ -178,7 +196,7 @@ function forwardedPrincipal(
   forwarder: NodeRecord,
   headers: IncomingHttpHeaders,
   user: LocalUser | undefined,
-): Principal | null {
+): NamedPrincipal | null {
   const role = apiRoles.find((one) => one === headers[localRoleHeader]);
   if (role === undefined) return null;
   if (forwarder.localRole === 'none') {
@@ -250,7 +268,8 @@ const callers = new WeakMap<object, Caller>();
  * group submit tasks. All members share one identity.
  */
 export function registerGroupSocket(socket: Socket, nodeId: string): void {
-  const principal = { kind: 'forwarded', actor: 'group', role: 'submitter', nodeId } as const;
+  const id = principalId('group', 0);
+  const principal = { kind: 'forwarded', id, actor: 'group', role: 'submitter', nodeId } as const;
   callers.set(socket, { principal, source: 'group' });
 }
 

@@ -24,7 +24,13 @@ test('an unresponsive node does not block fetching an image from another node', 
     node: () => ({ id: 'controller' }),
     record: () => undefined,
   } as never);
-  const principal = { kind: 'node', actor: 'node:asks', role: null, nodeId: 'asks' } as const;
+  const principal = {
+    kind: 'node',
+    id: 'node:asks/0',
+    actor: 'node:asks',
+    role: null,
+    nodeId: 'asks',
+  } as const;
   const found = await images.open({ principal } as never, 't', 1);
   assert.deepEqual([found.node.id, found.digest, found.sizeBytes], ['has', digest, 5]);
 });

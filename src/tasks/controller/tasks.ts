@@ -7,10 +7,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
 import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
-import type { Keys } from '../../accounts/controller/keys.ts';
-import type { Users } from '../../accounts/controller/users.ts';
 import type { Access, GrantKind, Resource } from '../../accounts/model/grants.ts';
-import { type ApiRole, type Creator, hasRole } from '../../accounts/model/roles.ts';
+import { type ApiRole, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { type IsolationLevel, isSandboxed } from '../../drivers/model/isolation.ts';
@@ -18,15 +16,14 @@ import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
 import { sortRows } from '../../lib/list-query.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { Owned } from '../../lib/principals.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import { taskEvent } from '../../observability/events/model/event-log.ts';
 import {
   type AuthenticatedCaller,
-  creatorOfCaller,
   requireRole,
   requireStillAuthorised,
-  userOf,
 } from '../../platform/http/api/caller.ts';
 import { type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
@@ -79,21 +76,16 @@ import {
 import type { Uploads } from './uploads.ts';
 
 type FileSizes = Map<string, number | undefined>;
-/**
- * A resource with an owner. An owner's name can be reused after the account or key is removed.
- * `createdAt` shows whether the resource belongs to the current owner of that name or to an earlier
- * one.
- */
-type Owned = Pick<TaskRecord, 'owner' | 'createdAt'>;
 
 export interface TaskOperationsDeps extends TaskCreators {
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
-  readonly keys: Pick<Keys, 'byId'>;
-  readonly identities: Pick<Identities, 'roleOfOwner' | 'isSamePerson' | 'mappedUserOf'>;
-  readonly users: Pick<Users, 'find'>;
+  readonly identities: Pick<
+    Identities,
+    'roleOfOwner' | 'isSamePerson' | 'heldSince' | 'ownerIdOf' | 'mappedUserIdOf'
+  >;
   readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
   readonly store: Store;
   readonly uploads: Pick<Uploads, 'stat' | 'submitted'>;
@@ -160,7 +152,7 @@ export class TaskOperations {
     const { actor } = caller.principal;
     const { owner, createdAt: since } = holder ?? {
       owner: actor,
-      createdAt: this.#createdAtOf(this.#creatorOfWork(caller)),
+      createdAt: this.#deps.identities.heldSince(actor) ?? 0,
     };
     const tasks = await (key === undefined
       ? this.#deps.queue.submit(owner, specs, { request: caller.request })
@@ -847,50 +839,12 @@ export class TaskOperations {
     return { ...(seesAll ? view : withoutSecrets(view)), is_owner: isOwn };
   }
 
-  /**
-   * Whether the caller owns the resource, as the same key or session or through the same account.
-   * Names can be reused, so a resource older than the caller's key, account or node belongs to an
-   * earlier holder of the name.
-   */
-  isOwner(
-    caller: AuthenticatedCaller,
-    { owner, createdAt }: Pick<TaskRecord, 'owner' | 'createdAt'>,
-  ): boolean {
-    const creator = this.#creatorOfWork(caller);
-    const user = creator?.kind === 'user' ? creator.id : userOf(caller);
-    if (user !== null && owner === `user:${user}`) {
-      return createdAt >= this.#createdAtOf({ kind: 'user', id: user });
-    }
-    if (owner === caller.principal.actor) return createdAt >= this.#createdAtOf(creator);
-    return user !== null && this.#deps.identities.mappedUserOf(owner, createdAt) === user;
-  }
-
-  /** The key, account or node that the caller's new work belongs to. */
-  #creatorOfWork(caller: AuthenticatedCaller): Creator | null {
-    const { credential, actor } = caller.principal;
-    if (credential === undefined) return creatorOfCaller(caller);
-    return { kind: 'user', id: actor.slice('user:'.length) };
-  }
-
-  /**
-   * When the API key, account or node got its current name, in wall-clock ms. 0 if it does not
-   * exist.
-   */
-  #createdAtOf(creator: Creator | null): number {
-    const { keys, users, enrolment } = this.#deps;
-    switch (creator?.kind) {
-      case 'key':
-        return keys.byId(creator.id)?.createdAt ?? 0;
-      case 'user':
-        return users.find(creator.id)?.createdAt ?? 0;
-      case 'node': {
-        // Count from the rename, if any, because another node may have had this name before.
-        const node = enrolment.node(creator.id);
-        return node?.namedAt ?? node?.joinedAt ?? 0;
-      }
-      case undefined:
-        return 0;
-    }
+  /** Whether the caller owns the resource, as the same principal or through the same account. */
+  isOwner({ principal: { id, userId } }: AuthenticatedCaller, resource: Owned): boolean {
+    const { identities } = this.#deps;
+    const ownerId = identities.ownerIdOf(resource);
+    if (ownerId === id || ownerId === userId) return true;
+    return userId !== undefined && identities.mappedUserIdOf(resource) === userId;
   }
 
   /**

@@ -7,11 +7,11 @@ import { type Caller, requireLocal, requireNode, requireRole } from './caller.ts
 
 const roles: readonly ApiRole[] = ['viewer', 'operator', 'admin'];
 const keyOf = (role: ApiRole): Caller => ({
-  principal: { kind: 'key', actor: 'key:x', keyId: 'x', role, user: null },
+  principal: { kind: 'key', id: 'key:x/0', actor: 'key:x', keyId: 'x', role, user: null },
   source: '192.0.2.1',
 });
 const node: Caller = {
-  principal: { kind: 'node', actor: 'node:nas', role: null, nodeId: 'n1' },
+  principal: { kind: 'node', id: 'node:nas/0', actor: 'node:nas', role: null, nodeId: 'n1' },
   source: '192.0.2.1',
 };
 const anonymous: Caller = { principal: null, source: '192.0.2.1' };
@@ -37,6 +37,7 @@ test('anonymous callers get UNAUTHENTICATED, and a denial names the required rol
   const person: Caller = {
     principal: {
       kind: 'session',
+      id: 'user:eve/0',
       actor: 'user:eve',
       role: 'viewer',
       user: 'eve',
@@ -56,12 +57,21 @@ test('a node has no role, and an API key does not count as a node', () => {
 });
 
 test('requireLocal accepts only the local socket', () => {
-  requireLocal({ principal: { kind: 'local', actor: 'local', role: 'admin' }, source: 'local' });
+  requireLocal({
+    principal: { kind: 'local', id: 'local/0', actor: 'local', role: 'admin' },
+    source: 'local',
+  });
   assert.throws(() => requireLocal(keyOf('admin')), { code: 'PERMISSION_DENIED' });
   assert.throws(
     () =>
       requireLocal({
-        principal: { kind: 'forwarded', actor: 'node:x', role: 'admin', nodeId: 'x' },
+        principal: {
+          kind: 'forwarded',
+          id: 'node:x/0',
+          actor: 'node:x',
+          role: 'admin',
+          nodeId: 'x',
+        },
         source: 'local via x',
       }),
     { code: 'PERMISSION_DENIED' },

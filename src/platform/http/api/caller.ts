@@ -11,8 +11,16 @@ import {
 import { MusterError } from '../../../lib/errors.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
 
-/** The authenticated identity behind a request. */
-export type Principal = {
+/** The authenticated identity behind a request. It is resolved once, at authentication. */
+export type Principal = NamedPrincipal & {
+  /** Identifies the holder of the name `actor`. It never changes, and a later holder has another id. */
+  readonly id: string;
+  /** The id of the account that the principal acts as or belongs to, if any. */
+  readonly userId?: string;
+};
+
+/** A principal whose ids have not been looked up yet. */
+export type NamedPrincipal = {
   /**
    * Set if a personal key or a mapped node acts as an account. `actor` is then `user:NAME`, and this is the
    * key or node, such as `key:laptop`.
@@ -93,7 +101,11 @@ export interface AuthenticatedCaller extends Caller {
  * Returns the account that limits the caller, or null if there is none. No account limits the local users
  * of a controller, even if they are mapped to one, because they must be able to reset its password.
  */
-export function userOf({ principal }: Caller): string | null {
+export function userOf({
+  principal,
+}: {
+  readonly principal: NamedPrincipal | null;
+}): string | null {
   if (principal?.kind === 'forwarded') return principal.user ?? null;
   return principal?.kind === 'key' || principal?.kind === 'session' ? principal.user : null;
 }

@@ -6,7 +6,7 @@ import { observabilityLimits } from '../../../observability/limits.ts';
 
 const caller = (actor: string) =>
   ({
-    principal: { kind: 'key', actor, keyId: actor, role: 'viewer', user: null },
+    principal: { kind: 'key', id: actor, actor, keyId: actor, role: 'viewer', user: null },
     source: '192.0.2.1',
   }) as const;
 

@@ -1,5 +1,6 @@
 /** Creates an app for tests that add their own open routes. */
 import assert from 'node:assert/strict';
+import { principalId } from '../../../lib/principals.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createApp } from '../app.ts';
 import type { App } from '../app-types.ts';
@@ -21,7 +22,11 @@ export function openApp(): App {
     clock,
     failedSignins: new FailedSignins(clock),
     peers: new Peers(() => assert.fail('unexpected client certificate')),
-    identities: { findByKey: () => undefined, findBySession: () => undefined },
+    identities: {
+      findByKey: () => undefined,
+      findBySession: () => undefined,
+      principalIdOf: (name) => principalId(name, 0),
+    },
     refused: () => {},
   });
   return createApp({ authenticator, bodies: new BodyDeadline(clock, serverTiming), clock, log });
