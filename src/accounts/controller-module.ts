@@ -11,12 +11,12 @@ import { users as userEndpoints } from './api/users.ts';
 import { Audit, auditOperations } from './controller/audit.ts';
 import { Grants } from './controller/grants.ts';
 import { type HostSigninDeps, HostSignins } from './controller/host-signins.ts';
-import { Identities, roleOfAnyOwner } from './controller/identities.ts';
+import { Identities } from './controller/identities.ts';
 import { keyOperations } from './controller/key-operations.ts';
 import { Keys } from './controller/keys.ts';
 import { OidcSignin } from './controller/oidc-signin.ts';
 import { RequestRates } from './controller/request-rates.ts';
-import { sessionOperations } from './controller/session-operations.ts';
+import { type SessionDeps, sessionOperations } from './controller/session-operations.ts';
 import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
 import { userOperations } from './controller/user-operations.ts';
@@ -40,6 +40,7 @@ interface AccountsDeps {
   /** Returns the name of a service that admits this user by name. */
   serviceAdmitting(this: void, user: string): string | undefined;
   readonly onLimitsChanged: () => void;
+  later(): Pick<SessionDeps, 'access'>;
 }
 
 export function accountsModule(
@@ -50,6 +51,7 @@ export function accountsModule(
     onCredentialsChanged: onChange,
     serviceAdmitting,
     onLimitsChanged,
+    later,
   }: AccountsDeps,
 ) {
   const { store, clock, random, node, passwords, hostAccounts, consoleOrigin } = context;
@@ -124,9 +126,7 @@ export function accountsModule(
   function workloadRoleOf(owner: string): ApiRole {
     const link = parseLinkActor(owner);
     if (link) return lesserRole(link.role, workloadRoleOf(link.creator));
-    const nodes = owner.startsWith('node:') ? enrolment.listNodes() : [];
-    const members = nodes.filter(({ state }) => state === 'active');
-    return roleOfAnyOwner(owner, identities, members) ?? 'submitter';
+    return identities.roleOfAnyOwner(owner) ?? 'submitter';
   }
 
   const module: ControllerModule = {
@@ -150,7 +150,10 @@ export function accountsModule(
       endpoints
         .add(auditEndpoints, auditOperations(store))
         .add(keyEndpoints, keyOperations({ keys, identities }))
-        .add(sessionEndpoints, sessionOperations({ sessions, identities, consoleOrigin }))
+        .add(
+          sessionEndpoints,
+          sessionOperations({ ...later(), sessions, identities, consoleOrigin }),
+        )
         .add(userEndpoints, userOperations({ onLimitsChanged, users, sessions, identities })),
   };
   return {

@@ -1,5 +1,6 @@
 /** Controller module for remote memory: region placement, access checks and replica records. */
 
+import type { Authoriser } from '../access/controller.ts';
 import type { Identities } from '../accounts/controller/identities.ts';
 import type { Controllers } from '../cluster/controllers/controller.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
@@ -15,6 +16,7 @@ import { ReplicaRecords } from './controller/replica-records.ts';
 import { memoryReports } from './controller/usage.ts';
 
 interface MemoryModuleDeps {
+  readonly access: Authoriser;
   readonly ca: ClusterCa;
   readonly controllers: Pick<Controllers, 'view'>;
   readonly enrolment: Enrolment;
@@ -26,10 +28,11 @@ interface MemoryModuleDeps {
 
 export function memoryModule(
   { store, clock, log }: ControllerContext,
-  { ca, controllers, enrolment, identities, nodeDirectory, links, tasks }: MemoryModuleDeps,
+  { access, ca, controllers, enrolment, identities, nodeDirectory, links, tasks }: MemoryModuleDeps,
 ) {
   const replicas = new ReplicaRecords(store);
   const memory = new Memory({
+    access,
     tasks,
     nodeDirectory,
     links,
@@ -37,7 +40,6 @@ export function memoryModule(
     replicas,
     clock,
     record: (nodeId) => enrolment.node(nodeId),
-    members: () => enrolment.listNodes().filter(({ state }) => state === 'active'),
     caPem: () => ca.facts.ca_pem,
     soleController() {
       const [voter, ...others] = controllers.view().controllers.filter((each) => each.voter);

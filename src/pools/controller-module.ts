@@ -1,5 +1,6 @@
 /** Controller module for pools. It also removes the ephemeral workers that ended without leaving. */
 
+import type { Authoriser } from '../access/controller.ts';
 import { errorText } from '../lib/errors.ts';
 import { type Repeater, repeat } from '../lib/repeat.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
@@ -11,9 +12,14 @@ import { poolLimits } from './limits.ts';
 
 const sweepMs = 5000;
 
+interface PoolsModuleDeps
+  extends Pick<PoolsDeps, 'enrolment' | 'queue' | 'nodeDirectory' | 'links' | 'joinAddresses'> {
+  readonly access: Authoriser;
+}
+
 export function poolsModule(
   { store, clock, random, log }: ControllerContext,
-  deps: Pick<PoolsDeps, 'enrolment' | 'queue' | 'nodeDirectory' | 'links' | 'joinAddresses'>,
+  { access, ...deps }: PoolsModuleDeps,
 ) {
   const { enrolment, queue, nodeDirectory, links } = deps;
   const pools = new Pools({
@@ -48,7 +54,7 @@ export function poolsModule(
       await pools.stop();
     },
     addEndpoints: (endpoints) =>
-      endpoints.add(poolEndpoints, poolOperations(pools, { ...deps, clock })),
+      endpoints.add(poolEndpoints, poolOperations(pools, { ...deps, clock }, access)),
     onMemberChanged: (node) => pools.onMemberChanged(node),
   };
   return { ...module, pools };

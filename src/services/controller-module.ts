@@ -39,7 +39,10 @@ interface ServicesDeps {
     readonly queue: Queue;
     readonly secrets: Secrets;
     readonly files: FileOperations;
-  } & Pick<ServiceOperationsDeps, 'tasks' | 'identities' | 'gateways' | 'hosts' | 'acme'>;
+  } & Pick<
+    ServiceOperationsDeps,
+    'access' | 'tasks' | 'identities' | 'gateways' | 'hosts' | 'acme'
+  >;
 }
 
 export function servicesModule(

@@ -4,6 +4,7 @@
  * which need the queue.
  */
 
+import type { Authoriser } from '../access/controller.ts';
 import type { Grants } from '../accounts/controller/grants.ts';
 import type { Identities } from '../accounts/controller/identities.ts';
 import type { Users } from '../accounts/controller/users.ts';
@@ -113,6 +114,7 @@ export function queueModule(context: Context, deps: QueueDeps) {
 }
 
 interface TasksDeps {
+  readonly access: Authoriser;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Queue;
@@ -195,6 +197,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
   const operations = {
     tasks,
     files: new FileOperations({
+      access: deps.access,
       dispatcher: queue.dispatcher,
       blobs,
       uploads,

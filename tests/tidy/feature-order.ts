@@ -9,6 +9,7 @@ export const featureOrder: readonly string[] = [
   'platform',
   'drivers',
   'accounts',
+  'access',
   'install',
   'cluster',
   'tasks',

@@ -172,6 +172,22 @@ export class Identities implements IdentitySource {
     return session && this.roleOf(session.record);
   }
 
+  /**
+   * Like `roleOfOwner`, but also resolves the local users of a node (`node:NAME`). Returns null if the
+   * owner no longer exists or has no role.
+   */
+  roleOfAnyOwner(owner: string): ApiRole | null {
+    if (!owner.startsWith('node:')) return this.roleOfOwner(owner) ?? null;
+    const [name = '', group] = owner.slice('node:'.length).split('/');
+    const node = this.#nodes
+      .listNodes()
+      .find(
+        (one) => one.state === 'active' && [one.name, ...(one.formerNames ?? [])].includes(name),
+      );
+    if (node === undefined || node.localRole === 'none') return null;
+    return lesserRole(node.localRole, group === undefined ? 'admin' : 'submitter');
+  }
+
   /** Whether a cluster user has this name. The account may be disabled. */
   hasUser(name: string): boolean {
     return this.#users.find(name) !== undefined;
@@ -224,20 +240,4 @@ export class Identities implements IdentitySource {
     const user = kind === 'user' ? id : (key?.user ?? null);
     return this.roleOf({ user, role: key?.role ?? 'admin' }) === 'admin';
   }
-}
-
-/**
- * Like `Identities.roleOfOwner`, but also resolves the local users of a node (`node:NAME`). Returns
- * null if the owner no longer exists or has no role.
- */
-export function roleOfAnyOwner(
-  owner: string,
-  identities: Pick<Identities, 'roleOfOwner'>,
-  members: readonly NodeRecord[],
-): ApiRole | null {
-  if (!owner.startsWith('node:')) return identities.roleOfOwner(owner) ?? null;
-  const [name = '', group] = owner.slice('node:'.length).split('/');
-  const node = members.find((one) => [one.name, ...(one.formerNames ?? [])].includes(name));
-  if (node === undefined || node.localRole === 'none') return null;
-  return lesserRole(node.localRole, group === undefined ? 'admin' : 'submitter');
 }

@@ -10,13 +10,20 @@ import {
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
 import type { sessions as endpoints, SessionView } from '../api/sessions.ts';
-import { hasRole } from '../model/roles.ts';
 import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 import { type ListedSession, sessionIdOf } from './sessions.ts';
 
-interface SessionDeps {
+export interface SessionDeps {
+  /** The part of the access module that sessions use. That module depends on accounts. */
+  readonly access: {
+    may(
+      caller: AuthenticatedCaller,
+      action: 'session.manage',
+      session: { readonly isCurrent: boolean; readonly isOfSignedInUser: boolean },
+    ): boolean;
+  };
   readonly sessions: Sessions;
   readonly identities: Identities;
   /** The console's origin, such as `https://192.168.1.5:7443`. */
@@ -28,17 +35,19 @@ interface SessionDeps {
  * users.
  */
 export function sessionOperations({
+  access,
   sessions,
   identities,
   consoleOrigin,
 }: SessionDeps): Operations<typeof endpoints, Call> {
   const visible = (caller: AuthenticatedCaller): readonly ListedSession[] => {
-    const all = sessions.list();
-    if (hasRole(caller.principal.role, 'admin')) return all;
     const user = isPasswordSession(caller.principal) ? userOf(caller) : null;
     const currentId = sessionIdOf(caller);
-    return all.filter(
-      ({ id, record }) => id === currentId || (user !== null && record.user === user),
+    return sessions.list().filter(({ id, record }) =>
+      access.may(caller, 'session.manage', {
+        isCurrent: id === currentId,
+        isOfSignedInUser: user !== null && record.user === user,
+      }),
     );
   };
   const viewOf = ({ id, record }: ListedSession, caller: Caller): SessionView => ({

@@ -1,5 +1,6 @@
 /** The ordered list of controller modules, and the dependencies between them. See ../README.md. */
 
+import { Authoriser } from '../../access/controller.ts';
 import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
 import { type BackupsAdapters, backupsModule } from '../../cluster/backups/controller-module.ts';
 import { clusterModule } from '../../cluster/controller-module.ts';
@@ -146,13 +147,15 @@ export function createControllerModules(
     serviceAdmitting: (user): string | undefined =>
       services.services.all.find((one) => one.gateway?.auth?.users?.includes(user))?.name,
     onLimitsChanged: (): void => queue.setAccountLimits(accounts.users.limits()),
+    later: () => ({ access }),
   });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
+  const access: Authoriser = new Authoriser(identities);
 
   const ownerOf = (owner: string) => ({ account: accountOf(owner), role: workloadRoleOf(owner) });
   const notifier = notificationsModule(context, { events });
   const { notifications } = notifier;
-  const scheduling = () => ({ queue, tasks: tasks.operations.tasks });
+  const scheduling = () => ({ queue, access, tasks: tasks.operations.tasks });
   const volumes = volumesModule(context, {
     accountOf,
     later: () => taskCreators,
@@ -198,8 +201,9 @@ export function createControllerModules(
   });
   const { queue } = scheduler;
   const { dispatcher } = queue;
-  const secrets = secretsModule(context, { taskCreators, dispatcher, later: scheduling });
+  const secrets = secretsModule(context, { taskCreators, dispatcher, access });
   const tasks = tasksModule(context, {
+    access,
     nodeDirectory,
     links,
     queue,
@@ -212,6 +216,7 @@ export function createControllerModules(
     volumes: volumes.volumes,
   });
   const receipts = receiptsModule(context, {
+    access,
     enrolment,
     accountOf,
     tasks: tasks.operations.tasks,
@@ -239,6 +244,7 @@ export function createControllerModules(
     services: services.services,
   });
   const memory = memoryModule(context, {
+    access,
     ca,
     controllers: controllerSet.controllers,
     enrolment,
@@ -333,6 +339,7 @@ export function createControllerModules(
     linkCounts: () => ({ ...link.counters }),
   });
   const pools = poolsModule(context, {
+    access,
     enrolment,
     nodeDirectory,
     links,
@@ -400,6 +407,7 @@ export function createControllerModules(
     cluster,
     nodeLogs,
     requests: requestsModule(context, {
+      access,
       nodeDirectory,
       events,
       logs: tasks.logs,

@@ -3,8 +3,9 @@
  * regions and backups, and issues access tickets.
  */
 
+import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
-import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
+import { type Identities } from '../../accounts/controller/identities.ts';
 import { hasRole, scopesAllow } from '../../accounts/model/roles.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
@@ -42,14 +43,14 @@ const nodeTimeoutMs = 2000;
 const candidatesMax = 8;
 
 interface MemoryDeps {
+  readonly access: Authoriser;
   readonly tasks: Pick<DispatcherView, 'task' | 'node'>;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Pick<Links, 'request'>;
-  readonly identities: Pick<Identities, 'findByKey' | 'roleOfOwner'>;
+  readonly identities: Pick<Identities, 'findByKey' | 'roleOfAnyOwner'>;
   readonly replicas: ReplicaRecords;
   readonly clock: Clock;
   record(nodeId: string): NodeRecord | undefined;
-  members(): readonly NodeRecord[];
   caPem(): string;
   /** The id of this controller's node, or null if another controller can take over automatically. */
   soleController(): string | null;
@@ -97,14 +98,14 @@ export class Memory {
     { key, node_id: nodeId, name }: DataOf<'auth_request'>,
     at: string,
   ): LinkResponse<'auth_request'> {
-    const { identities, members } = this.#deps;
+    const { identities } = this.#deps;
     // An untrusted node admits clients only by ticket, and must not be able to test API keys.
     if (this.#deps.record(at)?.isUntrusted && (key ?? nodeId) !== undefined)
       throw requiresTrust('auth_request');
     const primary = name?.startsWith(replicaPrefix) ? name.slice(replicaPrefix.length) : '';
     const source = this.#deps.record(primary);
     if (name !== undefined && source?.state === 'active' && !source.isUntrusted) return { name };
-    if (name !== undefined && hasRole(roleOfAnyOwner(name, identities, members()), 'submitter'))
+    if (name !== undefined && hasRole(identities.roleOfAnyOwner(name), 'submitter'))
       return { name };
     const identity = key === undefined ? undefined : identities.findByKey(key);
     const isInScope = identity?.scopes === undefined || scopesAllow(identity.scopes, 'memory');
@@ -476,7 +477,7 @@ export class Memory {
         const visible = regions.map((region) => ({
           ...defaults,
           ...region,
-          handle: maySee(caller, region.owner) ? region.handle : null,
+          handle: this.#deps.access.may(caller, 'region.readHandle', region) ? region.handle : null,
         }));
         return [{ node: name, is_gpu: isGpu, ...use, regions: visible }];
       } catch {
@@ -557,10 +558,6 @@ export function addressableNodes<Node extends Pick<NodeStatus, 'id' | 'joinedAt'
     if (other === undefined || node.joinedAt < other.joinedAt) named.set(digits, node);
   }
   return [...named.values()];
-}
-
-function maySee({ principal }: AuthenticatedCaller, owner: string | null): boolean {
-  return principal.actor === owner || hasRole(principal.role, 'operator');
 }
 
 function freeBytes({ capacity, metrics }: NodeStatus): number {

@@ -5,7 +5,8 @@ import type { NodeLogsAdapters } from '../logs/controller-module.ts';
 import { requests } from './api.ts';
 import { type RequestSearchDeps, searchRequest } from './controller.ts';
 
-interface RequestsDeps extends Pick<RequestSearchDeps, 'nodeDirectory' | 'logs' | 'events'> {
+interface RequestsDeps
+  extends Pick<RequestSearchDeps, 'access' | 'nodeDirectory' | 'logs' | 'events'> {
   /** The quota shared by all log readers. */
   readonly quota: CallerQuota;
 }

@@ -1,6 +1,6 @@
 /** Searches the daemon logs of all nodes, the audit log and the events for one request id. */
 
-import { hasRole } from '../../accounts/model/roles.ts';
+import type { Authoriser } from '../../access/controller.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { errorText } from '../../lib/errors.ts';
 import { type LogLineView, logLineView } from '../../lib/log-line.ts';
@@ -15,6 +15,7 @@ import { readNodeLog } from '../logs/controller.ts';
 import type { RequestEntryView, RequestRecordsView } from './api.ts';
 
 export interface RequestSearchDeps {
+  readonly access: Authoriser;
   readonly store: Store;
   readonly clock: Clock;
   readonly nodeDirectory: NodeDirectory;
@@ -67,11 +68,11 @@ function bounded(entries: readonly RequestEntryView[], source: string): RequestR
 }
 
 async function searchAudit(
-  { store }: RequestSearchDeps,
+  { store, access }: RequestSearchDeps,
   caller: AuthenticatedCaller,
   requestId: string,
 ): Promise<RequestRecordsView> {
-  if (!hasRole(caller.principal.role, 'admin') || !hasScopeFor(caller, 'audit'))
+  if (!access.may(caller, 'audit.search'))
     return skipped('the audit log was not searched, because you may not read it');
   const { items } = await store.audit({ requestId, offset: 0, limit: entriesMax + 1 });
   const entries = items

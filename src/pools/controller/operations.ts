@@ -1,11 +1,11 @@
 /** API handlers for pools. */
 
+import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
-import { hasRole } from '../../accounts/model/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isPortableSystem, needsLinux } from '../../lib/operating-system.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { Caller } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
 import type { pools as endpoints, PoolView } from '../api.ts';
@@ -22,6 +22,7 @@ export function poolOperations(
     enrolment,
     clock,
   }: Pick<PoolsDeps, 'nodeDirectory' | 'links' | 'enrolment' | 'clock'>,
+  access: Authoriser,
 ): Operations<typeof endpoints, Call> {
   function find(name: string): PoolRecord {
     const pool = pools.get(name);
@@ -30,9 +31,9 @@ export function poolOperations(
     throw noSuch('pool', name, names);
   }
 
-  function view(pool: PoolRecord, { principal }: Caller): PoolView {
+  function view(pool: PoolRecord, caller: AuthenticatedCaller): PoolView {
     const { name, state, offer, failures, lastFailure: failure } = pool;
-    const seesOutput = hasRole(principal?.role ?? null, 'operator');
+    const seesOutput = access.may(caller, 'pool.readOutput');
     const status = `the pool ${pools.obstacleOf(pool) ?? 'starts workers when tasks are waiting'}`;
     const stopProblem = pools.stopProblemOf(name);
     const stopText =

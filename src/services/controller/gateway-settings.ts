@@ -3,7 +3,7 @@
  * sticky sessions.
  */
 
-import { hasRole, isUserName } from '../../accounts/model/roles.ts';
+import { isUserName } from '../../accounts/model/roles.ts';
 import { isPrivateDomain, isWithin } from '../../cluster/pki/model/certificates.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
@@ -11,7 +11,6 @@ import type { GatewaySettings } from '../../gateway/model/settings.ts';
 import { isDomainName } from '../../lib/domain-name.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Wire } from '../../lib/schema.ts';
-import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { pinned } from '../../tasks/model/placement/selector.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
@@ -49,7 +48,7 @@ export function withGatewaySettings(
  * @param stored All stored services, which may include an earlier state of this one.
  */
 export function checkGatewaySettings(
-  caller: AuthenticatedCaller,
+  mayClaimDomain: boolean,
   service: ServiceRecord,
   stored: readonly ServiceRecord[],
   consoleHost: string,
@@ -86,7 +85,7 @@ export function checkGatewaySettings(
       },
     );
   }
-  checkDomains(caller, service, stored, consoleHost);
+  checkDomains(mayClaimDomain, service, stored, consoleHost);
 }
 
 /**
@@ -175,7 +174,7 @@ export function checkAdmittedUsers(
 }
 
 function checkDomains(
-  caller: AuthenticatedCaller,
+  mayClaimDomain: boolean,
   service: ServiceRecord,
   stored: readonly ServiceRecord[],
   consoleHost: string,
@@ -190,7 +189,7 @@ function checkDomains(
         suggestion: `use a name such as app.example.org; ${service.name}.local needs no --domain`,
       });
     }
-    if (!hasRole(caller.principal.role, 'operator')) {
+    if (!mayClaimDomain) {
       throw new MusterError('PERMISSION_DENIED', '--domain requires the operator role', {
         suggestion: `an operator can run: muster services update ${service.name} --domain ${domain}`,
       });

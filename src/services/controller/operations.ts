@@ -1,9 +1,9 @@
 /** Handlers for the service endpoints: validation, authorisation and API views. */
 
 import { isDeepStrictEqual } from 'node:util';
+import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
-import { hasRole } from '../../accounts/model/roles.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
 import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
@@ -15,7 +15,7 @@ import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
 import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
@@ -85,6 +85,7 @@ export interface ProjectBatch {
 }
 
 export interface ServiceOperationsDeps {
+  readonly access: Authoriser;
   readonly gateways: Gateways;
   readonly hosts: ServiceHosts;
   readonly acme: Pick<AcmeCertificates, 'problemOf'>;
@@ -120,15 +121,14 @@ export class ServiceOperations {
       return pageOf(await this.#viewsWithPorts(byName), page);
     },
     visits: async ({ service, limit = 100 }, { caller }) => {
-      if (service === undefined) requireRole(caller, 'operator');
+      if (service === undefined) this.#deps.access.require(caller, 'service.readAllVisits');
       else this.#findAuthorised(caller, service);
       return [...(await this.#deps.gateways.accessLog(limit, service))];
     },
     show: async ({ id }, { caller }) => {
       const service = this.#find(id);
       const [view] = await this.#viewsWithPorts([service]);
-      const isOwner = this.#deps.tasks.isOwner(caller, service);
-      const seesAll = isOwner || caller.principal.role === 'admin';
+      const seesAll = this.#deps.access.may(caller, 'service.readSpec', service);
       const spec = seesAll ? service.spec : specWithoutSecrets(service.spec);
       const versions = earlierVersions(service).map((version) => ({
         version: version.generation,
@@ -220,7 +220,7 @@ export class ServiceOperations {
     const find = () => {
       const found = this.#deps.services.find(name) && this.#findAuthorised(caller, name);
       const other = `choose another name, or change the existing service with \`muster services update ${name}\``;
-      if (found) this.#deps.tasks.checkNoDisclosure(caller, found, `the service ${name}`, other);
+      if (found) this.#deps.access.requireEntrust(caller, found, `the service ${name}`, other);
       if (!adopt) checkServiceProject(found, project);
       return found;
     };
@@ -251,7 +251,7 @@ export class ServiceOperations {
       const owned = volumeNamesOf(service).filter(
         (volume) =>
           !batch?.externalVolumes.has(volume) &&
-          this.#mayManage(caller, volumes.find(volume)) &&
+          this.#mayManageVolume(caller, volume) &&
           (adopt || isSameProject(project, volumes.find(volume)?.project)),
       );
       return { service, related: volumes.assign(owned, project) };
@@ -305,7 +305,10 @@ export class ServiceOperations {
       (one) =>
         one.port < firstUnprivilegedPort && !alreadyPublished.includes(publishedPortKey(one)),
     );
-    if (privileged !== undefined && !hasRole(caller.principal.role, 'operator')) {
+    if (
+      privileged !== undefined &&
+      !this.#deps.access.may(caller, 'service.publishPrivilegedPort')
+    ) {
       throw privilegedPort(privileged.port);
     }
     return spec;
@@ -369,7 +372,7 @@ export class ServiceOperations {
 
   #findAuthorised(caller: AuthenticatedCaller, name: string): ServiceRecord {
     const service = this.#find(name);
-    if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
+    this.#deps.access.require(caller, 'service.manage', service);
     return service;
   }
 
@@ -383,15 +386,14 @@ export class ServiceOperations {
       name,
       access: 'write',
     });
-    return isGranted ? this.#find(name) : this.#findAuthorised(caller, name);
+    const service = this.#find(name);
+    this.#deps.access.require(caller, 'service.operate', { ...service, isGranted });
+    return service;
   }
 
-  #mayManage(
-    caller: AuthenticatedCaller,
-    thing: Pick<ServiceRecord, 'owner' | 'createdAt'> | undefined,
-  ): boolean {
-    if (thing === undefined || hasRole(caller.principal.role, 'operator')) return true;
-    return this.#deps.tasks.isOwner(caller, thing);
+  #mayManageVolume(caller: AuthenticatedCaller, name: string): boolean {
+    const volume = this.#deps.volumes.find(name);
+    return volume === undefined || this.#deps.access.may(caller, 'volume.manage', volume);
   }
 
   /** Whether a replica writes only to existing volumes that the service's owner created after the service. */
@@ -457,7 +459,7 @@ export class ServiceOperations {
       for (const spec of replicaSpecs(service)) this.#deps.tasks.checkStart(caller, service, spec);
     }
     if (service.spec.volumes !== undefined && !service.isStopped) {
-      const isGrantee = !this.#mayManage(caller, service);
+      const isGrantee = !this.#deps.access.may(caller, 'service.manage', service);
       for (const spec of replicaSpecs(service).slice(1)) {
         if (isGrantee && this.#hasOwnVolumes(service, spec)) continue;
         this.#checkReferences(caller, spec, service, batch);
@@ -473,7 +475,7 @@ export class ServiceOperations {
       this.#deps.nodeDirectory.list().some(({ name }) => name === modelEndpointName);
     checkModels(service, others, isModelHostTaken);
     checkGatewaySettings(
-      caller,
+      this.#deps.access.may(caller, 'service.claimDomain'),
       service,
       batch && stored ? [stored, ...others] : others,
       this.#deps.hosts.consoleHost,

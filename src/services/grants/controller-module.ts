@@ -1,5 +1,6 @@
 /** Controller module for the grants on services, volumes and secrets. */
 
+import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
 import {
@@ -9,18 +10,17 @@ import {
   isSameResource,
   type Resource,
 } from '../../accounts/model/grants.ts';
-import { hasRole } from '../../accounts/model/roles.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerModule } from '../../platform/controller/module.ts';
-import { requireRole } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { listedUsersMax, specUsers } from '../../tasks/controller/spec-references.ts';
 import { grants as endpoints, type GrantView } from './api.ts';
 import { stopRevokedWork, type Workloads } from './controller.ts';
 
 interface GrantsDeps extends Workloads {
+  readonly access: Authoriser;
   readonly grants: Grants;
 }
 
@@ -99,7 +99,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
     },
     async grant({ kind, name, grantee, access = 'read' }, { caller, commit }) {
       const resource = find(kind, name);
-      if (!tasks.isOwner(caller, resource)) requireRole(caller, 'operator');
+      deps.access.require(caller, 'grant.offer', resource);
       if (accessText[kind][access] === undefined) {
         throw new MusterError(
           'INVALID_ARGUMENT',
@@ -110,19 +110,15 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
           },
         );
       }
-      const { actor, role, credential = actor } = caller.principal;
+      const { actor, credential = actor } = caller.principal;
       const record = grants.offer(resource, grantee, access, credential);
       if (grantee === resource.owner && record.granteeCreatedAt <= resource.createdAt) {
         throw new MusterError('INVALID_ARGUMENT', `${grantee} already owns the ${kind} ${name}`, {
           suggestion: 'name another user or API key',
         });
       }
-      // Any submitter can claim a name such as `data`. Without acceptance, a grant would make the grantee's
-      // next workload of that name use the attacker's resource instead of failing.
-      return await save(
-        hasRole(role, 'operator') ? { ...record, accepted: access } : record,
-        commit,
-      );
+      const isAccepted = deps.access.may(caller, 'grant.skipAcceptance');
+      return await save(isAccepted ? { ...record, accepted: access } : record, commit);
     },
     async accept({ kind, name }, { caller, commit }) {
       const resource = find(kind, name);
@@ -138,8 +134,8 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
     async revoke({ kind, name, grantee }, { caller, commit }) {
       const resource = find(kind, name);
       const record = grants.find(resource, grantee);
-      const isGrantee = grantee === caller.principal.actor && record && grants.hasGrantee(record);
-      if (!isGrantee && !tasks.isOwner(caller, resource)) requireRole(caller, 'operator');
+      const holder = record && grants.hasGrantee(record) ? grantee : undefined;
+      deps.access.require(caller, 'grant.revoke', { ...resource, grantee: holder });
       if (record === undefined) throw noSuchGrant(resource, grantee);
       return await save({ ...record, offered: null, accepted: null }, commit);
     },

@@ -1,12 +1,12 @@
 /** Controller module for volumes and caches. */
 
+import type { Authoriser } from '../../access/controller.ts';
 import type { Audit, Call } from '../../accounts/controller/audit.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import { requireRole } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
@@ -48,6 +48,7 @@ export function volumesModule(
 }
 
 interface TransfersModuleDeps extends TaskCreators {
+  readonly access: Authoriser;
   readonly volumes: Volumes;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
@@ -90,7 +91,7 @@ interface VolumeDeps extends TaskCreators {
   readonly nodeDirectory: NodeDirectory;
   readonly queue: Pick<Queue, 'dispatcher'>;
   readonly links: Pick<Links, 'request'>;
-  readonly tasks: TaskOperations;
+  readonly access: Authoriser;
   readonly transfers: VolumeTransfers;
   readonly backups: VolumeBackups;
   readonly sizes: VolumeSizes;
@@ -99,7 +100,7 @@ interface VolumeDeps extends TaskCreators {
 
 /** Handlers for the volume endpoints. */
 export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndpoints, Call> {
-  const { volumes, nodeDirectory, queue, links, tasks, transfers, backups, sizes } = deps;
+  const { volumes, nodeDirectory, queue, links, access, transfers, backups, sizes } = deps;
   const usersOf = (name: string) =>
     listedUserIds(specUsers({ ...deps, tasks: queue.dispatcher }, 'volumes', name));
   const nodeOf = ({ nodeId }: VolumeRecord) => nodeDirectory.list().find(({ id }) => id === nodeId);
@@ -140,7 +141,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
       const { caller, commit } = call;
       const volume = volumes.find(name);
       if (volume === undefined) return await caches.remove(name, call);
-      if (!tasks.isOwner(caller, volume)) requireRole(caller, 'operator');
+      access.require(caller, 'volume.manage', volume);
       const [user] = usersOf(name);
       if (user !== undefined) throw inUse('volume', name, user);
       transfers.assertNotBusy(name);
@@ -154,7 +155,7 @@ export function volumeOperations(deps: VolumeDeps): Operations<typeof volumeEndp
 }
 
 /** The list and remove operations for caches. Caches on removed nodes are omitted. */
-function cacheOperations({ volumes, nodeDirectory, queue, links, tasks }: VolumeDeps) {
+function cacheOperations({ volumes, nodeDirectory, queue, links, access }: VolumeDeps) {
   const viewOf = (cache: CacheRecord, node: NodeStatus): VolumeView => {
     const users = [...(nodeDirectory.live(cache.nodeId)?.tasks.keys() ?? [])].filter((id) => {
       const { spec, owner } = queue.dispatcher.task(id) ?? {};
@@ -192,7 +193,7 @@ function cacheOperations({ volumes, nodeDirectory, queue, links, tasks }: Volume
           [...volumes.all, ...volumes.caches].map((one) => one.name),
         );
       const { cache, view } = found;
-      if (!tasks.isOwner(caller, cache)) requireRole(caller, 'operator');
+      access.require(caller, 'cache.remove', cache);
       const [user] = view.used_by;
       if (user !== undefined) throw inUse('cache', name, user);
       const { account, nodeId } = cache;

@@ -2,15 +2,14 @@
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { TaskNotifications } from '../controller/notifications.ts';
 import type { Queue } from '../controller/queue.ts';
-import type { TaskOperations } from '../controller/tasks.ts';
 import type { Blobs } from '../ports/blobs.ts';
 import { groups as groupEndpoints } from './api.ts';
 import { Groups } from './controller/arrays.ts';
-import { GroupOperations } from './controller/operations.ts';
+import { GroupOperations, type GroupOperationsDeps } from './controller/operations.ts';
 
 interface ArraysDeps {
   readonly notifications: TaskNotifications;
-  later(): { readonly queue: Queue; readonly tasks: TaskOperations };
+  later(): { readonly queue: Queue } & Pick<GroupOperationsDeps, 'tasks' | 'access'>;
 }
 
 export function arraysModule(

@@ -4,6 +4,7 @@
  */
 
 import type { Readable } from 'node:stream';
+import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -45,6 +46,7 @@ interface RetainedContent {
 }
 
 export interface FileOperationsDeps {
+  readonly access: Authoriser;
   readonly blobs: Blobs;
   readonly uploads: Uploads;
   readonly identities: Pick<Identities, 'roleOfOwner'>;
@@ -125,18 +127,28 @@ export class FileOperations {
     content: Readable,
     taskId?: string,
   ): Promise<BlobStored> {
-    const { uploads } = this.#deps;
+    const { uploads, access, identities } = this.#deps;
     const { principal } = caller;
     if (principal.kind === 'node') {
       const task = await this.#deps.tasks.find(taskId ?? '').catch(() => undefined);
-      const owner = task?.nodeId === principal.nodeId ? task.owner : principal.actor;
-      const isQuotaEnforced =
-        principal.isUntrusted === true || this.#deps.identities.roleOfOwner(owner) !== 'admin';
-      return await uploads.store({ account: owner, isQuotaEnforced }, sha256, content);
+      if (task?.nodeId !== principal.nodeId)
+        return await uploads.store(this.#senderOf(caller), sha256, content);
+      const owner = access.ownerOf(task, identities.roleOfOwner(task.owner) ?? null);
+      const isExempt = !principal.isUntrusted && access.may(owner, 'upload.exceedQuota');
+      return await uploads.store(
+        { account: task.owner, isQuotaEnforced: !isExempt },
+        sha256,
+        content,
+      );
     }
-    const stored = await uploads.store(senderOf(caller), sha256, content);
+    const stored = await uploads.store(this.#senderOf(caller), sha256, content);
     uploads.expect(principal.actor, sha256);
     return stored;
+  }
+
+  #senderOf(caller: AuthenticatedCaller): Sender {
+    const isExempt = this.#deps.access.may(caller, 'upload.exceedQuota');
+    return { account: caller.principal.actor, isQuotaEnforced: !isExempt };
   }
 
   /** Opens one of the task's output files. */
@@ -254,7 +266,7 @@ export class FileOperations {
         suggestion: 'submit the task with "stdin": "stream"',
       });
     }
-    return await this.#deps.stdin.write(task.id, content, senderOf(caller));
+    return await this.#deps.stdin.write(task.id, content, this.#senderOf(caller));
   }
 
   /** Streams a task's stdin. Only the node that is running the attempt may call this. */
@@ -271,10 +283,6 @@ export class FileOperations {
     }
     return this.#deps.stdin.read(task.id, signal);
   }
-}
-
-function senderOf({ principal }: AuthenticatedCaller): Sender {
-  return { account: principal.actor, isQuotaEnforced: principal.role !== 'admin' };
 }
 
 function retainedRequest(

@@ -1,5 +1,6 @@
 /** Resolves the task references that users type, such as ids, id prefixes and names. */
-import { hasRole } from '../../accounts/model/roles.ts';
+
+import type { Authoriser } from '../../access/controller.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf, isTaskId } from '../../lib/ids.ts';
 import { type AuthenticatedCaller, userOf } from '../../platform/http/api/caller.ts';
@@ -17,6 +18,7 @@ const idPrefixLengthMin = 6;
 /** Refers to the caller's most recent task. */
 const last = '@last';
 interface FindTaskDeps {
+  readonly access: Authoriser;
   readonly queue: Queue;
   readonly store: Store;
   readonly groups: Pick<Groups, 'all'>;
@@ -50,7 +52,7 @@ export async function findTask(
   // that task takes precedence over the operator's own finished one. Deletes, reads and downloads
   // always prefer the caller's own task.
   const searchesAllUsers =
-    states === activeStates && hasRole(caller?.principal.role ?? null, 'operator');
+    states === activeStates && caller !== undefined && deps.access.may(caller, 'task.findAny');
   if (own && (text === last || preferred.includes(own.state) || !searchesAllUsers)) return own;
   const run = own
     ? undefined

@@ -1,5 +1,6 @@
 /** Restricts privileged workloads, and the other members of their project networks, to admins. */
-import { hasRole } from '../../accounts/model/roles.ts';
+
+import type { Authoriser } from '../../access/controller.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
@@ -30,11 +31,11 @@ export function adminReason(deps: SpecUsersDeps, spec: TaskSpec): string | undef
 
 /** Throws PERMISSION_DENIED if there is an `adminReason` and the caller is not an admin. */
 export function checkPrivilegedAccess(
-  deps: SpecUsersDeps,
+  deps: SpecUsersDeps & { readonly access: Authoriser },
   { principal }: AuthenticatedCaller,
   spec: TaskSpec,
 ): void {
-  if (hasRole(principal.role, 'admin')) return;
+  if (deps.access.may({ principal }, 'workload.usePrivileges')) return;
   const reason = adminReason(deps, spec);
   if (reason === undefined) return;
   throw new MusterError('PERMISSION_DENIED', 'a privileged workload requires the admin role', {

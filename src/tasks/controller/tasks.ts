@@ -4,9 +4,10 @@
 
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
-import { type Identities, roleOfAnyOwner } from '../../accounts/controller/identities.ts';
+import { type Identities } from '../../accounts/controller/identities.ts';
 import type { Access, GrantKind, Resource } from '../../accounts/model/grants.ts';
 import { type ApiRole, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
@@ -78,13 +79,14 @@ import type { Uploads } from './uploads.ts';
 type FileSizes = Map<string, number | undefined>;
 
 export interface TaskOperationsDeps extends TaskCreators {
+  readonly access: Authoriser;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
   readonly identities: Pick<
     Identities,
-    'roleOfOwner' | 'isSamePerson' | 'heldSince' | 'ownerIdOf' | 'mappedUserIdOf'
+    'roleOfOwner' | 'isSamePerson' | 'heldSince' | 'roleOfAnyOwner'
   >;
   readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
   readonly store: Store;
@@ -346,7 +348,7 @@ export class TaskOperations {
         suggestion: 'submit a new task and send the input again',
       });
     }
-    if (this.isOwner(caller, task)) return await this.submit(caller, spec, key);
+    if (this.#deps.access.owns(caller, task)) return await this.submit(caller, spec, key);
     await this.check(spec);
     this.checkStart(caller, task, spec);
     const [retried = task] = await this.#submit(caller, [spec], key, task);
@@ -373,9 +375,14 @@ export class TaskOperations {
         suggestion: 'give the full id of a task that saved a checkpoint, or remove --resume',
       });
     }
-    if (!this.isOwner(caller, source)) requireRole(caller, 'operator');
+    if (!this.#deps.access.owns(caller, source)) requireRole(caller, 'operator');
     if (holder && !identities.isSamePerson(holder.owner, source.owner))
-      this.checkNoDisclosure(caller, holder, 'the task', 'remove the checkpoint to resume from');
+      this.#deps.access.requireEntrust(
+        caller,
+        holder,
+        'the task',
+        'remove the checkpoint to resume from',
+      );
     if (queue.dispatcher.task(sourceId) === undefined) return;
     throw new MusterError(
       'CONFLICT',
@@ -408,7 +415,7 @@ export class TaskOperations {
     states?: readonly TaskState[],
   ): Promise<TaskRecord> {
     const task = await this.find(text, caller, states);
-    if (!this.isOwner(caller, task)) requireRole(caller, 'operator');
+    this.#deps.access.require(caller, 'task.manage', task);
     return task;
   }
 
@@ -464,9 +471,9 @@ export class TaskOperations {
   ): ApiRole | undefined {
     const { actor, uncappedRole } = caller.principal;
     const role = uncappedRole ?? caller.principal.role;
-    if (role === null || role === 'admin' || (holder && !this.isOwner(caller, holder)))
+    if (role === null || role === 'admin' || (holder && !this.#deps.access.owns(caller, holder)))
       return undefined;
-    const ownerRole = this.#roleOfOwner(holder?.owner ?? actor);
+    const ownerRole = this.#deps.identities.roleOfAnyOwner(holder?.owner ?? actor);
     return ownerRole && !hasRole(role, placementRole(spec, ownerRole)) ? role : undefined;
   }
 
@@ -532,7 +539,7 @@ export class TaskOperations {
       if (this.isGranted(caller, { kind: 'secret', name, access: 'read' }, holder)) continue;
       this.#requireOwnerOrOperator(caller, secret, 'secret', name, 'read');
       if (holder && !belongsToHolder(secret) && !has('secrets', name))
-        this.checkNoDisclosure(
+        this.#deps.access.requireEntrust(
           caller,
           holder,
           'the task or service',
@@ -553,24 +560,35 @@ export class TaskOperations {
       if (first) this.#requireOwnerOrOperator(caller, first, 'volume', name, access);
       // An operator's retry must not give a task a volume that its owner may no longer use.
       if (first && holder && lifetime !== 'service' && !belongsToHolder(first))
-        this.checkNoDisclosure(caller, holder, 'the task', `grant the volume ${name} to its owner`);
+        this.#deps.access.requireEntrust(
+          caller,
+          holder,
+          'the task',
+          `grant the volume ${name} to its owner`,
+        );
       // Do not store a service's data in another user's volume, whose owner could mount it and read
       // it.
       if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
-        this.checkNoDisclosure(caller, first, `the volume ${name}`, 'choose another name');
+        this.#deps.access.requireEntrust(
+          caller,
+          first,
+          `the volume ${name}`,
+          'choose another name',
+        );
     }
     if (spec.project_network) {
       this.#checkProjectAccess(caller, spec.project_network.project, holder);
       const { owner } = holder ?? { owner: caller.principal.actor };
       const isTrusted = (other: string) =>
-        identities.isSamePerson(owner, other) || this.#roleOfOwner(other) === 'admin';
+        identities.isSamePerson(owner, other) ||
+        this.#deps.identities.roleOfAnyOwner(other) === 'admin';
       checkPrivilegedNetwork(this.#specUsers, spec, isTrusted);
     }
     this.#checkLinks(caller, { links }, holder);
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
       if (!holder || !target || belongsToHolder(target) || has('links', name)) continue;
-      if (this.#mayShareWith(caller, holder)) continue;
+      if (this.#deps.access.may(caller, 'data.entrust', holder)) continue;
       if (this.isGranted(caller, { kind: 'service', name, access: 'read' }, holder)) continue;
       throw new MusterError('CONFLICT', `${holder.owner} may not link to the service ${name}`, {
         details: `the service belongs to ${target.owner}`,
@@ -615,7 +633,7 @@ export class TaskOperations {
     access: Access,
   ): void {
     const { actor, role } = caller.principal;
-    if (this.isOwner(caller, thing) || hasRole(role, 'operator')) return;
+    if (this.#deps.access.owns(caller, thing) || hasRole(role, 'operator')) return;
     const isReadable = access === 'write' && this.isGranted(caller, { kind, name, access: 'read' });
     throw new MusterError(
       'PERMISSION_DENIED',
@@ -663,7 +681,10 @@ export class TaskOperations {
       // If the grantee has the same name as the resource's owner, it is a newer account that reuses the
       // name, and not the owner.
       if (owner !== resource.owner && identities.isSamePerson(owner, resource.owner)) return false;
-      return !hasRole(placementRole(spec, this.#roleOfOwner(owner) ?? 'submitter'), 'operator');
+      return !hasRole(
+        placementRole(spec, this.#deps.identities.roleOfAnyOwner(owner) ?? 'submitter'),
+        'operator',
+      );
     });
   }
 
@@ -696,13 +717,13 @@ export class TaskOperations {
     if (hasRole(caller.principal.role, 'operator')) return;
     for (const name of Object.keys(links)) {
       const target = this.#linkTarget(name);
-      if (target === undefined || this.isOwner(caller, target)) continue;
+      if (target === undefined || this.#deps.access.owns(caller, target)) continue;
       if (this.isGranted(caller, { kind: 'service', name, access: 'read' }, holder)) continue;
       // If the caller starts another account's service through a grant, check the link against the
       // rights of that service's owner.
-      if (holder && !this.isOwner(caller, holder)) {
+      if (holder && !this.#deps.access.owns(caller, holder)) {
         if (this.#deps.identities.isSamePerson(holder.owner, target.owner)) continue;
-        if (hasRole(this.#roleOfOwner(holder.owner), 'operator')) continue;
+        if (hasRole(this.#deps.identities.roleOfAnyOwner(holder.owner), 'operator')) continue;
       }
       throw new MusterError('PERMISSION_DENIED', `you may not link to the service ${name}`, {
         details: `the name belongs to ${target.owner}; a link requires the same owner, a grant or the operator role`,
@@ -728,17 +749,11 @@ export class TaskOperations {
     return { ...this.#deps, tasks: this.#deps.queue.dispatcher };
   }
 
-  #roleOfOwner(owner: string) {
-    const { identities, enrolment } = this.#deps;
-    const members = enrolment.listNodes().filter(({ state }) => state === 'active');
-    return roleOfAnyOwner(owner, identities, members);
-  }
-
   #checkProjectAccess(caller: AuthenticatedCaller, project: string, holder?: Owned): void {
     const access = {
       isOperator: hasRole(caller.principal.role, 'operator'),
-      owns: (thing: Owned) => this.isOwner(caller, thing),
-      trusts: (thing: Owned) => this.#mayShareWith(caller, thing),
+      owns: (thing: Owned) => this.#deps.access.owns(caller, thing),
+      trusts: (thing: Owned) => this.#deps.access.may(caller, 'data.entrust', thing),
     };
     checkProjectAccess(this.#specUsers, project, access, holder);
   }
@@ -750,11 +765,12 @@ export class TaskOperations {
   checkLinksToNewService(caller: AuthenticatedCaller, name: string): void {
     const { actor, role } = caller.principal;
     for (const user of this.#linkUsers(name)) {
-      if (this.isOwner(caller, user)) continue;
+      if (this.#deps.access.owns(caller, user)) continue;
       // If the owner has the caller's name but `isOwner` is false, the link belongs to a removed
       // account or key of that name, which does not count as the same person.
       if (user.owner !== actor && this.#deps.identities.isSamePerson(actor, user.owner)) continue;
-      if (hasRole(role, 'operator') && this.#mayShareWith(caller, user)) continue;
+      if (hasRole(role, 'operator') && this.#deps.access.may(caller, 'data.entrust', user))
+        continue;
       throw new MusterError('CONFLICT', `the service name ${name} is reserved by a link`, {
         details: `${user.id}, which belongs to ${user.owner}, links to ${name}`,
         suggestion: `choose another name, or have ${user.id} or its link removed first`,
@@ -773,37 +789,6 @@ export class TaskOperations {
 
   #linkUsers(name: string) {
     return specUsers(this.#specUsers, 'links', name);
-  }
-
-  /**
-   * Throws CONFLICT if the caller would put data into a resource that belongs to another user who
-   * is not an operator. Any user can claim a free name, so an attacker may have created the
-   * resource in advance.
-   */
-  checkNoDisclosure(
-    caller: AuthenticatedCaller,
-    thing: Owned,
-    what: string,
-    suggestion: string,
-  ): void {
-    const { owner } = thing;
-    if (this.#mayShareWith(caller, thing)) return;
-    throw new MusterError(
-      'CONFLICT',
-      `${what} belongs to ${owner}, who would gain access to your data`,
-      {
-        suggestion,
-      },
-    );
-  }
-
-  /** Whether the owner of `thing` is the caller, is an operator, or no longer exists. */
-  #mayShareWith(caller: AuthenticatedCaller, thing: Owned): boolean {
-    const { identities } = this.#deps;
-    if (this.isOwner(caller, thing)) return true;
-    if (identities.isSamePerson(caller.principal.actor, thing.owner)) return true;
-    const role = this.#roleOfOwner(thing.owner);
-    return role === null || hasRole(role, 'operator');
   }
 
   async #checkInput(input: FileRef, where: string, sizes: FileSizes): Promise<void> {
@@ -834,17 +819,9 @@ export class TaskOperations {
       reason: this.#pendingCancellation(task) ?? found.reason,
       ...(estimate && { estimate: estimateView(estimate, ranMs) }),
     };
-    const isOwn = this.isOwner(caller, task);
-    const seesAll = isOwn || hasRole(caller.principal.role, 'admin');
+    const isOwn = this.#deps.access.owns(caller, task);
+    const seesAll = this.#deps.access.may(caller, 'task.readSpec', task);
     return { ...(seesAll ? view : withoutSecrets(view)), is_owner: isOwn };
-  }
-
-  /** Whether the caller owns the resource, as the same principal or through the same account. */
-  isOwner({ principal: { id, userId } }: AuthenticatedCaller, resource: Owned): boolean {
-    const { identities } = this.#deps;
-    const ownerId = identities.ownerIdOf(resource);
-    if (ownerId === id || ownerId === userId) return true;
-    return userId !== undefined && identities.mappedUserIdOf(resource) === userId;
   }
 
   /**

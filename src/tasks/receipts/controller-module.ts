@@ -4,7 +4,7 @@ import { receipts as receiptEndpoints } from './api.ts';
 import { type ReceiptDeps, ReceiptOperations } from './controller/operations.ts';
 import { Reuse, type ReuseDeps } from './controller/reuse.ts';
 
-type Deps = Pick<ReceiptDeps, 'tasks' | 'enrolment'> &
+type Deps = Pick<ReceiptDeps, 'access' | 'tasks' | 'enrolment'> &
   Pick<ReuseDeps, 'accountOf' | 'fileSize' | 'onLookup'>;
 
 export function receiptsModule({ store, clock, log }: ControllerContext, deps: Deps) {

@@ -1,11 +1,12 @@
 /** Controller module for schedules. */
 
+import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import { type AuthenticatedCaller, requireRole } from '../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Queue } from '../controller/queue.ts';
@@ -17,7 +18,7 @@ import { Schedules } from './controller.ts';
 import { nextRun, type ScheduleProgress, type ScheduleRecord } from './model/schedule.ts';
 
 interface SchedulesDeps {
-  later(): { readonly queue: Queue; readonly tasks: TaskOperations };
+  later(): { readonly queue: Queue; readonly tasks: TaskOperations; readonly access: Authoriser };
 }
 
 export function schedulesModule({ store, clock }: ControllerContext, { later }: SchedulesDeps) {
@@ -32,21 +33,22 @@ export function schedulesModule({ store, clock }: ControllerContext, { later }: 
 
 /** Returns the handlers of the schedule endpoints. */
 export function scheduleOperations(deps: {
+  readonly access: Authoriser;
   readonly schedules: Schedules;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
   readonly queue: Pick<Queue, 'checkPolicies' | 'checkSatisfiable' | 'checkCapacity' | 'flush'>;
 }): Operations<typeof scheduleEndpoints, Call> {
-  const { schedules, tasks, clock, queue } = deps;
+  const { schedules, tasks, access, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
     viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
   const findForUpdate = (caller: AuthenticatedCaller, id: string): ScheduleRecord => {
     const named = schedules.all.filter(({ spec }) => spec.name === id);
-    const own = named.findLast((schedule) => tasks.isOwner(caller, schedule));
+    const own = named.findLast((schedule) => access.owns(caller, schedule));
     const schedule = schedules.find(id.toLowerCase()) ?? own ?? named.at(-1);
     const names = schedules.all.flatMap(({ spec }) => spec.name ?? []);
     if (schedule === undefined) throw noSuch('schedule', id, names);
-    if (!tasks.isOwner(caller, schedule)) requireRole(caller, 'operator');
+    access.require(caller, 'schedule.manage', schedule);
     return schedule;
   };
   const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) => {

@@ -231,7 +231,8 @@ export function requireNode(caller: Caller): string {
   });
 }
 
-function permissionDenied(principal: Principal, needed: ApiRole): MusterError {
+/** The error for a principal whose role is below `needed`. */
+export function permissionDenied(principal: Principal, needed: ApiRole): MusterError {
   return new MusterError('PERMISSION_DENIED', `this operation requires the ${needed} role`, {
     details:
       principal.role === null

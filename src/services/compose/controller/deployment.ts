@@ -3,16 +3,12 @@
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
-import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
+import { type ApiRole } from '../../../accounts/model/roles.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { gatewayLimits } from '../../../gateway/limits.ts';
 import { defaultGatewaySettings } from '../../../gateway/model/settings.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import {
-  type AuthenticatedCaller,
-  requireRole,
-  userOf,
-} from '../../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller, userOf } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import {
   type AuditedCommit,
@@ -192,12 +188,12 @@ export class Deployment {
   }
 
   #checkOwner(): void {
-    const { services, tasks } = this.#deps;
+    const { services, access } = this.#deps;
     const { name } = this.#project;
     const known = services.findProject(name);
     for (const owned of [...(known ? [known] : []), ...services.inProject(name)]) {
-      if (!tasks.isOwner(this.#caller, owned)) requireRole(this.#caller, 'operator');
-      tasks.checkNoDisclosure(
+      access.require(this.#caller, 'project.manage', owned);
+      access.requireEntrust(
         this.#caller,
         owned,
         `the project ${name}`,
@@ -284,16 +280,15 @@ export class Deployment {
 
   /** Reports the bind mounts that would get other storage, or the same path on another node. */
   #checkBinds(): ReadonlyMap<string, boolean> {
-    const { services, volumes, tasks } = this.#deps;
+    const { services, volumes, access } = this.#deps;
     const { node, services: placed } = this.#placement;
     const { name: project } = this.#project;
-    const isOperator = hasRole(this.#caller.principal.role, 'operator');
     const { conflicts, superseded } = bindVolumeChanges(this.#scope, placed, {
       spec: (name) => services.find(name)?.spec,
       volume: (name) => {
         const volume = volumes.findUsed(name);
         if (volume?.project?.name !== project) return undefined;
-        return isOperator || tasks.isOwner(this.#caller, volume) ? volume : undefined;
+        return access.may(this.#caller, 'volume.manage', volume) ? volume : undefined;
       },
     });
     if (this.#request.allow_storage_change) return superseded;
@@ -316,10 +311,12 @@ export class Deployment {
     if (uses.length === 0) return [];
     const reason = `privileged access to the node is needed by ${uses.join(', ')}`;
     const flag = { reason, node: null, command: allowPrivilegedCommand };
-    const isAdmin = hasRole(this.#caller.principal.role, 'admin');
+    const isAllowed = this.#deps.access.may(this.#caller, 'workload.usePrivileges');
     return [
       ...(this.#request.allow_privileged ? [] : [flag]),
-      ...(isAdmin ? [] : [this.#roleGrant('privileged services require the admin role', 'admin')]),
+      ...(isAllowed
+        ? []
+        : [this.#roleGrant('privileged services require the admin role', 'admin')]),
     ];
   }
 
@@ -453,7 +450,7 @@ export class Deployment {
   }
 
   #checkSecrets(): void {
-    const { services, secrets, tasks } = this.#deps;
+    const { services, secrets, access } = this.#deps;
     const { root } = this.#scope.project;
     const stored: { readonly owner: string }[] = [...secrets.all];
     for (const name of this.#scope.secrets.keys()) {
@@ -465,8 +462,8 @@ export class Deployment {
           stored.push({ owner });
           return;
         }
-        if (!tasks.isOwner(this.#caller, known)) requireRole(this.#caller, 'operator');
-        tasks.checkNoDisclosure(
+        access.require(this.#caller, 'secret.manage', known);
+        access.requireEntrust(
           this.#caller,
           known,
           `the secret ${name}`,

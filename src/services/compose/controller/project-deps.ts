@@ -1,4 +1,6 @@
 /** The parts of the controller that projects use. */
+
+import type { Authoriser } from '../../../access/controller.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { FileOperations } from '../../../tasks/controller/files.ts';
 import type { DispatcherView } from '../../../tasks/controller/reconciler.ts';
@@ -9,6 +11,7 @@ import type { Secrets } from '../../secrets/controller.ts';
 import type { Volumes } from '../../volumes/controller.ts';
 
 export interface ProjectDeps {
+  readonly access: Authoriser;
   readonly clock: Clock;
   readonly services: Services;
   readonly operations: ServiceOperations;

@@ -1,10 +1,9 @@
 /** Handlers for the project endpoints. */
 import type { Call } from '../../../accounts/controller/audit.ts';
-import { hasRole } from '../../../accounts/model/roles.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
@@ -77,7 +76,7 @@ export class ProjectOperations {
         const secret = secrets.find(name);
         return (
           secret !== undefined &&
-          this.#mayChange(caller, secret) &&
+          this.#deps.access.may(caller, 'secret.manage', secret) &&
           secrets.usersOf(name).every((user) => names.has(user))
         );
       });
@@ -128,13 +127,6 @@ export class ProjectOperations {
     );
   }
 
-  #mayChange(
-    caller: AuthenticatedCaller,
-    owned: Pick<ProjectRecord, 'owner' | 'createdAt'>,
-  ): boolean {
-    return this.#deps.tasks.isOwner(caller, owned) || hasRole(caller.principal.role, 'operator');
-  }
-
   /**
    * Returns a project if the caller may manage each of its services. An operator may have added
    * services with another owner.
@@ -142,8 +134,7 @@ export class ProjectOperations {
   #findAuthorised(caller: AuthenticatedCaller, name: string): ProjectRecord {
     const project = this.#find(name);
     const parts = [project, ...this.#deps.services.inProject(name)];
-    if (!parts.every((part) => this.#deps.tasks.isOwner(caller, part)))
-      requireRole(caller, 'operator');
+    for (const part of parts) this.#deps.access.require(caller, 'project.manage', part);
     return project;
   }
 

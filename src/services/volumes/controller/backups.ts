@@ -1,6 +1,5 @@
 /** Backs up volumes with restic, on request and on their schedules, and restores them. */
 import { createHash } from 'node:crypto';
-import { hasRole } from '../../../accounts/model/roles.ts';
 import { missingShare } from '../../../cluster/lending/model/shares.ts';
 import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
@@ -8,7 +7,7 @@ import { printable } from '../../../lib/printable.ts';
 import { Type } from '../../../lib/schema.ts';
 import { matches } from '../../../lib/validate.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -174,7 +173,7 @@ export class VolumeBackups {
           'name the repository: --to for a backup, or --from to list or restore snapshots',
       });
     }
-    if (!this.#deps.tasks.isOwner(caller, record)) requireRole(caller, 'operator');
+    this.#deps.access.require(caller, 'backup.manage', record);
     return record;
   }
 
@@ -200,7 +199,7 @@ export class VolumeBackups {
         preCommand: {
           command,
           serviceId: this.#serviceOf(caller, name, request.service),
-          isByAdmin: hasRole(caller.principal.role, 'admin'),
+          isByAdmin: this.#deps.access.may(caller, 'workload.usePrivileges'),
         },
       }),
     };
@@ -220,7 +219,7 @@ export class VolumeBackups {
         },
       );
     }
-    if (!this.#deps.tasks.isOwner(caller, service)) requireRole(caller, 'operator');
+    this.#deps.access.require(caller, 'service.manage', service);
     const { nodeId = null } = this.#deps.volumes.find(volume) ?? {};
     this.#deps.tasks.checkCommandAccess(caller, { ...service, nodeId });
     return service.id;
@@ -239,8 +238,7 @@ export class VolumeBackups {
     const password = secretOf(options.password_secret ?? 'RESTIC_PASSWORD');
     const { s3_region: region, s3_key_id_secret: keyId, s3_key_secret: key } = options;
     if (kind === 's3') {
-      // S3 requires the operator role, because restic connects from the host network.
-      requireRole(caller, 'operator');
+      this.#deps.access.require(caller, 'backup.useS3');
       const s3 = {
         keyId: secretOf(keyId ?? 'AWS_ACCESS_KEY_ID'),
         key: secretOf(key ?? 'AWS_SECRET_ACCESS_KEY'),
@@ -280,13 +278,13 @@ export class VolumeBackups {
         suggestion: `run \`muster secrets set ${name}\`, and keep a copy of the value outside the cluster`,
       });
     }
-    if (!this.#deps.tasks.isOwner(caller, secret)) requireRole(caller, 'operator');
+    this.#deps.access.require(caller, 'secret.manage', secret);
     // Check a secret that belongs to another user. Any user can claim a default name such as
     // RESTIC_PASSWORD, and could then read the backups.
     if (secret.owner !== volumeOwner) {
       const advice =
         'set a secret of your own, and name it with an option such as --password-secret';
-      this.#deps.tasks.checkNoDisclosure(caller, secret, `the secret ${name}`, advice);
+      this.#deps.access.requireEntrust(caller, secret, `the secret ${name}`, advice);
     }
     return { name, createdAt: secret.createdAt };
   }

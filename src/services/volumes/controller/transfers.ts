@@ -8,13 +8,14 @@
 
 import { randomUUID } from 'node:crypto';
 import type { Readable } from 'node:stream';
+import type { Authoriser } from '../../../access/controller.ts';
 import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { printable } from '../../../lib/printable.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Queue } from '../../../tasks/controller/queue.ts';
@@ -28,6 +29,7 @@ import type { JobStreams, NodeJobs } from './node-jobs.ts';
 import type { StaleCopies } from './stale-copies.ts';
 
 export interface TransferDeps extends TaskCreators {
+  readonly access: Authoriser;
   readonly volumes: Volumes;
   readonly jobs: NodeJobs;
   readonly staleCopies: StaleCopies;
@@ -99,7 +101,7 @@ export class VolumeTransfers {
 
   /** Returns a volume that the caller owns. Throws NOT_FOUND or PERMISSION_DENIED. */
   authorised(caller: AuthenticatedCaller, name: string): VolumeRecord {
-    const { volumes, tasks } = this.#deps;
+    const { volumes, access } = this.#deps;
     const volume = volumes.find(name);
     if (volume === undefined)
       throw noSuch(
@@ -107,7 +109,7 @@ export class VolumeTransfers {
         name,
         volumes.all.map((one) => one.name),
       );
-    if (!tasks.isOwner(caller, volume)) requireRole(caller, 'operator');
+    access.require(caller, 'volume.manage', volume);
     return volume;
   }
 
@@ -178,11 +180,11 @@ export class VolumeTransfers {
 
   /** Throws unless the volume is idle, or `stop` is set and the caller may stop its replicas. */
   checkStop(caller: AuthenticatedCaller, name: string, stop = false): void {
-    const { volumes, queue, tasks } = this.#deps;
+    const { volumes, queue, access } = this.#deps;
     this.#assertStoppable(name, stop);
     for (const id of volumes.locations.usersOf(name)) {
       const task = queue.dispatcher.task(id);
-      if (task && !tasks.isOwner(caller, task)) requireRole(caller, 'operator');
+      if (task) access.require(caller, 'task.manage', task);
     }
   }
 

@@ -2,13 +2,15 @@
  * Handlers of the job array endpoints: submit, list, show, wait, results, cancel, retry and
  * archive.
  */
+
+import type { Authoriser } from '../../../access/controller.ts';
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isGroupId } from '../../../lib/ids.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import { PortableNames } from '../../../lib/zip.ts';
-import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
+import { type AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
@@ -47,6 +49,7 @@ import { endStateOf, type Groups } from './arrays.ts';
 const validationBatchSize = 500;
 
 export interface GroupOperationsDeps {
+  readonly access: Authoriser;
   readonly groups: Groups;
   readonly tasks: TaskOperations;
   readonly store: Store;
@@ -88,7 +91,7 @@ export class GroupOperations {
         ? undefined
         : newestNamed(this.#deps.groups.all, id, caller.principal.actor);
       const group = named ?? this.#find(id);
-      return { ...this.#view(group), is_owner: this.#deps.tasks.isOwner(caller, group) };
+      return { ...this.#view(group), is_owner: this.#deps.access.owns(caller, group) };
     },
     submit: async (submission, { caller, commit }) => {
       const { groups } = this.#deps;
@@ -358,7 +361,7 @@ export class GroupOperations {
 
   #findForUpdate(caller: AuthenticatedCaller, id: string): GroupRecord {
     const group = this.#find(id);
-    if (!this.#deps.tasks.isOwner(caller, group)) requireRole(caller, 'operator');
+    this.#deps.access.require(caller, 'array.manage', group);
     return group;
   }
 

@@ -1,12 +1,12 @@
 /** Handlers for the receipt endpoints. */
+
+import type { Authoriser } from '../../../access/controller.ts';
 import type { Call } from '../../../accounts/controller/audit.ts';
-import { hasRole } from '../../../accounts/model/roles.ts';
 import type { Enrolment } from '../../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { type AuthenticatedCaller, requireRole } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
@@ -27,6 +27,7 @@ const searchShare = 1 / 10;
 const searchWaitMsMax = 30_000;
 
 export interface ReceiptDeps {
+  readonly access: Authoriser;
   readonly store: Store;
   readonly clock: Clock;
   readonly tasks: TaskOperations;
@@ -45,16 +46,14 @@ export class ReceiptOperations {
   readonly endpoints: Operations<typeof endpoints, Call> = {
     show: async ({ id }, { caller }) => {
       const task = await this.#deps.tasks.find(id, caller);
-      // Only the owner and admins may read a receipt. It lists the hashes of the inputs, and a hash is
-      // enough to read a file.
-      if (!this.#deps.tasks.isOwner(caller, task)) requireRole(caller, 'admin');
+      this.#deps.access.require(caller, 'receipt.read', task);
       // The original task needs no ownership check. It has the same account and inputs, even if another
       // API key submitted it.
       return this.#view(await this.#original(task));
     },
     find: async ({ id: sha256 }, { caller }) => {
       const found = (await this.#search(sha256)).find(
-        (task) => task.outcome?.receipt && this.#mayRead(caller, task),
+        (task) => task.outcome?.receipt && this.#deps.access.may(caller, 'receipt.read', task),
       );
       if (found) return this.#view(found);
       throw new MusterError('NOT_FOUND', 'none of your tasks produced this file', {
@@ -75,10 +74,6 @@ export class ReceiptOperations {
       return { task_id: first.id, other_task_id: second.id, differences: differences(...results) };
     },
   };
-
-  #mayRead(caller: AuthenticatedCaller, task: TaskRecord): boolean {
-    return this.#deps.tasks.isOwner(caller, task) || hasRole(caller.principal.role, 'admin');
-  }
 
   /** Returns the task that produced this task's result. */
   async #original(task: TaskRecord): Promise<TaskRecord> {

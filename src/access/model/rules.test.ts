@@ -1,0 +1,172 @@
+/** Hand-written cases for every access rule, and a check that they notice any change to a rule. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { ApiRole } from '../../accounts/model/roles.ts';
+import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
+import { allows, type Owners, type Rule, type Subject } from './decide.ts';
+import { type Action, type FactsOf, rules } from './rules.ts';
+
+/** When all principals got their names. */
+const since = 100;
+const roles: Readonly<Record<string, ApiRole>> = {
+  'user:anna': 'submitter',
+  'key:of-anna': 'submitter',
+  'node:rig': 'submitter',
+  'user:ben': 'submitter',
+  'user:olga': 'operator',
+  'user:ada': 'admin',
+};
+const annaId = principalId('user:anna', since);
+/** Anna has created the key `of-anna`, and the node `rig` is mapped to her. */
+const personOf = (owner: string) =>
+  owner === 'key:of-anna' || owner === 'node:rig' ? 'user:anna' : owner;
+const owners: Owners = {
+  ownerIdOf: (resource) => ownerIdAtCreation(resource, roles[resource.owner] && since),
+  mappedUserIdOf: ({ owner }) => (owner === 'node:rig' ? annaId : undefined),
+  isSamePerson: (owner, other) => personOf(owner) === personOf(other),
+  roleOfAnyOwner: (owner) => roles[owner] ?? null,
+};
+
+function principal(actor: string): Subject {
+  const userId = principalId(personOf(actor), since);
+  return { id: principalId(actor, since), userId, actor, role: roles[actor] ?? null };
+}
+
+const anna = principal('user:anna');
+const annasKey = principal('key:of-anna');
+const ben = principal('user:ben');
+const operator = principal('user:olga');
+const admin = principal('user:ada');
+
+const of = ({ actor }: Pick<Subject, 'actor'>): Owned => ({ owner: actor, createdAt: since });
+const ofFormerAnna: Owned = { owner: anna.actor, createdAt: since - 1 };
+const ofMappedNode = of({ actor: 'node:rig' });
+const ofRemovedUser = of({ actor: 'user:removed' });
+
+type Case<Facts> = readonly [Subject, 'may' | 'may not', Facts];
+
+const ownerOnly: readonly Case<Owned>[] = [
+  [anna, 'may', of(anna)],
+  [annasKey, 'may', of(annasKey)],
+  [annasKey, 'may', of(anna)],
+  [anna, 'may', ofMappedNode],
+  [anna, 'may not', of(annasKey)],
+  [anna, 'may not', ofFormerAnna],
+  [ben, 'may not', of(anna)],
+  [ben, 'may not', ofMappedNode],
+  [{ id: 'key:ci/1', actor: 'key:ci', role: 'submitter' }, 'may not', of(ben)],
+  [ben, 'may not', ofRemovedUser],
+];
+const ownerOrOperator: readonly Case<Owned>[] = [...ownerOnly, [operator, 'may', of(anna)]];
+const ownerOrAdmin: readonly Case<Owned>[] = [
+  ...ownerOnly,
+  [operator, 'may not', of(anna)],
+  [admin, 'may', of(anna)],
+];
+const operatorsOnly: readonly Case<undefined>[] = [
+  [anna, 'may not', undefined],
+  [operator, 'may', undefined],
+  [admin, 'may', undefined],
+];
+const adminsOnly: readonly Case<undefined>[] = [
+  [operator, 'may not', undefined],
+  [admin, 'may', undefined],
+];
+
+function withFacts<Facts>(all: readonly Case<Owned>[], more: Facts): Case<Owned & Facts>[] {
+  return all.map(([who, verdict, resource]) => [who, verdict, { ...resource, ...more }]);
+}
+
+const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
+  'task.manage': ownerOrOperator,
+  'task.readSpec': ownerOrAdmin,
+  'task.findAny': operatorsOnly,
+  'receipt.read': ownerOrAdmin,
+  'array.manage': ownerOrOperator,
+  'schedule.manage': ownerOrOperator,
+  'upload.exceedQuota': adminsOnly,
+  'service.manage': ownerOrOperator,
+  'service.operate': [
+    ...withFacts(ownerOrOperator, { isGranted: false }),
+    [ben, 'may', { ...of(anna), isGranted: true }],
+  ],
+  'service.readSpec': ownerOrAdmin,
+  'service.readAllVisits': operatorsOnly,
+  'service.publishPrivilegedPort': operatorsOnly,
+  'service.claimDomain': operatorsOnly,
+  'project.manage': ownerOrOperator,
+  'secret.manage': ownerOrOperator,
+  'volume.manage': ownerOrOperator,
+  'cache.remove': ownerOrOperator,
+  'backup.manage': ownerOrOperator,
+  'backup.useS3': operatorsOnly,
+  'grant.offer': ownerOrOperator,
+  'grant.revoke': [
+    ...withFacts(ownerOrOperator, { grantee: 'user:cleo' }),
+    [ben, 'may', { ...of(anna), grantee: ben.actor }],
+    [ben, 'may not', { ...of(anna), grantee: undefined }],
+  ],
+  'grant.skipAcceptance': operatorsOnly,
+  'data.entrust': [
+    [anna, 'may', of(anna)],
+    // A session that a sign-in link started has its own name, but belongs to the account.
+    [{ ...anna, id: 'session:user:anna/100', actor: 'session:user:anna' }, 'may', of(anna)],
+    [anna, 'may', of(annasKey)],
+    [anna, 'may', of(operator)],
+    [anna, 'may', ofRemovedUser],
+    [anna, 'may not', of(ben)],
+    [admin, 'may not', of(ben)],
+  ],
+  'workload.usePrivileges': adminsOnly,
+  'region.readHandle': [
+    [anna, 'may', { owner: anna.actor }],
+    [ben, 'may not', { owner: anna.actor }],
+    [ben, 'may not', { owner: null }],
+    [operator, 'may', { owner: anna.actor }],
+  ],
+  'pool.readOutput': operatorsOnly,
+  'session.manage': [
+    [anna, 'may', { isCurrent: true, isOfSignedInUser: false }],
+    [anna, 'may', { isCurrent: false, isOfSignedInUser: true }],
+    [operator, 'may not', { isCurrent: false, isOfSignedInUser: false }],
+    [admin, 'may', { isCurrent: false, isOfSignedInUser: false }],
+  ],
+  'audit.search': [
+    ...adminsOnly,
+    [{ ...admin, scopes: ['audit'] }, 'may', undefined],
+    [{ ...admin, scopes: ['tasks'] }, 'may not', undefined],
+  ],
+};
+
+/** Returns each way to disable a rule or a part of it, by description. */
+function mutationsOf<Facts>(rule: Rule<Facts>): Map<string, Rule<Facts>> {
+  const mutations = new Map<string, Rule<Facts>>([
+    ['allow all', [[]]],
+    ['deny all', []],
+  ]);
+  for (const [at, clause] of rule.entries()) {
+    mutations.set(`drop clause ${at}`, rule.toSpliced(at, 1));
+    for (const position of clause.keys()) {
+      const weakened = rule.with(at, clause.toSpliced(position, 1));
+      mutations.set(`drop condition ${position} of clause ${at}`, weakened);
+    }
+  }
+  return mutations;
+}
+
+function testRule<Of extends Action>(action: Of): void {
+  const failures = (rule: Rule<FactsOf<Of>>) =>
+    cases[action].filter(
+      ([who, verdict, facts]) => allows(rule, who, facts, owners) !== (verdict === 'may'),
+    );
+  test(`${action} decides its cases, and they notice every mutation of the rule`, () => {
+    assert.deepEqual(failures(rules[action]), []);
+    const unnoticed = [...mutationsOf(rules[action])]
+      .filter(([, mutated]) => failures(mutated).length === 0)
+      .map(([description]) => description);
+    assert.deepEqual(unnoticed, []);
+  });
+}
+
+// The keys of `rules` are the actions.
+for (const action of Object.keys(rules) as Action[]) testRule(action);
