@@ -9,7 +9,7 @@ import type { ClusterCa } from '../cluster/pki/controller.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
-import type { DispatcherView } from '../tasks/controller/reconciler.ts';
+import type { DispatcherView } from '../tasks/model/scheduler/view.ts';
 import { memory as memoryEndpoints } from './api.ts';
 import { Memory } from './controller/memory.ts';
 import { ReplicaRecords } from './controller/replica-records.ts';

@@ -7,7 +7,7 @@ import { type Repeater, repeat } from '../lib/repeat.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import { Collection, commitWith } from '../platform/store/controller/collection.ts';
-import type { DispatcherView } from '../tasks/controller/reconciler.ts';
+import type { DispatcherView } from '../tasks/model/scheduler/view.ts';
 import { nodesToWake, sendersFor, sleepRefusal, type WaitingTask } from './model/decisions.ts';
 import type { WakeInterface } from './model/link-messages.ts';
 import { isNeighbour } from './model/wake-on-lan.ts';

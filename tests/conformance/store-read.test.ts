@@ -159,8 +159,8 @@ storeTest(
   'job array elements are read in completion order, or by index with the latest retry',
   async (store) => {
     const element = (n: number, index: number, rank: number | null, id = 'g1') =>
-      finishedTask(n, { group: { id, generation: 1, index }, rank });
-    const service = newTask(1, { group: { id: 'g1', generation: 1 } });
+      finishedTask(n, { group: { kind: 'array', id, generation: 1, index }, rank });
+    const service = newTask(1, { group: { kind: 'service', id: 'g1', generation: 1 } });
     const elements = [element(2, 0, 3), element(3, 1, 1), element(4, 2, 2), element(5, 1, 4)];
     const [first, failed, second, again] = elements;
     const others = [service, element(6, 1, 1, 'g2'), newTask(7)];

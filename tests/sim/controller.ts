@@ -214,7 +214,7 @@ export class Controller {
     if (!instance) return;
     const nodeId = session.machine.id;
     if (message.message_type === 'register') {
-      const isLate = session.id < (instance.dispatcher.node(nodeId)?.lastSession ?? 0);
+      const isLate = session.id < (instance.dispatcher.view.node(nodeId)?.lastSession ?? 0);
       if (isLate || !this.holdsLease() || !this.#store.members.has(nodeId))
         return session.closeByController();
       const older = instance.sessions.get(nodeId);
@@ -234,9 +234,9 @@ export class Controller {
   }
 
   #checkOrphans(nodeId: string): void {
-    for (const { ref } of [...(this.dispatcher?.node(nodeId)?.orphans.values() ?? [])]) {
+    for (const { ref } of [...(this.dispatcher?.view.node(nodeId)?.orphans.values() ?? [])]) {
       const hasTaskEnded =
-        this.#store.tasks.has(ref.task_id) && !this.dispatcher?.task(ref.task_id);
+        this.#store.tasks.has(ref.task_id) && !this.dispatcher?.view.task(ref.task_id);
       if (!hasTaskEnded)
         this.#world.fail(`${ref.task_id} is an orphan, but no backup was restored`);
       this.#input({ type: 'orphan_checked', nodeId, ref, hasTaskEnded });

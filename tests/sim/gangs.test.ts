@@ -44,7 +44,7 @@ function startCluster(seed: number, size: number) {
   const submitJob = (id: string, nodes: number, runMs: number) => {
     const ranks = Array.from({ length: nodes }, (_, index) => ({
       ...record(`${id}-${index}`, runMs, { nodes, resources: { cpus: 2 } }),
-      group: { id, generation: 0, index },
+      group: { kind: 'array' as const, id, generation: 0, index },
     }));
     controller.submit(ranks);
     return () => ranks.flatMap((rank) => store.tasks.get(rank.id) ?? []);

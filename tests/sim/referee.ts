@@ -71,9 +71,9 @@ export class Referee {
   #checkPreemption({ draft }: Send): void {
     if (draft.message_type !== 'task_preempt') return;
     const { task_id: taskId, reason } = draft.data;
-    const victim = this.#dispatcher.task(taskId);
+    const victim = this.#dispatcher.view.task(taskId);
     if (victim && !victim.spec.preemptible) this.#world.fail(`${taskId} is not preemptible`);
-    const cause = this.#dispatcher.task(/urgent task (\w+)/.exec(reason)?.[1] ?? '');
+    const cause = this.#dispatcher.view.task(/urgent task (\w+)/.exec(reason)?.[1] ?? '');
     if (cause && cause.spec.priority !== 'urgent')
       this.#world.fail(`${taskId} is preempted for ${cause.id}, which is not urgent`);
   }
@@ -91,7 +91,7 @@ export class Referee {
   #checkStaleCancel({ nodeId, draft }: Send): void {
     if (draft.message_type !== 'task_cancel' || !draft.data.stale) return;
     const { task_id: taskId, attempt } = draft.data;
-    const task = this.#dispatcher.task(taskId);
+    const task = this.#dispatcher.view.task(taskId);
     if (task?.attempt !== attempt || task.nodeId !== nodeId) return;
     if (task.spec.nodes !== undefined) return;
     if (task.spec.on_disconnect === 'exclusive' || !task.reason?.endsWith('stopped responding'))
@@ -135,7 +135,7 @@ export class Referee {
   #checkAccounting(nowMs: number): void {
     const held = new Map<string, Resources>();
     let placedCount = 0;
-    for (const task of this.#dispatcher.activeTasks()) {
+    for (const task of this.#dispatcher.view.activeTasks()) {
       if (task.state !== 'assigned' && task.state !== 'running') continue;
       const nodeId = task.nodeId ?? '';
       placedCount += 1;
@@ -143,12 +143,12 @@ export class Referee {
       if (sight && this.#mirror.dueMs(sight, task) + lateMsMax < nowMs) {
         this.#world.fail(`${task.id} should have been marked lost on ${nodeId}`);
       }
-      if (!this.#dispatcher.node(nodeId)?.tasks.has(task.id)) {
+      if (!this.#dispatcher.view.node(nodeId)?.tasks.has(task.id)) {
         this.#world.fail(`${task.id} is ${task.state} on ${nodeId}, which does not hold it`);
       }
       held.set(nodeId, addResources(held.get(nodeId) ?? noResources, this.#demandOf(task)));
     }
-    for (const node of this.#dispatcher.nodes()) {
+    for (const node of this.#dispatcher.view.nodes()) {
       placedCount -= node.attemptCount;
       const { milliCpus, memoryBytes } = held.get(node.id) ?? noResources;
       const { reserved, capacity } = node;

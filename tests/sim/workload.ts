@@ -56,7 +56,9 @@ export class Workload {
    */
   cancelStuckTasks(goneNodeId: string | null): void {
     const nodes = (spec: TaskSpec) =>
-      this.#controller.dispatcher?.nodesFor(spec, 'local').filter(({ id }) => id !== goneNodeId);
+      this.#controller.dispatcher?.view
+        .nodesFor(spec, 'local')
+        .filter(({ id }) => id !== goneNodeId);
     for (const { id, spec, nodeId } of this.#store.activeTasks()) {
       const isWaiting = mustWait(spec) && nodeId === goneNodeId;
       const lacksNodes = spec.nodes !== undefined && (nodes(spec)?.length ?? 0) < spec.nodes;
@@ -86,7 +88,7 @@ export class Workload {
     const id = `g${this.#sequence + 1}`;
     return Array.from({ length: nodes }, (_, index) => ({
       ...this.#record({ ...spec, command: this.#spec().command }),
-      group: { id, generation: 0, index },
+      group: { kind: 'array' as const, id, generation: 0, index },
     }));
   }
 

@@ -6,7 +6,7 @@ import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts'
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { type Services, serviceCounts } from '../../services/controller/services.ts';
-import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
+import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { Events } from '../events/controller.ts';
 import { alerts as alertEndpoints } from './api.ts';
 import { Alerts, alertOperations } from './controller/alerts.ts';

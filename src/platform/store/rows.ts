@@ -232,8 +232,10 @@ export function decodeTask(row: Row): TaskRecord {
   };
 }
 
+/** The kind is not stored. A schedule's id starts with `s`, and a service's id is hexadecimal. */
 function groupOf(id: string, generation: number, element: number | null): TaskGroup {
-  return { id, generation, ...(element !== null && { index: element }) };
+  if (element !== null) return { kind: 'array', id, generation, index: element };
+  return { kind: id.startsWith('s') ? 'schedule' : 'service', id, generation };
 }
 
 type AttemptRow = readonly [

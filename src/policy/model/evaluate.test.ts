@@ -40,11 +40,11 @@ class Cluster extends TestCluster {
   }
 
   plan(spec: Partial<TaskSpec> = {}) {
-    return this.dispatcher.plan(this.at.wallMs, { command: ['true'], ...spec }, 'local');
+    return this.dispatcher.view.plan(this.at.wallMs, { command: ['true'], ...spec }, 'local');
   }
 
   get isUnsatisfiable(): boolean {
-    return this.dispatcher.explainUnsatisfiable({ command: ['true'] }, 'local') !== null;
+    return this.dispatcher.view.explainUnsatisfiable({ command: ['true'] }, 'local') !== null;
   }
 }
 
@@ -157,7 +157,7 @@ test('the cheapest node fills up first, but replicas are still spread', () => {
   const cluster = new Cluster(nodes, example('cheapest-node'));
   assert.equal(cluster.plan().node, 'b');
   assert.deepEqual(cluster.placed(5), ['b', 'b', 'b', 'b', 'a']);
-  const group = { id: 'service', generation: 1 };
+  const group = { kind: 'service', id: 'service', generation: 1 } as const;
   const tasks = ['r1', 'r2'].map((id) => ({ ...newRecord(id, { lifetime: 'service' }), group }));
   cluster.handle({ type: 'submit', tasks });
   cluster.commit();

@@ -1,4 +1,5 @@
 /** Builds the part of the routing table that describes project networks. */
+
 import { driverLimits } from '../../drivers/limits.ts';
 import type {
   ProjectRoute,
@@ -6,7 +7,7 @@ import type {
 } from '../../drivers/network/projects/model/project-network.ts';
 import { serviceAddress } from '../../drivers/network/projects/model/topology.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
+import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import { serviceLimits } from '../limits.ts';
 import type { ServiceRecord } from '../model/service.ts';
 

@@ -1,9 +1,11 @@
 /** Tests of the service reconciler during node failures, with the real dispatcher and a fake clock. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { noChangedGroups } from '../../tasks/controller/reconciler.ts';
 import { newTask } from '../../tasks/model/records.ts';
 import { QueueSlotBudget, queueCapacityFor } from '../../tasks/model/scheduler/active-tasks.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
@@ -90,7 +92,7 @@ class ServiceCluster {
 
   /** The nodes of the ready replicas, such as `aab`. */
   get ready(): string {
-    const members = membersOf(this.cluster.dispatcher, groupId, this.cluster.at);
+    const members = membersOf(this.cluster.dispatcher.view, groupId, this.cluster.at);
     return members
       .flatMap(({ isReady, slot }) => (isReady ? [slot ?? ''] : []))
       .sort()
@@ -103,7 +105,7 @@ class ServiceCluster {
       cluster.advance(stepMs);
       for (const node of this.connected) cluster.heartbeat(node);
       this.#reconcile();
-      for (const { record } of cluster.dispatcher.membersOf(groupId)) {
+      for (const { record } of cluster.dispatcher.view.membersOf(groupId)) {
         if (!this.connected.has(record.nodeId ?? '')) continue;
         if (record.cancelReason !== null) cluster.end(record.id, 'cancelled');
         else if (record.state !== 'assigned') continue;
@@ -116,12 +118,16 @@ class ServiceCluster {
 
   #reconcile(): void {
     const { cluster } = this;
-    const { dispatcher, at } = cluster;
+    const { at } = cluster;
+    const { view } = cluster.dispatcher;
+    const events = cluster.events.splice(0);
+    const changedGroups = noChangedGroups();
+    if (events.some(({ type }) => type === 'group_changed')) changedGroups.service.add(groupId);
     const { start = [], stop = [] } =
-      this.#services?.reconcile(at, dispatcher, {
-        isFleetChanged: dispatcher.takeNodeChanges().length > 0,
-        changedGroups: dispatcher.takeChangedGroups(),
-        slotBudget: new QueueSlotBudget(dispatcher, queueCapacityFor(Number.POSITIVE_INFINITY)),
+      this.#services?.reconcile(at, view, {
+        isFleetChanged: events.some(({ type }) => type === 'node_changed'),
+        changedGroups,
+        slotBudget: new QueueSlotBudget(view, queueCapacityFor(Number.POSITIVE_INFINITY)),
       }) ?? {};
     for (const replica of stop) {
       this.stopped.push(replica.taskId);
@@ -197,7 +203,7 @@ test('replicas spread out one at a time, without dropping below the desired coun
   assert.equal(service.ready, 'aaaaa');
   service.run(600_000, () => {
     assert.ok(service.ready.length >= 5);
-    assert.ok(service.cluster.dispatcher.membersOf(groupId).length <= 6);
+    assert.ok(service.cluster.dispatcher.view.membersOf(groupId).length <= 6);
   });
   assert.match(service.ready, /^aab[bc]c$/);
   assert.equal(service.stopped.length, 3);

@@ -25,7 +25,6 @@ import {
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type {
-  DispatcherView,
   ReconcileChanges,
   ReconcileResult,
   Reconciler,
@@ -45,7 +44,7 @@ import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
 import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.ts';
 import { mayRunElsewhere } from '../../tasks/model/scheduler/after-attempt.ts';
-import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
+import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { blobsOf, hostMountsOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
@@ -249,8 +248,12 @@ export class Services implements Reconciler {
     return Math.min(Number.POSITIVE_INFINITY, ...this.#due.values());
   }
 
-  reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult {
-    const { isFleetChanged, changedGroups, slotBudget: places } = changed;
+  reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult {
+    const {
+      isFleetChanged,
+      changedGroups: { service: changedGroups },
+      slotBudget: places,
+    } = changed;
     const due = new Set([...this.#due].flatMap(([id, atMs]) => (atMs <= at.nowMs ? [id] : [])));
     if (due.size === 0 && changedGroups.size === 0 && !isFleetChanged) return noChanges;
     const result: ReconcileResult = { start: [], stop: [], steps: [] };
@@ -276,8 +279,6 @@ export class Services implements Reconciler {
     }
     for (const name of projects) this.#moveIfStranded(at, tasks, name, result);
     for (const id of groupIds) {
-      // Skip job arrays. Only services have ids of 16 hex digits.
-      if (!/^[0-9a-f]{16}$/.test(id)) continue;
       this.#due.delete(id);
       const service = byId.get(id);
       if (service) this.#reconcileOne(at, tasks, service, places, result);
@@ -292,7 +293,7 @@ export class Services implements Reconciler {
   }
 
   /** Puts idle services to sleep early if replicas of other services are waiting for their GPUs. */
-  #evictForGpus({ nowMs }: Moment, tasks: Dispatcher): void {
+  #evictForGpus({ nowMs }: Moment, tasks: DispatcherView): void {
     const withGpus = this.all.flatMap((service) => {
       const replicas = tasks.membersOf(service.id).filter(({ demand }) => demand.gpus !== null);
       return replicas.map((replica) => ({ service, replica }));
@@ -326,7 +327,7 @@ export class Services implements Reconciler {
   }
 
   /** Moves a project to another node if its own node is unavailable and holds none of its data. */
-  #moveIfStranded(at: Moment, tasks: Dispatcher, name: string, out: ReconcileResult): void {
+  #moveIfStranded(at: Moment, tasks: DispatcherView, name: string, out: ReconcileResult): void {
     const project = this.findProject(name);
     const together = this.inProject(name).filter(({ member }) => member?.isColocated);
     const [first] = together;
@@ -383,7 +384,7 @@ export class Services implements Reconciler {
 
   #reconcileOne(
     at: Moment,
-    tasks: Dispatcher,
+    tasks: DispatcherView,
     service: ServiceRecord,
     inQueue: QueueSlotBudget,
     out: ReconcileResult,
@@ -457,7 +458,7 @@ export class Services implements Reconciler {
         this.#services.put(service.name, { ...rest, ...proof, ...(dataNode && { dataNode }) }),
       );
     }
-    const group = { id, generation: service.generation };
+    const group = { kind: 'service', id, generation: service.generation } as const;
     const request = service.requestId === undefined ? undefined : { id: service.requestId };
     const open =
       steps.startOn !== null
@@ -510,7 +511,11 @@ export class Services implements Reconciler {
   }
 
   /** Adds the volumes for which a node has refused a replica. Returns whether the replica is replaced. */
-  #provideImageVolumes(tasks: Dispatcher, service: ServiceRecord, out: ReconcileResult): boolean {
+  #provideImageVolumes(
+    tasks: DispatcherView,
+    service: ServiceRecord,
+    out: ReconcileResult,
+  ): boolean {
     for (const { record, previousAttemptEnd } of tasks.membersOf(service.id)) {
       if (record.cancelReason !== null || record.group?.generation !== service.generation) continue;
       if (record.state === 'running') continue;
@@ -534,7 +539,7 @@ export class Services implements Reconciler {
   /** Marks a replica that should move to an emptier node. Returns null if the service is not spread. */
   #rebalance(
     at: Moment,
-    tasks: Dispatcher,
+    tasks: DispatcherView,
     service: ServiceRecord,
     members: readonly GroupMember[],
   ) {
@@ -554,7 +559,7 @@ export class Services implements Reconciler {
    * controller restarts. After a restart, this is false until each replica has been reported by its
    * node or needs a substitute, or until the reconnect timeout has passed.
    */
-  #hasReplicaReports(at: Moment, tasks: Dispatcher, groupId: string): boolean {
+  #hasReplicaReports(at: Moment, tasks: DispatcherView, groupId: string): boolean {
     if (at.nowMs - this.#startedMs >= defaultTiming.reconnectMs) return true;
     return tasks.membersOf(groupId).every((task) => {
       if (needsSubstitute(tasks, task)) return true;
@@ -565,7 +570,7 @@ export class Services implements Reconciler {
     });
   }
 
-  #stopReplicas(tasks: Dispatcher, groupId: string, { stop }: ReconcileResult): void {
+  #stopReplicas(tasks: DispatcherView, groupId: string, { stop }: ReconcileResult): void {
     this.#rebalancers.delete(groupId);
     this.#idleTimers.forget(groupId);
     for (const { record } of tasks.membersOf(groupId)) {
@@ -575,7 +580,7 @@ export class Services implements Reconciler {
   }
 
   /** Rebuilds the routing table and publishes it if it has changed. */
-  #route(at: Moment, tasks: Dispatcher): void {
+  #route(at: Moment, tasks: DispatcherView): void {
     const services = this.all.filter(({ spec }) => spec.ports !== undefined);
     const routed = this.all.filter(
       ({ spec }) => (spec.ports ?? spec.project_network) !== undefined,
@@ -664,7 +669,7 @@ export class Services implements Reconciler {
    * no such port or is stopping.
    */
   #replicaOf(
-    tasks: Dispatcher,
+    tasks: DispatcherView,
     task: Readonly<ActiveTask>,
     portName: string | undefined,
   ): ServiceReplica[] {
@@ -676,7 +681,7 @@ export class Services implements Reconciler {
     return [{ id: replicaId(id, attempt, port), node_id: nodeId, port, ...gateway }];
   }
 
-  #gatewayOf(tasks: Dispatcher, nodeId: string): { readonly gateway?: string } {
+  #gatewayOf(tasks: DispatcherView, nodeId: string): { readonly gateway?: string } {
     const host = this.#deps.addressOf(nodeId);
     const gatewayPort = tasks.node(nodeId)?.registration?.gateway_port;
     if (gatewayPort !== undefined && tasks.node(nodeId)?.isOutbound)

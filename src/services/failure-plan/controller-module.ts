@@ -3,11 +3,11 @@
 import type { ControllersView } from '../../cluster/controllers/api.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { ControllerModule } from '../../platform/controller/module.ts';
-import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import { pinOf } from '../../tasks/model/placement/selector.ts';
 import { type TaskRecord, taskTitle } from '../../tasks/model/records.ts';
 import { tieToNode } from '../../tasks/model/scheduler/after-attempt.ts';
 import type { FleetNode } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { Services } from '../controller/services.ts';
 import { type FailurePlanView, failurePlans } from './api.ts';
 import { predict, type Workload } from './model/plan.ts';

@@ -24,14 +24,14 @@ function evicted(
   const evictable = replicas.flatMap(([taskId, size, usedAtMs]) => {
     cluster.handle({ type: 'submit', tasks: [newRecord(taskId, specOf(size))] });
     cluster.commit();
-    const nodeId = dispatcher.task(taskId)?.nodeId;
+    const nodeId = dispatcher.view.task(taskId)?.nodeId;
     assert.ok(nodeId, `${taskId} is placed`);
-    const demand = dispatcher.demandFor(specOf(size), 'local');
+    const demand = dispatcher.view.demandFor(specOf(size), 'local');
     const ids = { id: taskId, serviceId: taskId, account: 'local', nodeId };
     return usedAtMs === null ? [] : { ...ids, demand, usedAtMs };
   });
-  const demand = dispatcher.demandFor(specOf(gibibytes), 'local');
-  return chooseEvictions(demand, [...dispatcher.nodes()], evictable).map(({ id }) => id);
+  const demand = dispatcher.view.demandFor(specOf(gibibytes), 'local');
+  return chooseEvictions(demand, [...dispatcher.view.nodes()], evictable).map(({ id }) => id);
 }
 
 test('the least recently used replicas go first, and no more than necessary', () => {
@@ -93,17 +93,17 @@ test('an account that has reached its quota evicts only its own replicas', () =>
   const cluster = new TestCluster();
   cluster.join('node', { gpus: 1, cpus: 16 });
   cluster.add(specOf(0));
-  const group = { id: 'service', generation: 0 };
+  const group = { kind: 'service', id: 'service', generation: 0 } as const;
   cluster.handle({ type: 'submit', tasks: [{ ...newRecord('waiting', specOf(0)), group }] });
   cluster.commit();
-  const [waiting] = cluster.dispatcher.membersOf(group.id);
+  const [waiting] = cluster.dispatcher.view.membersOf(group.id);
   assert.ok(waiting);
   const { account, demand } = waiting;
   const idle = [account, 'other'].map((id) => {
     return { id, serviceId: id, account: id, nodeId: 'node', demand, usedAtMs: 0 };
   });
   const victims = () =>
-    evictableBy(waiting, group.id, cluster.dispatcher, idle).map(({ id }) => id);
+    evictableBy(waiting, group.id, cluster.dispatcher.view, idle).map(({ id }) => id);
   assert.deepEqual(victims(), [account, 'other']);
   const limits = new Map([[account, { name: 'ann', weight: 1, maxRunning: null, maxGpus: 1 }]]);
   cluster.handle({ type: 'limits', limits });

@@ -1,10 +1,11 @@
 /** Selects the idle services to stop, so that a waiting replica gets a GPU. */
+
 import type { Candidate } from '../../tasks/model/placement/candidate.ts';
 import type { Demand } from '../../tasks/model/placement/demand.ts';
 import { fitsWithout } from '../../tasks/model/placement/fits-without.ts';
 import { rules } from '../../tasks/model/placement/rules.ts';
 import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
-import type { Dispatcher } from '../../tasks/model/scheduler/dispatcher.ts';
+import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 
 /** A replica that is stopping, or that could be stopped. */
 export interface Evictable {
@@ -22,7 +23,7 @@ export interface Evictable {
 export function evictableBy(
   waiting: Readonly<ActiveTask>,
   serviceId: string,
-  tasks: Pick<Dispatcher, 'isHeldByQuota'>,
+  tasks: Pick<DispatcherView, 'isHeldByQuota'>,
   replicas: readonly Evictable[],
 ): readonly Evictable[] {
   // If the waiting replica is held by its quota, evict only replicas of the same account, because

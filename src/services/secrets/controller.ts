@@ -1,4 +1,5 @@
 /** Encrypted storage of secrets on the controller. */
+
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -10,13 +11,13 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { DispatcherView } from '../../tasks/controller/reconciler.ts';
 import {
   listedUserIds,
   type SpecUsersDeps,
   specUsers,
 } from '../../tasks/controller/spec-references.ts';
 import { taskLimits } from '../../tasks/limits.ts';
+import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import { serviceLimits } from '../limits.ts';
 
 /** A stored secret. Times are wall-clock milliseconds since 1970. */

@@ -23,10 +23,10 @@ function fixture() {
   cluster.join('gpu', { gpus: 1 });
   const tasksOf = (count: number, resources: TaskSpec['resources'] = {}, needsOwnNode = false) =>
     Array.from({ length: count }, () => ({
-      demand: cluster.dispatcher.demandFor({ command: ['true'], resources }, 'local'),
+      demand: cluster.dispatcher.view.demandFor({ command: ['true'], resources }, 'local'),
       needsOwnNode,
     }));
-  const nodes = [...cluster.dispatcher.nodes()];
+  const nodes = [...cluster.dispatcher.view.nodes()];
   const woken = (...args: Parameters<typeof tasksOf>) =>
     nodesToWake(nodes, tasksOf(...args), 0)
       .map(({ id }) => id)
@@ -71,14 +71,14 @@ test('a sleeping node gets no work until it registers again', () => {
   cluster.handle({ type: 'asleep', nodeId: 'gpu' });
   cluster.handle({ type: 'submit', tasks: [newRecord('t', { resources: { gpus: 1 } })] });
   cluster.commit();
-  assert.equal(cluster.dispatcher.task('t')?.state, 'queued');
+  assert.equal(cluster.dispatcher.view.task('t')?.state, 'queued');
   assert.equal(
-    cluster.dispatcher.explain(0, { command: ['true'], resources: { gpus: 1 } }).summary,
+    cluster.dispatcher.view.explain(0, { command: ['true'], resources: { gpus: 1 } }).summary,
     'name-gpu is asleep',
   );
   cluster.register('gpu', { gpus: 1 });
   cluster.commit();
-  assert.equal(cluster.dispatcher.task('t')?.nodeId, 'gpu');
+  assert.equal(cluster.dispatcher.view.task('t')?.nodeId, 'gpu');
 });
 
 test('packets go only to the broadcast address of a real subnet', () => {
@@ -121,7 +121,7 @@ test('an outbound-only node is woken only by a permanent node at its own site', 
     cluster.handle({ type: 'register', nodeId: id, session: 1, data });
   }
   cluster.commit();
-  const nodes = [...cluster.dispatcher.nodes()];
+  const nodes = [...cluster.dispatcher.view.nodes()];
   const [sleeper] = nodes;
   assert.ok(sleeper);
   const sendersWith = (...sources: readonly string[]) =>

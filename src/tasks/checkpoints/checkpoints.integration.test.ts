@@ -59,7 +59,7 @@ async function setup(t: TestContext) {
     neededFiles: () => new Set(),
   });
   const [released, sent]: [string[], string[]] = [[], []];
-  const deps = { store, clock, uploads, dispatcher: cluster.dispatcher };
+  const deps = { store, clock, uploads, dispatcher: cluster.dispatcher.view };
   const checkpoints = new Checkpoints({
     ...deps,
     releaseFiles: (hashes) => released.push(...hashes),

@@ -1,4 +1,5 @@
 /** Stores the latest checkpoint of each task, and releases the files of replaced checkpoints. */
+
 import { MusterError } from '../../lib/errors.ts';
 import { FairShare } from '../../lib/fair-share.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -7,12 +8,12 @@ import type { DataOf } from '../../platform/link/model/messages.ts';
 import { Collection, commitWith, type Step } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { TaskView } from '../api/tasks.ts';
-import type { DispatcherView } from '../controller/reconciler.ts';
 import type { Uploads } from '../controller/uploads.ts';
 import { taskLimits } from '../limits.ts';
 import { isTrustedFor } from '../model/placement/trust.ts';
 import type { TaskRecord } from '../model/records.ts';
 import type { AttemptRef } from '../model/scheduler/active-task.ts';
+import type { DispatcherView } from '../model/scheduler/view.ts';
 import { type CheckpointContent, contentProblem } from './model/checkpoint.ts';
 
 /** The stored checkpoint of a task. `owner` and `createdAt` are those of the task. */

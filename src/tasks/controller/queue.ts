@@ -53,14 +53,15 @@ import { Dispatcher, type DispatcherInput } from '../model/scheduler/dispatcher.
 import type { AccountLimits } from '../model/scheduler/fair-share.ts';
 import type { FleetNode } from '../model/scheduler/fleet-node.ts';
 import type { Orphan } from '../model/scheduler/orphans.ts';
-import type { Batch, Send } from '../model/scheduler/outbox.ts';
+import type { Batch, ImmediateEvent, Send, StoredEvent } from '../model/scheduler/outbox.ts';
+import type { DispatcherView } from '../model/scheduler/view.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import { blobsOf } from '../model/storage-spec.ts';
 import type { Moment, Timing } from '../model/timing.ts';
 import { openVotes, type Vote } from '../receipts/model/result.ts';
 import type { UsageRow } from '../usage/model/meter.ts';
-import type { DispatcherView, NewMember, Reconciler } from './reconciler.ts';
+import { type NewMember, noChangedGroups, type Reconciler } from './reconciler.ts';
 
 /**
  * Node messages handled per commit, unless the backlog is large. Handling the whole backlog at once
@@ -112,6 +113,8 @@ export class Queue implements NodeTracker {
   readonly #clock: Clock;
   readonly #random: RandomSource;
   readonly #dispatcher: Dispatcher;
+  /** A live, read-only view of all active tasks and all nodes. */
+  readonly dispatcher: DispatcherView;
   readonly #reconcilers: readonly Reconciler[];
   readonly #volumes: VolumeTracker | null;
   readonly #results: ResultIndex;
@@ -119,6 +122,7 @@ export class Queue implements NodeTracker {
   /** The ids of the requests that cancelled unfinished tasks, by task id. */
   readonly #cancelRequests = new Map<string, string>();
   #isFleetChanged = true;
+  #changedGroups = noChangedGroups();
   readonly #nodes: NodeDirectory;
   readonly #links: Links;
   readonly #emitEvents: (events: readonly ClusterEvent[]) => void;
@@ -179,6 +183,7 @@ export class Queue implements NodeTracker {
       deps.ownerOf,
       deps.ownNodeId,
     );
+    this.dispatcher = this.#dispatcher.view;
     this.#reconcilers = deps.reconcilers ?? [];
     this.#capacity = queueCapacityFor(deps.memoryBytes ?? Number.POSITIVE_INFINITY);
     this.#volumes = deps.volumes ?? null;
@@ -206,9 +211,9 @@ export class Queue implements NodeTracker {
       if (spec.verify !== undefined && attempt > 0)
         votes.set(id, openVotes(await this.#store.attempts(id), spec.verify));
     }
-    this.#dispatcher.restore(this.#moment(), this.#nodes.records(), tasks, votes);
+    this.#observe(this.#dispatcher.restore(this.#moment(), this.#nodes.records(), tasks, votes));
     this.#loop.start();
-    await this.#reportFinishedDependencies([...this.#dispatcher.activeTasks()]);
+    await this.#reportFinishedDependencies([...this.dispatcher.activeTasks()]);
   }
 
   /** Reports to the dispatcher the dependencies of these tasks that have already finished. */
@@ -216,7 +221,7 @@ export class Queue implements NodeTracker {
     const waiting = tasks.filter(({ state, attempt }) => state === 'pending' && attempt === 0);
     const ids = new Set(waiting.flatMap(({ spec }) => Object.keys(spec.after ?? {})));
     for (const id of ids) {
-      if (isGroupId(id) || this.#dispatcher.task(id)) continue;
+      if (isGroupId(id) || this.dispatcher.task(id)) continue;
       // Treat a dependency that was pruned from history as completed. If it had failed, no task
       // would still be waiting for it.
       const { state = 'completed', spec } = (await this.#store.task(id)) ?? {};
@@ -245,7 +250,7 @@ export class Queue implements NodeTracker {
       request,
     }: { readonly ids?: readonly string[]; readonly request?: RequestContext | undefined } = {},
   ): Promise<readonly TaskRecord[]> {
-    checkQueueCapacity(this.#dispatcher, this.#capacity, owner, specs);
+    checkQueueCapacity(this.dispatcher, this.#capacity, owner, specs);
     for (const spec of specs) this.checkSatisfiable(spec, owner);
     const given = ids ?? specs.map(() => this.#newId(this.#clock.wallNow()));
     const tasks = resolveDependencyNames(specs, given).map((spec, at) =>
@@ -293,7 +298,7 @@ export class Queue implements NodeTracker {
         suggestion: 'a finished task cannot be changed; run it again with `muster tasks retry`',
       });
     }
-    if (requestId !== undefined && this.#dispatcher.task(id))
+    if (requestId !== undefined && this.dispatcher.task(id))
       this.#cancelRequests.set(id, requestId);
     await this.#inputDurably({
       type: 'cancel',
@@ -306,7 +311,7 @@ export class Queue implements NodeTracker {
 
   /** Looks up a task in memory, then in the store. */
   async task(id: string): Promise<TaskRecord | undefined> {
-    const live = this.#dispatcher.task(id);
+    const live = this.dispatcher.task(id);
     return live ? { ...live } : this.#store.task(id);
   }
 
@@ -317,7 +322,7 @@ export class Queue implements NodeTracker {
   /** Hashes of the input files of all active tasks. */
   neededFiles(): ReadonlySet<string> {
     const needed = new Set<string>();
-    for (const { spec } of this.#dispatcher.activeTasks()) {
+    for (const { spec } of this.dispatcher.activeTasks()) {
       for (const { sha256 } of blobsOf(spec)) needed.add(sha256);
     }
     return needed;
@@ -362,7 +367,7 @@ export class Queue implements NodeTracker {
     const task = await this.task(id);
     if (!task) throw noSuchTask(id);
     const wallNow = this.#clock.wallNow();
-    const explanation = this.#dispatcher.explain(wallNow, task.spec, task);
+    const explanation = this.dispatcher.explain(wallNow, task.spec, task);
     if (task.state === 'queued') return explanation;
     const why = task.reason === null ? '' : `: ${task.reason}`;
     return {
@@ -377,7 +382,7 @@ export class Queue implements NodeTracker {
   }
 
   get isIdle(): boolean {
-    return this.#dispatcher.activeCount === 0;
+    return this.dispatcher.activeCount === 0;
   }
 
   get isStopped(): boolean {
@@ -386,14 +391,9 @@ export class Queue implements NodeTracker {
 
   /** The number of attempts on the node that may not run on an untrusted node. */
   countRequiringTrust(nodeId: string): number {
-    const ids = [...(this.#dispatcher.node(nodeId)?.tasks.keys() ?? [])];
-    const specs = ids.flatMap((id) => this.#dispatcher.task(id)?.spec ?? []);
+    const ids = [...(this.dispatcher.node(nodeId)?.tasks.keys() ?? [])];
+    const specs = ids.flatMap((id) => this.dispatcher.task(id)?.spec ?? []);
     return specs.filter((spec) => trustNeedOf(spec) !== null).length;
-  }
-
-  /** A live, read-only view of all active tasks and all nodes. */
-  get dispatcher(): DispatcherView {
-    return this.#dispatcher;
   }
 
   /** Schedules an iteration of the commit loop. Call it when a reconciler's desired state changes. */
@@ -428,11 +428,11 @@ export class Queue implements NodeTracker {
 
   /** Looks up a node's possible orphans in the store, and requests their details from the node. */
   async #checkOrphans(nodeId: string): Promise<void> {
-    const orphans = () => [...(this.#dispatcher.node(nodeId)?.orphans.values() ?? [])];
+    const orphans = () => [...(this.dispatcher.node(nodeId)?.orphans.values() ?? [])];
     for (const { ref } of orphans()) {
       const isStored = (await this.#store.task(ref.task_id)) !== undefined;
       if (this.#loop.isStopped) return;
-      const hasTaskEnded = isStored && this.#dispatcher.task(ref.task_id) === undefined;
+      const hasTaskEnded = isStored && this.dispatcher.task(ref.task_id) === undefined;
       this.#input({ type: 'orphan_checked', nodeId, ref, hasTaskEnded });
     }
     if (orphans().length === 0) return;
@@ -443,7 +443,7 @@ export class Queue implements NodeTracker {
 
   /** The attempts that nodes run but that the store has no record of. */
   orphans(): readonly NodeOrphan[] {
-    return [...this.#dispatcher.nodes()].flatMap((node) =>
+    return [...this.dispatcher.nodes()].flatMap((node) =>
       [...node.orphans.values()].flatMap((orphan) =>
         orphan.isConfirmed ? [{ node, orphan }] : [],
       ),
@@ -456,8 +456,8 @@ export class Queue implements NodeTracker {
   }
 
   /** Returns the resources that accounts have used since the last call. */
-  takeUsage(): readonly UsageRow[] {
-    return this.#dispatcher.takeUsage(this.#moment());
+  meterUsage(): readonly UsageRow[] {
+    return this.#dispatcher.meterUsage(this.#moment());
   }
 
   /** Rebuilds the estimates of run time and memory from the newest completed tasks. */
@@ -502,10 +502,10 @@ export class Queue implements NodeTracker {
    * earlier is started again.
    */
   checkPolicies(spec: TaskSpec, owner: string): void {
-    if (!this.#dispatcher.hasPolicy) return;
+    if (!this.dispatcher.hasPolicy) return;
     this.#checkAdmitted(spec, owner);
     if (spec.queue_if_unsatisfiable) return;
-    const refusal = this.#dispatcher.explainUnsatisfiable(spec, owner);
+    const refusal = this.dispatcher.explainUnsatisfiable(spec, owner);
     const isByPolicy = refusal?.nodes.some(({ rules }) =>
       rules.some(({ rule, pass }) => rule === 'policy' && !pass),
     );
@@ -525,11 +525,11 @@ export class Queue implements NodeTracker {
 
   /** The number of unfinished tasks that an enforced `admit` rule rejects. */
   countRejectedByPolicy(): number {
-    return this.#dispatcher.countRejectedByPolicy();
+    return this.dispatcher.countRejectedByPolicy();
   }
 
   #policyFor(spec: TaskSpec, owner: string) {
-    return this.#dispatcher.hasPolicy ? this.#dispatcher.demandFor(spec, owner).policy : null;
+    return this.dispatcher.hasPolicy ? this.dispatcher.demandFor(spec, owner).policy : null;
   }
 
   /**
@@ -539,7 +539,7 @@ export class Queue implements NodeTracker {
   checkSatisfiable(spec: TaskSpec, owner: string): void {
     this.#checkAdmitted(spec, owner);
     if (spec.queue_if_unsatisfiable) return;
-    const quota = this.#dispatcher.exceededQuota(spec, owner);
+    const quota = this.dispatcher.exceededQuota(spec, owner);
     if (quota !== null) {
       throw new MusterError('UNSATISFIABLE', 'the task requests more than the account’s quota', {
         details: quota,
@@ -547,10 +547,10 @@ export class Queue implements NodeTracker {
       });
     }
     if (spec.nodes !== undefined) return this.#checkNodeCount(spec, owner, spec.nodes);
-    const refusal = this.#dispatcher.explainUnsatisfiable(spec, owner);
+    const refusal = this.dispatcher.explainUnsatisfiable(spec, owner);
     if (refusal !== null) throw impossibleTask(refusal, spec.requirements?.node);
     if (spec.verify === undefined) return;
-    const count = this.#dispatcher.countCandidates(spec, owner);
+    const count = this.dispatcher.countCandidates(spec, owner);
     if (count >= spec.verify) return;
     throw new MusterError('UNSATISFIABLE', 'too few nodes can verify the task', {
       details: `--verify ${spec.verify} needs ${spec.verify} nodes that can run the task, but the cluster has ${count}`,
@@ -560,8 +560,8 @@ export class Queue implements NodeTracker {
   }
 
   #checkNodeCount(spec: TaskSpec, owner: string, needed: number): void {
-    const workers = [...this.#dispatcher.nodes()].filter((it) => it.expectsLink && !it.removed);
-    const excluded = explainExcluded(workers, this.#dispatcher.demandFor(spec, owner));
+    const workers = [...this.dispatcher.nodes()].filter((it) => it.expectsLink && !it.removed);
+    const excluded = explainExcluded(workers, this.dispatcher.demandFor(spec, owner));
     const available = workers.length - excluded.length;
     if (available < needed) throw tooFewNodes(needed, available, excluded);
   }
@@ -569,7 +569,7 @@ export class Queue implements NodeTracker {
   /** Throws RESOURCE_EXHAUSTED if the queue has no capacity for `count` tasks with this spec. */
   checkCapacity(owner: string, spec: TaskSpec, count = 1): void {
     const specs = Array.from({ length: count }, () => spec);
-    checkQueueCapacity(this.#dispatcher, this.#capacity, owner, specs);
+    checkQueueCapacity(this.dispatcher, this.#capacity, owner, specs);
   }
 
   #newId(wallMs: number): string {
@@ -589,18 +589,28 @@ export class Queue implements NodeTracker {
   #handle(input: DispatcherInput): void {
     const moment = this.#moment();
     this.compensateForStall(moment);
-    this.#dispatcher.handle(moment, input);
-    const news = this.#dispatcher.takeNodeChanges();
+    this.#observe(this.#dispatcher.handle(moment, input));
     const isMeasured =
       input.type === 'ping' ||
       input.type === 'signed_state' ||
       (input.type === 'message' && isMeasurement(input.message));
-    if (news.length > 0 || !isMeasured) this.#version += 1;
+    if (!isMeasured) this.#version += 1;
     // A registration counts as a change, because it can change the node's gateway port. The service
     // routes contain that port, so they must be rebuilt.
-    if (news.length > 0 || input.type === 'member' || input.type === 'register')
+    if (input.type === 'member' || input.type === 'register') this.#isFleetChanged = true;
+  }
+
+  /** Notes the changes for the reconcilers, and reports those of nodes. */
+  #observe(events: readonly ImmediateEvent[]): void {
+    for (const event of events) {
+      if (event.type === 'group_changed') {
+        this.#changedGroups[event.group.kind].add(event.group.id);
+        continue;
+      }
       this.#isFleetChanged = true;
-    this.#emitEvents(news.flatMap(nodeEvents));
+      this.#version += 1;
+      this.#emitEvents(nodeEvents(event.change));
+    }
   }
 
   /** Handles queued node messages in order. */
@@ -617,7 +627,7 @@ export class Queue implements NodeTracker {
 
   compensateForStall(moment = this.#moment()): void {
     const ms = this.#loop.stalledMs(moment.nowMs);
-    if (ms > 0) this.#dispatcher.handle(moment, { type: 'stalled', ms });
+    if (ms > 0) this.#observe(this.#dispatcher.handle(moment, { type: 'stalled', ms }));
   }
 
   /** Resolves once all work that is due has been decided and committed. Rejects like `submit`. */
@@ -638,6 +648,7 @@ export class Queue implements NodeTracker {
     const undo = reconciled.map((step) => step.apply());
     const at = this.#moment();
     const batch = this.#dispatcher.drain(at);
+    this.#observe(batch.immediateEvents);
     const derived = [
       ...(this.#volumes?.stepsForPlacedTasks([...batch.inserts, ...batch.updates]) ?? []),
       ...this.#reconcilers.flatMap((one) => one.stepsForBatch?.(at, batch) ?? []),
@@ -645,7 +656,7 @@ export class Queue implements NodeTracker {
     undo.push(...derived.map((step) => step.apply()));
     const steps = [...reconciled, ...derived];
     this.#sendAll(batch.immediateSends);
-    this.#results.lookUp(this.#dispatcher.takeLookups());
+    this.#results.lookUp(batch.lookups);
     const writes = [
       ...writesOf(batch),
       ...steps.map(({ write }) => write),
@@ -657,7 +668,7 @@ export class Queue implements NodeTracker {
       hasMoreInput: this.#messages.length > 0,
       release: () => this.#release(batch),
       rollBack: () => {
-        this.#dispatcher.requeueBatch(batch);
+        this.#observe(this.#dispatcher.requeueBatch(batch));
         for (const takeBack of undo.toReversed()) takeBack();
         this.#isFleetChanged = true;
         this.#version += 1;
@@ -670,19 +681,20 @@ export class Queue implements NodeTracker {
    * store changes that they request.
    */
   #reconcile(): readonly Step[] {
-    if (this.#reconcilers.length === 0) return [];
     const at = this.#moment();
     const isFleetChanged = this.#isFleetChanged;
     this.#isFleetChanged = false;
-    const changedGroups = this.#dispatcher.takeChangedGroups();
-    const slotBudget = new QueueSlotBudget(this.#dispatcher, this.#capacity);
+    const changedGroups = this.#changedGroups;
+    this.#changedGroups = noChangedGroups();
+    const slotBudget = new QueueSlotBudget(this.dispatcher, this.#capacity);
     const changed = { isFleetChanged, changedGroups, slotBudget };
+    const handle = (input: DispatcherInput) => this.#observe(this.#dispatcher.handle(at, input));
     return this.#reconcilers.flatMap((one) => {
-      const { start, stop, steps, ended = [] } = one.reconcile(at, this.#dispatcher, changed);
-      for (const group of ended) this.#dispatcher.handle(at, { type: 'ended', ...group });
-      for (const member of stop) this.#dispatcher.handle(at, { type: 'cancel', ...member });
+      const { start, stop, steps, ended = [] } = one.reconcile(at, this.dispatcher, changed);
+      for (const group of ended) handle({ type: 'ended', ...group });
+      for (const member of stop) handle({ type: 'cancel', ...member });
       const tasks = start.map((member) => this.#newTask(member));
-      if (tasks.length > 0) this.#dispatcher.handle(at, { type: 'submit', tasks });
+      if (tasks.length > 0) handle({ type: 'submit', tasks });
       return steps;
     });
   }
@@ -697,22 +709,25 @@ export class Queue implements NodeTracker {
         taskEvent(task, nodeOf(task), at, this.#cancelRequests.get(task.id)),
       ),
     );
-    for (const waitMs of this.#dispatcher.takeQueueWaits()) this.#observer?.onAssigned(waitMs);
     for (const task of batch.changed) {
       if (!isTerminal(task.state)) continue;
       this.#cancelRequests.delete(task.id);
       this.#observer?.onEnded(task);
     }
-    for (const { nodeId, taskId, description: cause } of this.#dispatcher.takeWrongResults()) {
-      const node = this.#nodes.record(nodeId)?.name ?? null;
-      this.#emitEvents([{ kind: 'node', what: 'outvoted', node, nodeId, taskId, cause, at }]);
-    }
+    for (const event of batch.events) this.#report(event, at);
     if (this.#watchers.size === 0) return;
     for (const task of batch.changed) {
       for (const id of [task.id, task.group?.id ?? '']) {
         for (const listener of this.#watchers.get(id) ?? []) listener(task);
       }
     }
+  }
+
+  #report(event: StoredEvent, at: number): void {
+    if (event.type === 'assigned') return this.#observer?.onAssigned(event.waitMs);
+    const { nodeId, taskId, description: cause } = event;
+    const node = this.#nodes.record(nodeId)?.name ?? null;
+    this.#emitEvents([{ kind: 'node', what: 'outvoted', node, nodeId, taskId, cause, at }]);
   }
 
   #sendAll(sends: readonly Send[]): void {

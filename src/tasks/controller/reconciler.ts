@@ -1,32 +1,14 @@
 /** The interface between the queue and the reconcilers for services, job arrays and schedules. */
+
 import type { RequestContext } from '../../lib/request-context.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
-import type { TaskGroup } from '../model/records.ts';
+import type { GroupKind, TaskGroup } from '../model/records.ts';
 import type { QueueSlotBudget } from '../model/scheduler/active-tasks.ts';
-import type { Dispatcher } from '../model/scheduler/dispatcher.ts';
 import type { Batch } from '../model/scheduler/outbox.ts';
+import type { DispatcherView } from '../model/scheduler/view.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import type { TaskState } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
-
-/** The read-only methods of the dispatcher. */
-export type DispatcherView = Pick<
-  Dispatcher,
-  | 'accountOf'
-  | 'activeTasks'
-  | 'dependentsOf'
-  | 'waitingDemands'
-  | 'membersOf'
-  | 'node'
-  | 'nodes'
-  | 'task'
-  | 'explain'
-  | 'plan'
-  | 'nodesFor'
-  | 'demandFor'
-  | 'votersOf'
-  | 'estimate'
->;
 
 /** A task that a reconciler creates. */
 export interface NewMember {
@@ -56,10 +38,15 @@ export interface ReconcileResult {
 export interface ReconcileChanges {
   /** A node has connected, disconnected, or changed which work it accepts. */
   readonly isFleetChanged: boolean;
-  /** Ids of the groups in which a task has changed. */
-  readonly changedGroups: ReadonlySet<string>;
+  /** Ids of the groups in which a task has changed, by kind. */
+  readonly changedGroups: Readonly<Record<GroupKind, ReadonlySet<string>>>;
   /** The remaining queue capacity for new tasks. */
   readonly slotBudget: QueueSlotBudget;
+}
+
+/** Returns an empty value for `ReconcileChanges.changedGroups`. */
+export function noChangedGroups(): Record<GroupKind, Set<string>> {
+  return { array: new Set(), schedule: new Set(), service: new Set() };
 }
 
 /**
@@ -67,7 +54,7 @@ export interface ReconcileChanges {
  * loop.
  */
 export interface Reconciler {
-  reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult;
+  reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult;
   /**
    * Returns further store changes that follow from the task changes in `batch`. Both are committed
    * together.

@@ -21,7 +21,7 @@ function usersOf(schedules: readonly string[], tasks: readonly Partial<TaskRecor
 }
 
 test('a task that outlives its schedule still reserves its secrets and volumes', () => {
-  const started = { id: 't', group: { id: 's1', generation: 1 } };
+  const started = { id: 't', group: { kind: 'schedule', id: 's1', generation: 1 } } as const;
   assert.deepEqual(usersOf(['s1'], [started]), [['s1'], ['s1']]);
   assert.deepEqual(usersOf([], [started]), [['t'], ['t']]);
   assert.deepEqual(usersOf([], [{ ...started, cancelReason: 'enough' }]), [[], []]);

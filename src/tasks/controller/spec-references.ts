@@ -4,10 +4,10 @@ import type { Access, GrantKind } from '../../accounts/model/grants.ts';
 import type { Services } from '../../services/controller/services.ts';
 import { usesLink, usesSecret, usesVolume } from '../../services/model/service.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
+import type { DispatcherView } from '../model/scheduler/view.ts';
 import type { TaskSpec, VolumeMount } from '../model/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../model/storage-spec.ts';
 import type { Schedules } from '../schedules/controller.ts';
-import type { DispatcherView } from './reconciler.ts';
 
 /** Maximum number of references listed in a response. */
 export const listedUsersMax = 10;

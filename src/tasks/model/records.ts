@@ -6,8 +6,12 @@ import { type AttemptOutcome, withoutTails } from './outcome.ts';
 import type { TaskSpec } from './spec.ts';
 import type { AttemptState, TaskState } from './states.ts';
 
+/** The kinds of object that create tasks. */
+export type GroupKind = 'array' | 'schedule' | 'service';
+
 /** The job array, schedule or service that created a task. */
 export interface TaskGroup {
+  readonly kind: GroupKind;
   readonly id: string;
   /** Incremented whenever the group's definition changes. */
   readonly generation: number;

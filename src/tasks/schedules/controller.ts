@@ -9,8 +9,8 @@ import {
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../controller/reconciler.ts';
-import type { Dispatcher } from '../model/scheduler/dispatcher.ts';
 import type { Batch } from '../model/scheduler/outbox.ts';
+import type { DispatcherView } from '../model/scheduler/view.ts';
 import { isTerminal } from '../model/states.ts';
 import { blobsOf } from '../model/storage-spec.ts';
 import type { Moment } from '../model/timing.ts';
@@ -110,7 +110,7 @@ export class Schedules implements Reconciler {
     return this.#clock.now() + Math.min(leftMs, pollMsMax);
   }
 
-  reconcile(at: Moment, tasks: Dispatcher, { slotBudget }: ReconcileChanges): ReconcileResult {
+  reconcile(at: Moment, tasks: DispatcherView, { slotBudget }: ReconcileChanges): ReconcileResult {
     const result: ReconcileResult = { start: [], stop: [], steps: [] };
     // Recompute the due times after a restart or if the clock was set back, because they may have
     // been computed while the clock was ahead.
@@ -146,7 +146,12 @@ export class Schedules implements Reconciler {
       if (isReplacing) {
         result.stop.push(...members.map(({ record }) => ({ taskId: record.id, reason })));
       }
-      if (isStarted) result.start.push({ owner, spec, group: { id, generation: progress.runs } });
+      if (isStarted)
+        result.start.push({
+          owner,
+          spec,
+          group: { kind: 'schedule', id, generation: progress.runs },
+        });
       if (progress !== before) result.steps.push(this.#progress.put(id, progress));
       this.#nextAt = Math.min(this.#nextAt, progress.nextAt ?? Number.POSITIVE_INFINITY);
     }

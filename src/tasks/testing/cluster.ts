@@ -15,7 +15,7 @@ import {
 } from '../model/records.ts';
 import { Dispatcher } from '../model/scheduler/dispatcher.ts';
 import type { Member } from '../model/scheduler/fleet-node.ts';
-import type { Batch } from '../model/scheduler/outbox.ts';
+import type { Batch, ImmediateEvent, StoredEvent } from '../model/scheduler/outbox.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
@@ -95,6 +95,8 @@ export function newRecord(id: string, spec: Partial<TaskSpec> = {}): TaskRecord 
 export const success: AttemptOutcome = { exit_code: 0, execution_ms: 10 };
 export const failure: AttemptOutcome = { exit_code: 1, execution_ms: 10 };
 
+type DispatcherEvent = ImmediateEvent | StoredEvent;
+
 /** A dispatcher with fake clocks, an in-memory store, and helpers for node and user events. */
 export class TestCluster {
   dispatcher = new Dispatcher();
@@ -102,6 +104,9 @@ export class TestCluster {
   readonly members = new Map<string, Member>();
   readonly stored = new Map<string, TaskRecord>();
   readonly attempts: AttemptRecord[] = [];
+  /** The dispatcher's events of both kinds, oldest first. */
+  readonly events: DispatcherEvent[] = [];
+  readonly lookups: TaskRecord[] = [];
   /** Messages sent since the last call of `sent`, as `node: type task/attempt …`. */
   #sent: string[] = [];
   #sessions = new Map<string, number>();
@@ -112,7 +117,7 @@ export class TestCluster {
   }
 
   handle(input: Parameters<Dispatcher['handle']>[1]): void {
-    this.dispatcher.handle(this.at, input);
+    this.events.push(...this.dispatcher.handle(this.at, input));
   }
 
   /** Drains the dispatcher and stores the batch. See `failCommit` for a failing store. */
@@ -120,11 +125,20 @@ export class TestCluster {
     const batch = this.dispatcher.drain(this.at);
     for (const task of [...batch.inserts, ...batch.updates]) this.stored.set(task.id, task);
     this.attempts.push(...endedAttempts(batch));
+    this.events.push(...batch.immediateEvents, ...batch.events);
+    this.lookups.push(...batch.lookups);
     for (const send of [...batch.immediateSends, ...batch.sends]) {
       if (this.dispatcher.isCurrent(send))
         this.#sent.push(`${send.nodeId}: ${formatMessage(send.draft)}`);
     }
     return batch;
+  }
+
+  /** Removes all events, and returns those of one type. */
+  takeEvents<Type extends DispatcherEvent['type']>(type: Type) {
+    const isOfType = (event: DispatcherEvent): event is DispatcherEvent & { type: Type } =>
+      event.type === type;
+    return this.events.splice(0).filter(isOfType);
   }
 
   failCommit(): void {
@@ -264,6 +278,7 @@ export class TestCluster {
     this.nowMs += downtimeMs;
     this.dispatcher = new Dispatcher();
     this.#sessions = new Map();
+    this.lookups.length = 0;
     const active = [...this.stored.values()].filter(({ state }) => !isTerminal(state));
     const votes = active.map(({ id, spec }) => {
       const attempts = this.attempts.filter(({ taskId }) => taskId === id);
@@ -276,7 +291,7 @@ export class TestCluster {
 
   /** Returns the thousandths of a CPU that are reserved on the node. */
   reserved(nodeId: string): number | undefined {
-    return this.dispatcher.node(nodeId)?.reserved.milliCpus;
+    return this.dispatcher.view.node(nodeId)?.reserved.milliCpus;
   }
 
   #session(nodeId: string): number {

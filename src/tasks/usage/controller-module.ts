@@ -14,7 +14,7 @@ export function usageModule(
     store,
     clock,
     log,
-    takeUsage: () => queue.takeUsage(),
+    meterUsage: () => queue.meterUsage(),
     nodeNameOf: (nodeId) => enrolment.node(nodeId)?.name ?? nodeId,
   });
   let restoring = Promise.resolve();

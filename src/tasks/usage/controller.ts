@@ -26,7 +26,7 @@ const idleSaveMs = 3_600_000;
 
 export interface UsageDeps extends Pick<ControllerContext, 'store' | 'clock' | 'log'> {
   /** Returns the usage since the last call. */
-  takeUsage(): readonly UsageRow[];
+  meterUsage(): readonly UsageRow[];
   nodeNameOf(nodeId: string): string;
 }
 
@@ -116,7 +116,7 @@ export class Usage {
   }
 
   #sample(): void {
-    this.#addUnsaved(dayOf(this.#deps.clock.wallNow()), this.#deps.takeUsage());
+    this.#addUnsaved(dayOf(this.#deps.clock.wallNow()), this.#deps.meterUsage());
   }
 
   #addUnsaved(day: string, rows: readonly UsageRow[]): void {

@@ -83,7 +83,7 @@ test('every filter combination returns the same tasks as the in-memory store', a
       nodeId: has(1) ? 'n1' : null,
       owner: has(2) ? 'local' : 'user:ann',
       spec: { ...task.spec, name: has(3) ? 'render' : 'other' },
-      group: has(5) ? { id: has(6) ? 'g1' : 'g2', generation: 0, ...index } : null,
+      group: has(5) ? { kind: 'array', id: has(6) ? 'g1' : 'g2', generation: 0, ...index } : null,
       createdAt: Number(has(7)),
     });
   });

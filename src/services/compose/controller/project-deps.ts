@@ -3,8 +3,8 @@
 import type { Authoriser } from '../../../access/controller.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { FileOperations } from '../../../tasks/controller/files.ts';
-import type { DispatcherView } from '../../../tasks/controller/reconciler.ts';
 import type { TaskOperations } from '../../../tasks/controller/tasks.ts';
+import type { DispatcherView } from '../../../tasks/model/scheduler/view.ts';
 import type { ServiceOperations } from '../../controller/operations.ts';
 import type { Services } from '../../controller/services.ts';
 import type { Secrets } from '../../secrets/controller.ts';

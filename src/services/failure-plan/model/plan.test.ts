@@ -17,7 +17,7 @@ const workload = (cpus: number, more: Partial<Workload> = {}): Workload => ({
   ...more,
 });
 const outcomes = (...workloads: readonly Workload[]) =>
-  predict(workloads, [...cluster.dispatcher.nodes()]).map(({ effect, to }) => to ?? effect);
+  predict(workloads, [...cluster.dispatcher.view.nodes()]).map(({ effect, to }) => to ?? effect);
 
 test('workloads that move use up the capacity of their new nodes', () => {
   assert.deepEqual(outcomes(workload(3), workload(3), workload(3), workload(5)), [
@@ -48,7 +48,7 @@ test('workloads that share a GPU use up its memory', () => {
       const resources = { gpus: 1, ...(size && { gpu_memory_bytes: size * 2 ** 30 }) };
       return workload(1, { demand: demandOf({ command: ['true'], resources }) });
     });
-    return predict(workloads, [...withGpu.dispatcher.nodes()]).map(({ effect }) => effect);
+    return predict(workloads, [...withGpu.dispatcher.view.nodes()]).map(({ effect }) => effect);
   };
   assert.deepEqual(effectsOf(5, 5, 2, null), ['moves', 'waits', 'moves', 'waits']);
   assert.deepEqual(effectsOf(null, null, 1), ['moves', 'waits', 'waits']);

@@ -17,6 +17,7 @@ import {
 } from '../../../platform/store/testing/memory-store.ts';
 import { Services } from '../../../services/controller/services.ts';
 import type { Queue } from '../../controller/queue.ts';
+import { noChangedGroups } from '../../controller/reconciler.ts';
 import { taskLimits } from '../../limits.ts';
 import { newTask, type TaskRecord } from '../../model/records.ts';
 import { QueueSlotBudget, queueCapacityFor } from '../../model/scheduler/active-tasks.ts';
@@ -268,9 +269,9 @@ test('the next run time is computed once, not on every tick', async () => {
   await schedules.add({ ...defaults, cron: '* * * * *' }, commitWith());
   const tasks = new Dispatcher();
   const turn = (wallMs: number) => {
-    const slotBudget = new QueueSlotBudget(tasks, queueCapacityFor(Number.POSITIVE_INFINITY));
-    const changed = { isFleetChanged: false, changedGroups: new Set<string>(), slotBudget };
-    const { steps, start } = schedules.reconcile({ wallMs, nowMs: 0 }, tasks, changed);
+    const slotBudget = new QueueSlotBudget(tasks.view, queueCapacityFor(Number.POSITIVE_INFINITY));
+    const changed = { isFleetChanged: false, changedGroups: noChangedGroups(), slotBudget };
+    const { steps, start } = schedules.reconcile({ wallMs, nowMs: 0 }, tasks.view, changed);
     for (const step of steps) step.apply();
     return start.length;
   };
@@ -309,9 +310,9 @@ test('schedules, arrays and services respect the queue limit of their owner', as
       { usedSlots: 0, slotsUsedBy: () => taken },
       queueCapacityFor(Number.POSITIVE_INFINITY),
     );
-    const changed = { isFleetChanged: true, changedGroups: new Set<string>(), slotBudget };
+    const changed = { isFleetChanged: true, changedGroups: noChangedGroups(), slotBudget };
     return [schedules, groups, services].map((one) => {
-      const { steps, start } = one.reconcile(at, tasks, changed);
+      const { steps, start } = one.reconcile(at, tasks.view, changed);
       for (const step of steps) step.apply();
       const made = start.map((member, index) =>
         newTask({

@@ -12,8 +12,8 @@ import type { TaskNotifications } from '../../controller/notifications.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../../controller/reconciler.ts';
 import { taskLimits } from '../../limits.ts';
 import type { QueueSlotBudget } from '../../model/scheduler/active-tasks.ts';
-import type { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import type { Batch } from '../../model/scheduler/outbox.ts';
+import type { DispatcherView } from '../../model/scheduler/view.ts';
 import { isTerminal } from '../../model/states.ts';
 import { blobsOf } from '../../model/storage-spec.ts';
 import type { Moment } from '../../model/timing.ts';
@@ -158,7 +158,7 @@ export class Groups implements Reconciler {
     return this.#due.size + this.#ended.size > 0 ? 0 : Number.POSITIVE_INFINITY;
   }
 
-  reconcile(at: Moment, tasks: Dispatcher, changed: ReconcileChanges): ReconcileResult {
+  reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult {
     const { isFleetChanged, changedGroups, slotBudget } = changed;
     const ended = [...this.#ended].flatMap((id) => {
       const group = this.find(id);
@@ -169,7 +169,7 @@ export class Groups implements Reconciler {
     });
     this.#ended.clear();
     const result: ReconcileResult = { start: [], stop: [], steps: [], ended };
-    const dueIds = new Set([...this.#due, ...changedGroups].filter(isGroupId));
+    const dueIds = new Set([...this.#due, ...changedGroups.array]);
     this.#due.clear();
     const live = isFleetChanged || dueIds.size > 0 ? this.unfinished() : [];
     for (const group of live) {
@@ -190,7 +190,7 @@ export class Groups implements Reconciler {
 
   #reconcileOne(
     at: Moment,
-    tasks: Dispatcher,
+    tasks: DispatcherView,
     group: GroupRecord,
     { count, slotBudget }: { readonly count: number; readonly slotBudget: QueueSlotBudget },
     out: ReconcileResult,
@@ -220,7 +220,12 @@ export class Groups implements Reconciler {
     for (const position of started) {
       const index = indexOf(group, position);
       const spec = turn.specOf(position);
-      out.start.push({ owner, spec, group: { id, generation, index }, request: group.request });
+      out.start.push({
+        owner,
+        spec,
+        group: { kind: 'array', id, generation, index },
+        request: group.request,
+      });
     }
     turn.settle(at.wallMs);
     out.steps.push(...this.#stepsOf(group, turn));

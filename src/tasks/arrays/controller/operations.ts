@@ -17,11 +17,11 @@ import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { waitMsMax } from '../../api/tasks.ts';
 import type { Queue } from '../../controller/queue.ts';
-import type { DispatcherView } from '../../controller/reconciler.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
 import { taskLimits } from '../../limits.ts';
 import { withImpliedNetwork } from '../../model/multi-node.ts';
 import type { TaskRecord } from '../../model/records.ts';
+import type { DispatcherView } from '../../model/scheduler/view.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import type { Blobs } from '../../ports/blobs.ts';
 import {

@@ -70,9 +70,6 @@ export class ActiveTasks {
   readonly #groups = new Map<string, Set<ActiveTask>>();
   readonly #ownerOf: OwnerOf;
   readonly history = new RunHistory();
-  readonly #queueWaitsMs: number[] = [];
-  #changedGroups = new Set<string>();
-  #lookups: TaskRecord[] = [];
   #count = 0;
   #slots = 0;
 
@@ -113,17 +110,6 @@ export class ActiveTasks {
     const { spec, group } = task.record;
     if (spec.nodes === undefined || group === null) return [task];
     return [...this.membersOf(group.id)].sort((a, b) => rankOf(a.record) - rankOf(b.record));
-  }
-
-  /** Returns the ids of the groups whose tasks have changed since the last call. */
-  takeChangedGroups(): ReadonlySet<string> {
-    const changed = this.#changedGroups;
-    this.#changedGroups = new Set();
-    return changed;
-  }
-
-  takeQueueWaits(): readonly number[] {
-    return this.#queueWaitsMs.splice(0);
   }
 
   /** Monotonic time at which the next delayed task is due, or Infinity if there is none. */
@@ -189,13 +175,8 @@ export class ActiveTasks {
   #enqueue(task: ActiveTask): void {
     const { spec, attempt } = task.record;
     task.awaitsLookup = spec.reuse === true && attempt === 0;
-    if (task.awaitsLookup) this.#lookups.push(task.record);
+    if (task.awaitsLookup) this.#outbox.lookUp(task.record);
     else if (task.isReady) this.#ready.push(task);
-  }
-
-  /** Returns the tasks that have started to wait for `finishLookup` since the last call. */
-  takeLookups(): readonly Readonly<TaskRecord>[] {
-    return this.#lookups.splice(0);
   }
 
   /** Completes a task with the result of an earlier one or, if there is none, lets it run. */
@@ -271,7 +252,7 @@ export class ActiveTasks {
     if (group === null) return;
     const members = this.#groups.get(group.id) ?? new Set();
     this.#groups.set(group.id, members.add(task));
-    this.#changedGroups.add(group.id);
+    this.#groupChanged(task);
   }
 
   #delete(task: ActiveTask): void {
@@ -285,7 +266,7 @@ export class ActiveTasks {
     const members = this.#groups.get(group.id);
     members?.delete(task);
     if (members?.size === 0) this.#groups.delete(group.id);
-    this.#changedGroups.add(group.id);
+    this.#groupChanged(task);
   }
 
   /**
@@ -311,7 +292,8 @@ export class ActiveTasks {
     const { record } = task;
     task.previousAttemptEnd = record.reason ?? (record.outcome && describeExit(record.outcome));
     this.#transition(at.wallMs, task, 'assigned', null);
-    this.#queueWaitsMs.push(Math.max(0, at.wallMs - (task.queuedAt ?? record.createdAt)));
+    const waitMs = Math.max(0, at.wallMs - (task.queuedAt ?? record.createdAt));
+    this.#outbox.emit({ type: 'assigned', waitMs });
     record.attempt += 1;
     record.nodeId = nodeId;
     record.assignedAt = at.wallMs;
@@ -319,6 +301,7 @@ export class ActiveTasks {
     record.outcome = null;
     task.readiness = null;
     task.restarts = 0;
+    task.wasPreempted = false;
   }
 
   /** Makes a lost attempt the current one again. The task must satisfy `isAdoptable`. */
@@ -337,7 +320,7 @@ export class ActiveTasks {
     task.isUnreachable = isUnreachable;
     const usual = node.pauseReason ?? task.readiness?.reason ?? null;
     this.#setReason(task, isUnreachable ? `node ${node.name} is not responding` : usual);
-    if (task.record.group !== null) this.#changedGroups.add(task.record.group.id);
+    this.#groupChanged(task);
   }
 
   /**
@@ -371,8 +354,11 @@ export class ActiveTasks {
     task.readiness = readiness;
     const reason = readiness.is_ready ? task.restartNote : (readiness.reason ?? null);
     if (task.record.state === 'running') this.#setReason(task, reason);
-    const { group } = task.record;
-    if (group !== null) this.#changedGroups.add(group.id);
+    this.#groupChanged(task);
+  }
+
+  #groupChanged({ record: { group } }: ActiveTask): void {
+    if (group !== null) this.#outbox.emitImmediately({ type: 'group_changed', group });
   }
 
   #setReason(task: ActiveTask, reason: string | null): void {
@@ -410,6 +396,7 @@ export class ActiveTasks {
     record.outcome = outcome;
     task.isUnreachable = false;
     task.preemptionReason = null;
+    task.wasPreempted = state === 'preempted';
     // After a long stable run, earlier failures should not affect the backoff.
     if (endedAt - (record.startedAt ?? endedAt) >= lossCountResetMs) {
       record.losses = 0;
@@ -534,7 +521,7 @@ export class ActiveTasks {
     record.reason = reason;
     if (state === 'queued') task.queuedAt = sinceMs;
     this.#outbox.changed(task);
-    if (record.group !== null) this.#changedGroups.add(record.group.id);
+    this.#groupChanged(task);
     if (!isTerminal(state)) return;
     record.endedAt = sinceMs;
     record.notBefore = null;

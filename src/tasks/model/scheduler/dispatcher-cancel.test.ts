@@ -65,7 +65,7 @@ test('a cancelled task is not retried after a failure, timeout, loss or rejectio
     if (status === 'rejected') cluster.reject(id);
     else cluster.end(id, status);
     assert.equal(cluster.state(id), 'cancelled', status);
-    assert.equal(cluster.dispatcher.activeCount, 0);
+    assert.equal(cluster.dispatcher.view.activeCount, 0);
   }
 });
 

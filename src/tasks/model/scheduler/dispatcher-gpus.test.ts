@@ -9,7 +9,7 @@ const gib = 2 ** 30;
 const oneGpu = { resources: { gpus: 1 } };
 
 const heldBy = (cluster: TestCluster, taskId: string) =>
-  cluster.dispatcher.node('a')?.gpus.reservations.of(taskId);
+  cluster.dispatcher.view.node('a')?.gpus.reservations.of(taskId);
 
 function heartbeat(cluster: TestCluster, gpus: Gpu[]): void {
   const data = { system_metrics: {}, gpus, status: 'online', active_tasks: 0, last_activity: null };
@@ -64,7 +64,7 @@ test('the explanation reports unavailable GPUs per node', () => {
   const cluster = new TestCluster();
   cluster.join('a', { gpus: 1 });
   cluster.add(oneGpu);
-  const [verdict] = cluster.dispatcher.explain(cluster.at.wallMs, {
+  const [verdict] = cluster.dispatcher.view.explain(cluster.at.wallMs, {
     command: ['x'],
     ...oneGpu,
   }).nodes;

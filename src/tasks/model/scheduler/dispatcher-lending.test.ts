@@ -24,10 +24,10 @@ test('a task waits while lending is closed and starts when it opens', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   lend(cluster, 'a', atNight);
-  assert.equal(cluster.dispatcher.explainUnsatisfiable({ command: ['true'] }, 'local'), null);
+  assert.equal(cluster.dispatcher.view.explainUnsatisfiable({ command: ['true'] }, 'local'), null);
   const id = cluster.add();
   assert.equal(cluster.state(id), 'queued');
-  const [verdict] = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['true'] }).nodes;
+  const [verdict] = cluster.dispatcher.view.explain(cluster.at.wallMs, { command: ['true'] }).nodes;
   const blocker = verdict?.rules.find(({ pass }) => !pass);
   assert.deepEqual([blocker?.rule, blocker?.detail], ['lending', atNight.reasons[0]]);
   lend(cluster, 'a');
@@ -66,13 +66,13 @@ test('lent capacity can grow and shrink without affecting running tasks', () => 
 test('one event with a cause is emitted when lending opens or closes', () => {
   const cluster = new TestCluster();
   cluster.join('a');
-  cluster.dispatcher.takeNodeChanges();
+  cluster.takeEvents('node_changed');
   lend(cluster, 'a', atNight);
   lend(cluster, 'a', { reasons: [...atNight.reasons, 'it is hot'] });
   lend(cluster, 'a');
   lend(cluster, 'a', { cpus: 1 });
   assert.deepEqual(
-    cluster.dispatcher.takeNodeChanges().map(({ to, cause }) => [to, cause]),
+    cluster.takeEvents('node_changed').map(({ change: { to, cause } }) => [to, cause]),
     [
       ['withheld', atNight.reasons[0]],
       ['lent', 'the lending rules allow tasks'],

@@ -132,7 +132,7 @@ test('a removed node loses its work at once, but exclusive work only after lease
   assert.equal(cluster.state(exclusive), 'assigned');
   cluster.advance(1);
   assert.equal(cluster.state(exclusive), 'queued');
-  assert.equal(cluster.dispatcher.node('a'), undefined);
+  assert.equal(cluster.dispatcher.view.node('a'), undefined);
   assert.notEqual(cluster.task(id).nodeId, 'a');
 });
 
@@ -152,7 +152,7 @@ test('a removed node that is readmitted keeps its attempts', () => {
   cluster.handle({ type: 'remove', nodeId: 'a' });
   cluster.handle({ type: 'member', member: { id: 'a', name: 'new-name', draining: false } });
   assert.equal(cluster.reserved('a'), 1000);
-  assert.equal(cluster.dispatcher.node('a')?.name, 'new-name');
+  assert.equal(cluster.dispatcher.view.node('a')?.name, 'new-name');
   cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
   cluster.end(id);
   assert.deepEqual(where(), ['completed', 'a']);
@@ -163,9 +163,9 @@ test('a silent node is suspect after three heartbeats, and offline after its lea
   const cluster = new TestCluster();
   cluster.join('a');
   cluster.advance(15_000);
-  assert.equal(cluster.dispatcher.node('a')?.online, true);
+  assert.equal(cluster.dispatcher.view.node('a')?.online, true);
   cluster.advance(1);
-  assert.equal(cluster.dispatcher.node('a')?.online, false);
+  assert.equal(cluster.dispatcher.view.node('a')?.online, false);
   const id = cluster.add();
   assert.equal(cluster.state(id), 'queued');
   cluster.heartbeat('a');
@@ -262,11 +262,11 @@ test('a node with a long heartbeat interval is assigned a longer lease', () => {
 
 test('each node state change emits one event with its cause', () => {
   const { cluster } = running();
-  cluster.dispatcher.takeNodeChanges();
+  cluster.takeEvents('node_changed');
   cluster.disconnect('a');
   cluster.disconnect('a');
   cluster.advanceWith(['b'], 30_000);
-  const events = cluster.dispatcher.takeNodeChanges().map(({ name, from, to, cause }) => {
+  const events = cluster.takeEvents('node_changed').map(({ change: { name, from, to, cause } }) => {
     return `${name}: ${from} to ${to}: ${cause}`;
   });
   assert.deepEqual(events, [

@@ -131,9 +131,9 @@ class Walk {
   #commit(): void {
     const { cluster } = this;
     cluster.commit();
-    for (const { id, owner, state, spec: taskSpec } of cluster.dispatcher.activeTasks()) {
+    for (const { id, owner, state, spec: taskSpec } of cluster.dispatcher.view.activeTasks()) {
       if (state !== 'queued') continue;
-      const { summary, nodes } = cluster.dispatcher.explain(cluster.at.wallMs, taskSpec, {
+      const { summary, nodes } = cluster.dispatcher.view.explain(cluster.at.wallMs, taskSpec, {
         id,
         owner,
       });
@@ -143,7 +143,7 @@ class Walk {
 
   #task(step: Extract<Step, { task: number }>): void {
     const { cluster } = this;
-    const tasks = [...cluster.dispatcher.activeTasks()];
+    const tasks = [...cluster.dispatcher.view.activeTasks()];
     const task = tasks[step.task % Math.max(1, tasks.length)];
     if (!task) return;
     const { id: task_id } = task;
@@ -152,7 +152,7 @@ class Walk {
       return;
     }
     const nodeId = task.nodeId ?? 'a';
-    const session = cluster.dispatcher.node(nodeId)?.session ?? 0;
+    const session = cluster.dispatcher.view.node(nodeId)?.session ?? 0;
     const attempt = Math.max(1, task.attempt - (step.kind === 'end' ? step.attemptsBack : 0));
     const ref = { task_id, attempt };
     if (step.kind === 'accept')
@@ -174,7 +174,7 @@ class Walk {
 
   #node(step: Extract<Step, { node: number }>, nodeId: string): void {
     const { cluster } = this;
-    const { session } = cluster.dispatcher.node(nodeId) ?? {};
+    const { session } = cluster.dispatcher.view.node(nodeId) ?? {};
     switch (step.kind) {
       case 'register':
         return this.#register(nodeId, step.keeps, step.late);
@@ -203,11 +203,11 @@ class Walk {
   #register(nodeId: string, keeps: number, late: boolean): void {
     const session = (this.#session.get(nodeId) ?? 10) + (late ? -1 : 1);
     this.#session.set(nodeId, Math.max(session, this.#session.get(nodeId) ?? 10));
-    const held = [...(this.cluster.dispatcher.node(nodeId)?.tasks.keys() ?? [])];
+    const held = [...(this.cluster.dispatcher.view.node(nodeId)?.tasks.keys() ?? [])];
     const kept = held.filter((_, index) => (keeps >> index) & 1);
     const attempts = kept.map((task_id) => ({
       task_id,
-      attempt: this.cluster.dispatcher.task(task_id)?.attempt ?? 1,
+      attempt: this.cluster.dispatcher.view.task(task_id)?.attempt ?? 1,
       state: 'running' as const,
     }));
     const stray = { task_id: 'stray', attempt: 1, state: 'ended' as const };
@@ -218,19 +218,19 @@ class Walk {
   #check(): void {
     const { dispatcher } = this.cluster;
     const placed = new Map<string, string>();
-    for (const task of dispatcher.activeTasks()) {
+    for (const task of dispatcher.view.activeTasks()) {
       assert.equal(isTerminal(task.state), false);
       if (task.state === 'assigned' || task.state === 'running')
         placed.set(task.id, task.nodeId ?? '');
       assert.equal(task.state === 'pending', task.notBefore !== null);
     }
-    for (const node of dispatcher.nodes()) {
+    for (const node of dispatcher.view.nodes()) {
       let sum = noResources;
       for (const taskId of node.tasks.keys()) {
         assert.equal(placed.get(taskId), node.id, `${taskId} is held only by its node`);
         placed.delete(taskId);
         const { spec: whole } =
-          dispatcher.task(taskId) ?? assert.fail('a node holds an unknown task');
+          dispatcher.view.task(taskId) ?? assert.fail('a node holds an unknown task');
         sum = addResources(sum, demandOf(whole).resources);
       }
       assert.deepEqual(node.reserved, sum);
@@ -289,13 +289,13 @@ test('after any events, every task ends once all nodes are healthy again', () =>
         cluster.join(id, { cpus: 8 });
         cluster.drain(id, false);
       }
-      for (let round = 0; round < 200 && cluster.dispatcher.activeCount > 0; round++) {
+      for (let round = 0; round < 200 && cluster.dispatcher.view.activeCount > 0; round++) {
         cluster.advanceWith(nodeIds, 60_000);
-        for (const { id, state } of [...cluster.dispatcher.activeTasks()]) {
+        for (const { id, state } of [...cluster.dispatcher.view.activeTasks()]) {
           if (state === 'assigned' || state === 'running') cluster.end(id);
         }
       }
-      assert.deepEqual([...cluster.dispatcher.activeTasks()], []);
+      assert.deepEqual([...cluster.dispatcher.view.activeTasks()], []);
       assert.deepEqual(
         nodeIds.map((id) => cluster.reserved(id)),
         [0, 0, 0],

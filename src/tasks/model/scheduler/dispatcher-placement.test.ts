@@ -122,7 +122,7 @@ test('a node with a full disk gets no tasks until space is freed', () => {
   cluster.heartbeat('a', 'online', 0);
   const id = cluster.add();
   assert.equal(cluster.state(id), 'queued');
-  const { summary } = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] });
+  const { summary } = cluster.dispatcher.view.explain(cluster.at.wallMs, { command: ['x'] });
   assert.match(summary, /^name-a: needs \d+ MiB of disk, 0 MiB were free$/);
   cluster.heartbeat('a', 'online', taskLimits.diskFreeBytesMin);
   assert.equal(cluster.state(id), 'assigned');
@@ -132,7 +132,7 @@ test('a task that no node could ever run is rejected with the reasons', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const refuse = (spec: object) =>
-    cluster.dispatcher.explainUnsatisfiable({ command: ['x'], ...spec }, 'local');
+    cluster.dispatcher.view.explainUnsatisfiable({ command: ['x'], ...spec }, 'local');
   assert.equal(refuse({}), null);
   assert.equal(refuse({ resources: { cpus: 4 } }), null);
   assert.match(refuse({ resources: { cpus: 5 } })?.summary ?? '', /^name-a: needs 5 CPUs, /);
@@ -144,7 +144,10 @@ test('no task is rejected while an unregistered node might fit it', () => {
   cluster.join('a');
   cluster.handle({ type: 'member', member: { id: 'b', name: 'b', draining: false } });
   assert.equal(
-    cluster.dispatcher.explainUnsatisfiable({ command: ['x'], resources: { cpus: 99 } }, 'local'),
+    cluster.dispatcher.view.explainUnsatisfiable(
+      { command: ['x'], resources: { cpus: 99 } },
+      'local',
+    ),
     null,
   );
 });
@@ -152,7 +155,7 @@ test('no task is rejected while an unregistered node might fit it', () => {
 test('a task is rejected with a reason if the cluster has no worker', () => {
   const { dispatcher } = new TestCluster();
   assert.equal(
-    dispatcher.explainUnsatisfiable({ command: ['x'] }, 'local')?.summary,
+    dispatcher.view.explainUnsatisfiable({ command: ['x'] }, 'local')?.summary,
     'the cluster has no worker yet',
   );
 });
@@ -163,7 +166,7 @@ test('a waiting task is explained node by node', () => {
   cluster.join('b', { cpus: 8 });
   cluster.drain('b', true);
   cluster.add();
-  const why = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] });
+  const why = cluster.dispatcher.view.explain(cluster.at.wallMs, { command: ['x'] });
   assert.deepEqual(
     why.nodes.map(({ node, rules }) => [node, rules.find(({ pass }) => !pass)?.rule]),
     [
@@ -178,7 +181,7 @@ test('the wait summary covers only the nodes that could run the task', () => {
   for (const node of ['a', 'b', 'c']) cluster.join(node, { diskBytes: 100 * mib });
   cluster.drain('b', true);
   const why = (spec: object) =>
-    cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'], ...spec }).summary;
+    cluster.dispatcher.view.explain(cluster.at.wallMs, { command: ['x'], ...spec }).summary;
   assert.equal(why({ requirements: { node: 'name-b' } }), 'name-b is being drained');
   assert.match(
     why({ requirements: { node: 'name-a' }, resources: { disk_bytes: 200 * mib } }),
@@ -354,13 +357,20 @@ test('maxRunning limits an account, and its waiting tasks do not block others', 
   const ofBob = submitOf(cluster, 'bob');
   const states = () => [large, second, third, ofBob].map((id) => cluster.state(id));
   assert.deepEqual(states(), ['queued', 'assigned', 'queued', 'assigned']);
-  const why = cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] }, { owner: 'ann' });
+  const why = cluster.dispatcher.view.explain(
+    cluster.at.wallMs,
+    { command: ['x'] },
+    { owner: 'ann' },
+  );
   assert.match(
     why.summary,
     /^ann has reached the limit of 2 running tasks: this task starts when other work of the account ends/,
   );
   assert.equal(why.nodes[0]?.rules[0]?.rule, 'account');
-  assert.equal(cluster.dispatcher.plan(cluster.at.wallMs, { command: ['x'] }, 'ann').node, null);
+  assert.equal(
+    cluster.dispatcher.view.plan(cluster.at.wallMs, { command: ['x'] }, 'ann').node,
+    null,
+  );
   cluster.handle({ type: 'limits', limits: new Map() });
   cluster.end(first);
   assert.equal(cluster.state(large), 'queued');
@@ -375,7 +385,9 @@ test('replicas are spread across nodes by default, and array elements only on re
     for (const id of ['b', 'c']) cluster.join(id, { cpus: 4 });
     const spec = placement === undefined ? {} : { placement };
     const ids = [0, 1, 2].map((index) => {
-      const group = { id: 'g1', generation: 0, ...(!isReplica && { index }) };
+      const group: TaskGroup = isReplica
+        ? { kind: 'service', id: 'web', generation: 0 }
+        : { kind: 'array', id: 'g1', generation: 0, index };
       return submitOf(cluster, 'ann', spec, group);
     });
     return ids.map((id) => cluster.task(id).nodeId).join('');
@@ -438,7 +450,7 @@ test('a task is placed elsewhere when its volume is deleted, without any node ch
 test('the wait summary estimates how long the resources will be held, if possible', () => {
   const cluster = new TestCluster();
   cluster.join('a', { cpus: 2 });
-  const why = () => cluster.dispatcher.explain(cluster.at.wallMs, { command: ['x'] }).summary;
+  const why = () => cluster.dispatcher.view.explain(cluster.at.wallMs, { command: ['x'] }).summary;
   const reportProgress = (id: string, text: string) => {
     const data = { task_id: id, attempt: 1, message: text };
     cluster.receiveFrom('a', { message_type: 'task_progress', data });

@@ -101,7 +101,7 @@ test('attempts on a removed node are lost at the restart, and exclusive ones aft
     assert.deepEqual(where(), [spec.on_disconnect ? 'running' : 'queued', 1]);
     cluster.advance(1);
     assert.deepEqual(where(), ['queued', 1]);
-    assert.equal(cluster.dispatcher.node('a'), undefined);
+    assert.equal(cluster.dispatcher.view.node('a'), undefined);
   }
 });
 
@@ -119,8 +119,8 @@ test('the submissions of a failed commit are discarded', () => {
   cluster.join('a');
   const id = cluster.submit();
   cluster.failCommit();
-  assert.equal(cluster.dispatcher.task(id), undefined);
-  assert.equal(cluster.dispatcher.activeCount, 0);
+  assert.equal(cluster.dispatcher.view.task(id), undefined);
+  assert.equal(cluster.dispatcher.view.activeCount, 0);
   assert.equal(cluster.reserved('a'), 0);
   assert.deepEqual(cluster.sent(), []);
   assert.equal(cluster.stored.size, 0);
@@ -184,7 +184,7 @@ test('changes to a submission during a failed commit leave no trace', () => {
     );
     assert.equal(cluster.stored.size, 0);
     assert.deepEqual(cluster.attempts, []);
-    assert.equal(cluster.dispatcher.activeCount, 0);
+    assert.equal(cluster.dispatcher.view.activeCount, 0);
     assert.equal(cluster.reserved('a') ?? 0, 0);
   }
 });
@@ -221,7 +221,7 @@ test('a node that has not reconnected since a restart is explained only as offli
   cluster.restart();
   const why = (node?: string) => {
     const spec = { command: ['x'], ...(node !== undefined && { requirements: { node } }) };
-    return cluster.dispatcher.explain(cluster.at.wallMs, spec).summary;
+    return cluster.dispatcher.view.explain(cluster.at.wallMs, spec).summary;
   };
   assert.equal(why(), 'name-a, name-b are offline');
   assert.equal(why('name-a'), 'name-a is offline');

@@ -7,7 +7,7 @@ test('a task is stored, assigned, runs and completes', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = cluster.submit();
-  assert.equal(cluster.dispatcher.task(id)?.state, 'queued');
+  assert.equal(cluster.dispatcher.view.task(id)?.state, 'queued');
   assert.deepEqual(cluster.sent(), [`a: assign ${id}/1`]);
   assert.equal(cluster.state(id), 'assigned');
   cluster.accept(id);
@@ -23,7 +23,7 @@ test('a task is stored, assigned, runs and completes', () => {
   assert.deepEqual([task.state, task.nodeId, task.attempt], ['completed', 'a', 1]);
   assert.equal(task.endedAt, cluster.at.wallMs);
   assert.equal(task.outcome?.stdout?.tail_base64, 'aGk=');
-  assert.equal(cluster.dispatcher.activeCount, 0);
+  assert.equal(cluster.dispatcher.view.activeCount, 0);
   assert.equal(cluster.reserved('a'), 0);
 });
 
@@ -83,10 +83,14 @@ test('previousAttemptEnd describes how the previous attempt ended', () => {
   const cluster = new TestCluster();
   cluster.join('a');
   const id = 'web-1';
-  const task = { ...newRecord(id, { lifetime: 'service' }), group: { id: 'web', generation: 1 } };
+  const task = {
+    ...newRecord(id, { lifetime: 'service' }),
+    group: { kind: 'service', id: 'web', generation: 1 } as const,
+  };
   cluster.handle({ type: 'submit', tasks: [task] });
   cluster.commit();
-  const previousAttemptEnd = () => [...cluster.dispatcher.membersOf('web')][0]?.previousAttemptEnd;
+  const previousAttemptEnd = () =>
+    [...cluster.dispatcher.view.membersOf('web')][0]?.previousAttemptEnd;
   assert.equal(previousAttemptEnd(), null);
   const stderr = { size_bytes: 8, tail_base64: Buffer.from('a\nno db\n').toString('base64') };
   cluster.end(id, 'failed', { ...failure, stderr });
@@ -257,9 +261,9 @@ test('the current record is readable while the task is active', () => {
   const cluster = new TestCluster();
   const id = cluster.submit({ name: 'x' });
   assert.deepEqual(
-    [...cluster.dispatcher.activeTasks()].map((task) => task.id),
+    [...cluster.dispatcher.view.activeTasks()].map((task) => task.id),
     [id],
   );
-  assert.equal(cluster.dispatcher.activeCount, 1);
+  assert.equal(cluster.dispatcher.view.activeCount, 1);
   assert.equal(cluster.dispatcher.wakeAt(), null);
 });

@@ -12,7 +12,6 @@
  * If a task requires a trusted node, reports about it from an untrusted node are ignored.
  */
 
-import type { NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import type { NodeInput } from '../../../cluster/nodes/model/node-input.ts';
 import type {
   DataOf,
@@ -23,23 +22,14 @@ import { isResult, type Vote, voteOf } from '../../receipts/model/result.ts';
 import type { UsageRow } from '../../usage/model/meter.ts';
 import type { AttemptSummary } from '../link-messages.ts';
 import type { AttemptOutcome } from '../outcome.ts';
-import {
-  type Demand,
-  demandKey,
-  demandOf,
-  placementRole,
-  priorityOf,
-} from '../placement/demand.ts';
+import type { Demand } from '../placement/demand.ts';
 import { type ElasticCapacity, noElasticCapacity } from '../placement/elastic-capacity.ts';
-import type { Explanation } from '../placement/explanation.ts';
-import { couldEverFit, explain, nodesFor, place } from '../placement/place.ts';
-import { type Estimate, kindOf } from '../placement/run-history.ts';
+import { kindOf } from '../placement/run-history.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { isTrustedFor } from '../placement/trust.ts';
 import { VolumeLocations } from '../placement/volume-locations.ts';
 import { isAdoptable, type TaskRecord, taskTitle } from '../records.ts';
-import type { TaskSpec } from '../spec.ts';
-import { isTerminal, type TaskState } from '../states.ts';
+import type { TaskState } from '../states.ts';
 import { mountedVolumesOf } from '../storage-spec.ts';
 import { defaultTiming, type Moment, type Timing } from '../timing.ts';
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
@@ -48,7 +38,7 @@ import { type AttemptEnd, lossMs, mayRunElsewhere, unreachableMs } from './after
 import { type AccountLimits, Shares } from './fair-share.ts';
 import { Fleet } from './fleet.ts';
 import type { FleetNode, Member } from './fleet-node.ts';
-import { isHeld, rendezvousOf, stopsJob } from './gang.ts';
+import { chooseDistinct, isHeld, rendezvousOf, stopsJob } from './gang.ts';
 import { Metering } from './metering.ts';
 import type { ReportedAttempt } from './orphans.ts';
 import {
@@ -56,6 +46,7 @@ import {
   assignDraft,
   type Batch,
   cancelDraft,
+  type ImmediateEvent,
   Outbox,
   preemptDraft,
   type Send,
@@ -64,13 +55,10 @@ import {
 import { PeerContact } from './peer-contact.ts';
 import { mayPreempt, Preemption } from './preemption.ts';
 import { Reservation } from './reservation.ts';
-import { countVote, type WrongResult } from './verification.ts';
-import { explainPreemption, whyWaiting } from './wait-reason.ts';
+import { countVote } from './verification.ts';
+import { DispatcherView } from './view.ts';
 
-/** The start of the reason of a preempted attempt. */
-const preemptedBy = 'preempted by the urgent task';
-
-/** Events that the dispatcher handles. */
+/** The inputs that the dispatcher handles. */
 export type DispatcherInput =
   | NodeInput
   /** The tasks must be new, validated and created by `newTask`. */
@@ -92,7 +80,7 @@ export type DispatcherInput =
       /** Display name. Defaults to the id. */
       readonly name?: string;
     }
-  /** The end of a lookup from `takeLookups`. `earlier` is the task whose result can be reused. */
+  /** The end of a lookup from `Batch.lookups`. `earlier` is the task whose result can be reused. */
   | { readonly type: 'lookup'; readonly taskId: string; readonly earlier: TaskRecord | null }
   /** A volume has been unlocked or moved. */
   | { readonly type: 'volumes' }
@@ -119,10 +107,12 @@ export type DispatcherInput =
   | { readonly type: 'tick' };
 
 /**
- * Tracks every unfinished task, every node and their assignments, without I/O. Pass events to
- * `handle`, send a `tick` at `wakeAt`, and apply the batches from `drain` in order.
+ * Tracks every unfinished task, every node and their assignments, without I/O. Pass inputs to
+ * `handle`, send a `tick` at `wakeAt`, and apply the batches from `drain` in order. Each immediate event
+ * is returned once, by the call that caused it.
  */
 export class Dispatcher {
+  readonly view: DispatcherView;
   readonly #timing: Timing;
   readonly #outbox = new Outbox();
   readonly #tasks: ActiveTasks;
@@ -136,7 +126,6 @@ export class Dispatcher {
   readonly #unclaimed = new Set<FleetNode>();
   readonly #ownerOf: OwnerOf;
   readonly #peers: PeerContact;
-  #wrongResults: WrongResult[] = [];
   readonly #metering = new Metering();
   /** The pools that can add nodes. They affect only explanations, never placement. */
   elasticCapacity: ElasticCapacity = noElasticCapacity;
@@ -157,8 +146,23 @@ export class Dispatcher {
       (id) => this.#tasks.get(id),
       (node) => this.#unclaimed.add(node),
     );
-    this.#fleet = new Fleet(timing, volumes, () => {
-      this.#isPlacementDue = true;
+    this.#fleet = new Fleet(
+      timing,
+      volumes,
+      () => {
+        this.#isPlacementDue = true;
+      },
+      (change) => this.#outbox.emitImmediately({ type: 'node_changed', change }),
+    );
+    this.view = new DispatcherView({
+      tasks: this.#tasks,
+      fleet: this.#fleet,
+      shares: this.#shares,
+      reservation: this.#reservation,
+      preemption: this.#preemption,
+      outbox: this.#outbox,
+      ownerOf,
+      elasticCapacity: () => this.elasticCapacity,
     });
   }
 
@@ -172,7 +176,7 @@ export class Dispatcher {
     members: readonly Member[],
     tasks: readonly TaskRecord[],
     votes?: ReadonlyMap<string, readonly Vote[]>,
-  ): void {
+  ): readonly ImmediateEvent[] {
     for (const member of members) this.#fleet.add(at, member, false);
     this.#peers.start(at.nowMs);
     for (const record of tasks) {
@@ -180,6 +184,7 @@ export class Dispatcher {
       if (task.isPlaced) this.#restorePlaced(at, task);
     }
     this.#isPlacementDue = true;
+    return this.#outbox.drainImmediateEvents();
   }
 
   #restorePlaced(at: Moment, task: ActiveTask): void {
@@ -196,95 +201,6 @@ export class Dispatcher {
     this.#fleet.sweepBefore(at.nowMs + this.#timing.firstContactMs);
   }
 
-  get activeCount(): number {
-    return this.#tasks.size;
-  }
-
-  /** Number of queue slots in use. */
-  get usedSlots(): number {
-    return this.#tasks.usedSlots;
-  }
-
-  slotsUsedBy(owner: string): number {
-    return this.#tasks.slotsUsedBy(owner);
-  }
-
-  /** The live record of an unfinished task. */
-  task(taskId: string): Readonly<TaskRecord> | undefined {
-    return this.#tasks.get(taskId)?.record;
-  }
-
-  /** The ids of the nodes that a task with `verify` must not use again. */
-  votersOf(taskId: string): readonly string[] {
-    return this.#tasks.get(taskId)?.demand.voters ?? [];
-  }
-
-  activeTasks(): Iterable<Readonly<TaskRecord>> {
-    return this.#tasks.values().map((task) => task.record);
-  }
-
-  /** Returns the tasks that depend on a task or job array that has not ended. */
-  dependentsOf(id: string): Iterable<Readonly<TaskRecord>> {
-    return this.#tasks
-      .dependentsOf(id)
-      .values()
-      .map((task) => task.record);
-  }
-
-  /** Counts the queued tasks of each kind that wait only for a node, oldest kind first. */
-  waitingDemands(): readonly { readonly demand: Demand; readonly count: number }[] {
-    const kinds = new Map<string, { readonly demand: Demand; count: number }>();
-    for (const { record, account, demand, demandKey: key, awaitsLookup } of this.#tasks.values()) {
-      if (record.state !== 'queued' || awaitsLookup) continue;
-      if (this.#shares.reachedLimitOf(account, demand) !== null) continue;
-      const kind = kinds.get(key) ?? { demand, count: 0 };
-      kind.count += 1;
-      kinds.set(key, kind);
-    }
-    return [...kinds.values()];
-  }
-
-  /** Returns the unfinished tasks of a group. */
-  membersOf(groupId: string): readonly Readonly<ActiveTask>[] {
-    return [...this.#tasks.membersOf(groupId)];
-  }
-
-  /** Returns the tasks that have ended and that the next `drain` will store. */
-  justEnded(): readonly TaskRecord[] {
-    return [...this.#outbox.undrained].flatMap(({ record }) =>
-      isTerminal(record.state) ? record : [],
-    );
-  }
-
-  /** Returns the ids of the groups whose tasks have changed since the last call. */
-  takeChangedGroups(): ReadonlySet<string> {
-    return this.#tasks.takeChangedGroups();
-  }
-
-  nodes(): Iterable<Readonly<FleetNode>> {
-    return this.#fleet.values();
-  }
-
-  node(nodeId: string): Readonly<FleetNode> | undefined {
-    return this.#fleet.get(nodeId);
-  }
-
-  accountOf(owner: string): string {
-    return this.#ownerOf(owner).account;
-  }
-
-  /** Returns what placement would check for a task with this spec and owner, including the policies. */
-  demandFor(spec: TaskSpec, owner: string): Demand {
-    const known = this.#ownerOf(owner);
-    const policy = this.#tasks.policy?.forTask(spec, owner, placementRole(spec, known.role));
-    return demandOf(spec, null, known, policy, this.#tasks.history.profileOf(known.account, spec));
-  }
-
-  /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */
-  estimate(spec: TaskSpec, owner: string, nodeId: string | null): Estimate | null {
-    return this.#tasks.history.estimate(kindOf(this.#ownerOf(owner).account, spec), nodeId);
-  }
-
   /** Adds a task from the stored history to the estimates. */
   learnFrom(task: TaskRecord): void {
     this.#learn(this.#ownerOf(task.owner).account, task);
@@ -296,134 +212,17 @@ export class Dispatcher {
     this.#tasks.history.record(kindOf(account, spec), nodeId, outcome);
   }
 
-  /** Returns the resources that accounts have used since the last call. */
-  takeUsage({ nowMs }: Moment): readonly UsageRow[] {
+  /** Charges the running attempts up to now, and returns the usage of accounts since the last call. */
+  meterUsage({ nowMs }: Moment): readonly UsageRow[] {
     return this.#metering.take(nowMs, this.#fleet.values(), (id) => this.#tasks.get(id));
   }
 
-  /** Returns why the task alone exceeds a quota of its owner's account, or null. */
-  exceededQuota(spec: TaskSpec, owner: string): string | null {
-    return this.#shares.exceededBy(this.#ownerOf(owner).account, () => demandOf(spec));
+  handle(at: Moment, input: DispatcherInput): readonly ImmediateEvent[] {
+    this.#apply(at, input);
+    return this.#outbox.drainImmediateEvents();
   }
 
-  /** Whether the task must wait until other tasks of its account have ended. */
-  isHeldByQuota({ account, demand }: Readonly<ActiveTask>): boolean {
-    return this.#shares.reachedLimitOf(account, demand) !== null;
-  }
-
-  countRejectedByPolicy(): number {
-    return this.#tasks
-      .values()
-      .reduce((sum, { demand }) => sum + (demand.policy?.rejection ? 1 : 0), 0);
-  }
-
-  get hasPolicy(): boolean {
-    return this.#tasks.policy !== null;
-  }
-
-  /**
-   * Explains why no node could ever run the spec. Returns null if one could, or if a node that has
-   * not registered yet might.
-   */
-  explainUnsatisfiable(spec: TaskSpec, owner: string): Explanation | null {
-    const demand = this.demandFor(spec, owner);
-    if (couldEverFit(this.#fleet.values(), demand)) return null;
-    const shapes = this.elasticCapacity.shapes();
-    if (couldEverFit(shapes, demand)) return null;
-    const nodes = [...this.#fleet.values()];
-    // For a node that has not registered yet, only its names, labels and trust are known. Assume
-    // that it can run the task unless one of those rules it out.
-    const mayYetFit = nodes.some(
-      (node) =>
-        !node.hasRegistered &&
-        isTrustedFor(node, spec) &&
-        !demand.policy?.permanentRefusal(node) &&
-        demand.where?.missing(node, false) === undefined,
-    );
-    return mayYetFit ? null : explain([...nodes, ...shapes], demand);
-  }
-
-  /** Counts the nodes that could run the spec, including those whose capabilities are still unknown. */
-  countCandidates(spec: TaskSpec, owner: string): number {
-    const members = [...this.#fleet.values()].filter((node) => !node.removed);
-    const known = members.filter((node) => node.hasRegistered);
-    return nodesFor(known, this.demandFor(spec, owner)).length + members.length - known.length;
-  }
-
-  /** Returns the online nodes that could run the spec if they were empty. */
-  nodesFor(spec: TaskSpec, owner: string): readonly Readonly<FleetNode>[] {
-    const online = [...this.#fleet.values()].filter((node) => node.online && !node.removed);
-    return nodesFor(online, this.demandFor(spec, owner));
-  }
-
-  /** Explains why a task waits or would wait. `task` has no id if it has not been submitted. */
-  explain(
-    wallMs: number,
-    spec: TaskSpec,
-    task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
-  ): Explanation {
-    const found = this.#explainNodes(wallMs, spec, task);
-    const isHeldByAccount = found.nodes.some(({ rules }) => rules[0]?.rule === 'account');
-    if (isHeldByAccount || found.nodes.some(({ fits }) => fits)) return found;
-    const notes = this.elasticCapacity.describe(this.demandFor(spec, task.owner ?? ''));
-    return { ...found, summary: [found.summary, ...notes].join('; ') };
-  }
-
-  #explainNodes(
-    wallMs: number,
-    spec: TaskSpec,
-    task: Partial<Pick<TaskRecord, 'id' | 'owner'>>,
-  ): Explanation {
-    const owner = this.#ownerOf(task.owner ?? '');
-    const active = this.#tasks.get(task.id ?? '');
-    const demand = this.demandFor(spec, task.owner ?? '');
-    const priority = priorityOf(spec);
-    const claimant = active ?? { ...owner, demand, demandKey: demandKey(demand, priority) };
-    const context = {
-      nodes: [...this.#fleet.values()],
-      reservation: this.#reservation,
-      claimOn: (node: FleetNode) => this.#preemption.blockerOf(claimant, node),
-      reachedLimit: this.#shares.reachedLimitOf(owner.account, demandOf(spec)),
-      taskOf: (id: string) => this.#tasks.get(id),
-      wallMs,
-    };
-    // An unfinished task is placed with the role that its owner had when it was created.
-    const { policy, voters } = active?.demand ?? demand;
-    const [leader = task] = active ? this.#tasks.gangOf(active) : [];
-    const found = whyWaiting(context, { ...demand, policy, voters }, leader.id);
-    const { reason = null } = active?.record ?? {};
-    if (reason?.startsWith(preemptedBy))
-      return { ...found, summary: `${reason}; ${found.summary}` };
-    const isWaiting = context.reachedLimit === null && !found.nodes.some(({ fits }) => fits);
-    const mayUse = (node: FleetNode) =>
-      !mayPreempt(this.#reservation.taskFor(node) ?? { priority: 0 });
-    const plan = isWaiting && mayPreempt({ priority }) && this.#preemption.plan(claimant, mayUse);
-    if (!plan) return found;
-    if (spec.nodes !== undefined)
-      return { ...found, summary: `${found.summary}; a multi-node job does not preempt tasks` };
-    return { ...found, summary: explainPreemption(plan, this.#preemption.stoppingOn(plan.node)) };
-  }
-
-  /**
-   * Dry run: returns the node that the spec would get now (null if it would wait), with an
-   * explanation. For a multi-node job, `ranks` has the node of each rank.
-   */
-  plan(
-    wallMs: number,
-    spec: TaskSpec,
-    owner: string,
-  ): Explanation & { readonly node: string | null; readonly ranks?: readonly string[] } {
-    const found = this.explain(wallMs, spec, { owner });
-    const open = [...this.#fleet.values()].filter((_, index) => found.nodes[index]?.fits);
-    const demand = this.demandFor(spec, owner);
-    const names = chooseDistinct(demand.nodeCount, (isUnused) =>
-      place(open.filter(isUnused), demand),
-    )?.map(({ name }) => name);
-    const ranks = spec.nodes === undefined ? {} : { ranks: names ?? [] };
-    return { ...found, node: names?.[0] ?? null, ...ranks };
-  }
-
-  handle(at: Moment, input: DispatcherInput): void {
+  #apply(at: Moment, input: DispatcherInput): void {
     switch (input.type) {
       case 'submit':
         this.#tasks.submit(at, input.tasks);
@@ -506,26 +305,6 @@ export class Dispatcher {
     if (!node) return;
     node.observations.recordPing(roundTripMs);
     this.#fleet.measured(node);
-  }
-
-  /** Returns the tasks with `reuse` that have started to wait for a `lookup` input since the last call. */
-  takeLookups(): readonly Readonly<TaskRecord>[] {
-    return this.#tasks.takeLookups();
-  }
-
-  /** Returns the results that have been outvoted since the last call. */
-  takeWrongResults(): readonly WrongResult[] {
-    return this.#wrongResults.splice(0);
-  }
-
-  /** Returns how long each attempt that was assigned since the last call had been queued, in ms. */
-  takeQueueWaits(): readonly number[] {
-    return this.#tasks.takeQueueWaits();
-  }
-
-  /** Returns the node state changes since the last call. */
-  takeNodeChanges(): readonly NodeChange[] {
-    return this.#fleet.takeNodeChanges();
   }
 
   /** Returns the monotonic time at which the next `tick` is due, or null if no timer is pending. */
@@ -612,7 +391,7 @@ export class Dispatcher {
     for (const victim of plan.victims.flatMap((one) => this.#tasks.gangOf(one))) {
       const node = this.#fleet.get(victim.record.nodeId ?? '');
       if (!node || !victim.isPlaced || victim.preemptionReason !== null) continue;
-      const reason = `${preemptedBy} ${task.id} (${taskTitle(task.record.spec)})`;
+      const reason = `preempted by the urgent task ${task.id} (${taskTitle(task.record.spec)})`;
       this.#tasks.preempting(victim, reason);
       this.#send(node, preemptDraft(victim.ref, reason));
     }
@@ -647,12 +426,13 @@ export class Dispatcher {
    * Handles a batch of changes that could not be written to the store. Tasks that were newly
    * submitted in the batch are discarded. The next `drain` returns the other changes again.
    */
-  requeueBatch(batch: Batch): void {
+  requeueBatch(batch: Batch): readonly ImmediateEvent[] {
     for (const { id } of batch.inserts) {
       const task = this.#tasks.get(id);
       if (task) this.#forget(task);
     }
     this.#tasks.requeueBatch(batch);
+    return this.#outbox.drainImmediateEvents();
   }
 
   /** Removes a task as if it had never been submitted. */
@@ -860,7 +640,7 @@ export class Dispatcher {
 
   /** Whether the attempt still runs, and the unfinished tasks do not show that it is superseded. */
   #mayBeOrphan({ task_id: taskId, attempt, state }: ReportedAttempt): boolean {
-    const record = this.task(taskId);
+    const record = this.view.task(taskId);
     if (state === 'ended') return false;
     if (!record) return true;
     // The restored task will run again, so an `exclusive` attempt must be stopped instead of kept as an
@@ -1033,7 +813,8 @@ export class Dispatcher {
     task.suspectedCrashes = fall ? [...task.suspectedCrashes, fall] : [];
     const vote = ran && task.record.spec.verify !== undefined && voteOf(ran.id, state, outcome);
     const counted = vote ? countVote(this.#fleet, task, vote) : undefined;
-    this.#wrongResults.push(...(counted?.wrongResults ?? []));
+    for (const result of counted?.wrongResults ?? [])
+      this.#outbox.emit({ type: 'outvoted', ...result });
     this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict });
     this.#stopPeers(task);
     if (task.record.state === 'completed') this.#learn(task.account, task.record);
@@ -1128,20 +909,6 @@ export class Dispatcher {
     this.#fleet.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
   }
-}
-
-/** Returns `count` different nodes, best first, or null if `best` runs out of nodes. */
-function chooseDistinct(
-  count: number,
-  best: (isUnused: (node: FleetNode) => boolean) => FleetNode | null,
-): FleetNode[] | null {
-  const chosen = new Set<FleetNode>();
-  while (chosen.size < count) {
-    const node = best((each) => !chosen.has(each));
-    if (node === null) return null;
-    chosen.add(node);
-  }
-  return [...chosen];
 }
 
 /** A node must not complete a task with `verify` by reporting a success without a result. */

@@ -20,14 +20,20 @@ export class Fleet {
   readonly #nodes = new Map<string, FleetNode>();
   readonly #rankings = new Rankings<FleetNode>();
   readonly openings = new Openings();
-  #events: NodeChange[] = [];
+  readonly #onChange: (change: NodeChange) => void;
   #nextSweepMs = Number.POSITIVE_INFINITY;
   /** Whether the total capacity has changed since the last `takeResized`. */
   #isResized = false;
   #policy: ClusterPolicy | null = null;
 
   /** @param onNodeOnline Called when a node may accept work that it did not accept before. */
-  constructor(timing: Timing, volumes: VolumeLocations, onNodeOnline: () => void) {
+  constructor(
+    timing: Timing,
+    volumes: VolumeLocations,
+    onNodeOnline: () => void,
+    onChange: (change: NodeChange) => void,
+  ) {
+    this.#onChange = onChange;
     this.#volumes = volumes;
     this.#timing = timing;
     this.#onNodeOnline = onNodeOnline;
@@ -138,7 +144,7 @@ export class Fleet {
     this.sweepBefore(node.nextChangeMs(at.nowMs));
     if (state === node.publishedState) return;
     const { id: nodeId, name, publishedState: from } = node;
-    this.#events.push({ nodeId, name, from, to: state, cause, at: at.wallMs });
+    this.#onChange({ nodeId, name, from, to: state, cause, at: at.wallMs });
     node.markPublished(liveness);
   }
 
@@ -156,7 +162,7 @@ export class Fleet {
     if (wasClosed === (cause !== null)) return;
     const { id: nodeId, name, publishedState: from } = node;
     const to = cause === null ? 'lent' : 'withheld';
-    this.#events.push({
+    this.#onChange({
       nodeId,
       name,
       from,
@@ -171,13 +177,6 @@ export class Fleet {
     const isResized = this.#isResized;
     this.#isResized = false;
     return isResized;
-  }
-
-  /** Returns the node state changes since the last call. */
-  takeNodeChanges(): readonly NodeChange[] {
-    const events = this.#events;
-    this.#events = [];
-    return events;
   }
 }
 

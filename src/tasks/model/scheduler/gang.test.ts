@@ -12,7 +12,7 @@ function startJob(spec: Partial<TaskSpec> = {}, prepare?: (cluster: TestCluster)
   prepare?.(cluster);
   const tasks = [0, 1].map((index) => ({
     ...newRecord(`r${index}`, { nodes: 2, ...spec }),
-    group: { id: 'g1', generation: 0, index },
+    group: { kind: 'array' as const, id: 'g1', generation: 0, index },
   }));
   cluster.handle({ type: 'submit', tasks });
   cluster.sent();
@@ -61,6 +61,6 @@ test('all ranks count towards a quota', () => {
   const limits = new Map([['local', { name: 'ann', weight: 1, maxRunning: null, maxCpus: 1 }]]);
   const { cluster, states } = startJob({}, (it) => it.handle({ type: 'limits', limits }));
   assert.deepEqual(states(), ['queued 0', 'queued 0']);
-  const problem = cluster.dispatcher.exceededQuota(cluster.task('r0').spec, 'local');
+  const problem = cluster.dispatcher.view.exceededQuota(cluster.task('r0').spec, 'local');
   assert.equal(problem, 'ann has a quota of 1 CPU, but the task reserves 2');
 });

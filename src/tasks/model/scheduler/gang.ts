@@ -110,3 +110,17 @@ export function rendezvousOf(leader: Rank, nodes: readonly Readonly<FleetNode>[]
     return { rank, addresses, port, ...(device !== undefined && { interface: device }) };
   });
 }
+
+/** Returns `count` different nodes, best first, or null if `best` runs out of nodes. */
+export function chooseDistinct(
+  count: number,
+  best: (isUnused: (node: FleetNode) => boolean) => FleetNode | null,
+): FleetNode[] | null {
+  const chosen = new Set<FleetNode>();
+  while (chosen.size < count) {
+    const node = best((each) => !chosen.has(each));
+    if (node === null) return null;
+    chosen.add(node);
+  }
+  return [...chosen];
+}

@@ -62,7 +62,7 @@ test('estimates come from similar tasks of the same account', () => {
   });
   const { owner } = cluster.task(id);
   const estimate = (script: string, of = owner) =>
-    cluster.dispatcher.estimate({ command: ['python3', script] }, of, null);
+    cluster.dispatcher.view.estimate({ command: ['python3', script] }, of, null);
   assert.deepEqual(estimate('train.py'), {
     runs: 1,
     runMs: 5000,
@@ -80,7 +80,7 @@ test('running and ended attempts are metered once, with the energy of their GPUs
   const cluster = new TestCluster();
   cluster.join('a', { gpus: 2 });
   const id = cluster.add({ resources: { cpus: 2, gpus: 1 } });
-  cluster.dispatcher.takeUsage(cluster.at);
+  cluster.dispatcher.meterUsage(cluster.at);
   const gpus = [0, 1].map((at) => testGpu(at, { power_watts: 100 }));
   const attempts = [{ task_id: id, attempt: 1, cpu_ms: 300 }];
   cluster.receiveFrom('a', {
@@ -89,7 +89,7 @@ test('running and ended attempts are metered once, with the energy of their GPUs
   });
   const take = () =>
     cluster.dispatcher
-      .takeUsage(cluster.at)
+      .meterUsage(cluster.at)
       .map((row) => [row.account, row.cpuMs, row.cpuUsedMs, row.gpuMs, row.energyJoules]);
   const { owner } = cluster.task(id);
   cluster.nowMs += 2000;
@@ -107,21 +107,21 @@ test('extreme measurements from a node do not overflow the estimates or the usag
   cluster.join('a');
   const id = cluster.add();
   const huge = Number.MAX_VALUE;
-  cluster.dispatcher.takeUsage(cluster.at);
+  cluster.dispatcher.meterUsage(cluster.at);
   const attempts = [{ task_id: id, attempt: 1, cpu_percent: huge }];
   cluster.receiveFrom('a', {
     message_type: 'metrics',
     data: { system_metrics: { cpu_power_watts: 100 }, attempts },
   });
   cluster.nowMs += 1000;
-  assert.equal(cluster.dispatcher.takeUsage(cluster.at)[0]?.energyJoules, 100);
+  assert.equal(cluster.dispatcher.meterUsage(cluster.at)[0]?.energyJoules, 100);
   cluster.end(id, 'completed', {
     ...success,
     execution_ms: huge,
     usage: { memory_peak_bytes: huge },
   });
   const { spec, owner } = cluster.task(id);
-  const estimate = cluster.dispatcher.estimate(spec, owner, null);
+  const estimate = cluster.dispatcher.view.estimate(spec, owner, null);
   assert.ok(estimate && Object.values(estimate).every(Number.isSafeInteger));
 });
 
@@ -142,12 +142,12 @@ for (const [quota, resources] of [
     const second = cluster.add({ resources });
     assert.deepEqual([cluster.state(second), cluster.state(cluster.add())], ['queued', 'assigned']);
     assert.match(
-      cluster.dispatcher.explain(0, cluster.task(second).spec, cluster.task(second)).summary,
+      cluster.dispatcher.view.explain(0, cluster.task(second).spec, cluster.task(second)).summary,
       /quota of/,
     );
     const large = { command: ['true'], resources: { cpus: 4, memory_bytes: 2 ** 32, gpus: 2 } };
     assert.match(
-      cluster.dispatcher.exceededQuota(large, owner) ?? '',
+      cluster.dispatcher.view.exceededQuota(large, owner) ?? '',
       /^ann has a quota of (3 CPUs, .* 4|3\b.* of memory, .* 4\b.*GiB|1 GPU, but the task reserves 2)$/,
     );
     cluster.end(first);

@@ -1,14 +1,15 @@
 /**
- * Collects the dispatcher's decisions (changes to store and messages to send) into batches, and
+ * Collects the dispatcher's decisions (changes to store, messages and events) into batches, and
  * builds its messages to nodes.
  */
 
 import type { ApiRole } from '../../../accounts/model/roles.ts';
+import type { NodeChange } from '../../../cluster/nodes/model/liveness.ts';
 import { traceHeaders } from '../../../lib/request-context.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
 import type { Rendezvous } from '../multi-node.ts';
 import { traceOfAttempt } from '../origin.ts';
-import { type AttemptRecord, assignedSpec, type TaskRecord } from '../records.ts';
+import { type AttemptRecord, assignedSpec, type TaskGroup, type TaskRecord } from '../records.ts';
 import type { ActiveTask, AttemptRef } from './active-task.ts';
 
 /** A message to a node. It is dropped if the control link with this session number has closed. */
@@ -18,10 +19,30 @@ export interface Send {
   readonly draft: OutgoingMessage;
 }
 
+/** A result that a majority of other nodes contradicted. */
+export interface WrongResult {
+  readonly nodeId: string;
+  readonly taskId: string;
+  readonly description: string;
+}
+
+/** A change in the dispatcher's memory, on which the caller may act before it is stored. */
+export type ImmediateEvent =
+  | { readonly type: 'node_changed'; readonly change: NodeChange }
+  /** A task of the group was added or removed, or its state, readiness or reachability changed. */
+  | { readonly type: 'group_changed'; readonly group: TaskGroup };
+
+/** An event that may be reported only after its batch is stored. */
+export type StoredEvent =
+  /** `waitMs` is how long the task had been queued. */
+  | { readonly type: 'assigned'; readonly waitMs: number }
+  | ({ readonly type: 'outvoted' } & WrongResult);
+
 /**
  * One batch of the dispatcher's decisions. `inserts`, `updates` and `attempts` must be durable
- * before `sends` are sent and watchers are notified of `changed`. `immediateSends` do not depend on
- * stored state and are sent immediately, so that leases are renewed even while the disk is full.
+ * before `sends` are sent, `events` are reported and watchers are notified of `changed`. The other
+ * fields do not depend on stored state and apply at once, so that leases are renewed even while the
+ * disk is full.
  */
 export interface Batch {
   readonly inserts: readonly TaskRecord[];
@@ -29,6 +50,10 @@ export interface Batch {
   readonly attempts: readonly AttemptRecord[];
   readonly sends: readonly Send[];
   readonly immediateSends: readonly Send[];
+  readonly events: readonly StoredEvent[];
+  readonly immediateEvents: readonly ImmediateEvent[];
+  /** The tasks with `reuse` that have started to wait for a `lookup` input. */
+  readonly lookups: readonly Readonly<TaskRecord>[];
   /** Snapshots of the tasks with user-visible changes, for watchers. */
   readonly changed: readonly TaskRecord[];
 }
@@ -44,6 +69,9 @@ export class Outbox {
   #attempts: AttemptRecord[] = [];
   #sends: Send[] = [];
   #immediateSends: Send[] = [];
+  #events: StoredEvent[] = [];
+  readonly #immediateEvents: ImmediateEvent[] = [];
+  readonly #lookups: TaskRecord[] = [];
 
   changed(task: ActiveTask): void {
     this.#dirty.set(task.id, task);
@@ -73,6 +101,22 @@ export class Outbox {
     this.#immediateSends.push(send);
   }
 
+  emit(event: StoredEvent): void {
+    this.#events.push(event);
+  }
+
+  emitImmediately(event: ImmediateEvent): void {
+    this.#immediateEvents.push(event);
+  }
+
+  lookUp(task: TaskRecord): void {
+    this.#lookups.push(task);
+  }
+
+  drainImmediateEvents(): readonly ImmediateEvent[] {
+    return this.#immediateEvents.splice(0);
+  }
+
   /**
    * Returns all collected changes and messages as one batch, and empties the outbox. The batch
    * contains copies of the task records. Later changes to these tasks become updates instead of
@@ -93,6 +137,9 @@ export class Outbox {
       attempts: this.#attempts,
       sends: this.#sends,
       immediateSends: this.#immediateSends,
+      events: this.#events.splice(0),
+      immediateEvents: this.drainImmediateEvents(),
+      lookups: this.#lookups.splice(0),
       changed:
         this.#silentlyChanged.size === 0
           ? all
@@ -125,6 +172,7 @@ export class Outbox {
     const attempts = [...batch.attempts, ...this.#attempts];
     this.#attempts = attempts.filter(({ taskId }) => !discarded.has(taskId));
     this.#sends = [...batch.sends, ...this.#sends];
+    this.#events = [...batch.events, ...this.#events];
   }
 }
 

@@ -24,7 +24,8 @@ function running(specs: readonly Partial<TaskSpec>[], node: Registration = {}) {
     return ids.filter((id) => sent.includes(`a: preempt ${id}/1`));
   };
   const why = (id: string) =>
-    cluster.dispatcher.explain(cluster.at.wallMs, cluster.task(id).spec, cluster.task(id)).summary;
+    cluster.dispatcher.view.explain(cluster.at.wallMs, cluster.task(id).spec, cluster.task(id))
+      .summary;
   return { cluster, ids, preempted, why };
 }
 
@@ -35,7 +36,7 @@ test('a preempted task is queued again without using up a retry', () => {
     preempted,
     why,
   } = running([{ ...spot(4), name: 'train' }]);
-  const plan = cluster.dispatcher.plan(0, { command: ['x'], ...urgent(4) }, 'local');
+  const plan = cluster.dispatcher.view.plan(0, { command: ['x'], ...urgent(4) }, 'local');
   assert.equal(plan.summary, 'the task preempts train (local) on name-a');
   assert.deepEqual(preempted(), []);
   const id = cluster.add(urgent(4));

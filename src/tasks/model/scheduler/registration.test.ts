@@ -9,5 +9,8 @@ test('a node can advertise only IP addresses', () => {
   const addresses = ['x\nprogram p', '$(id)', 'example.org', '', 'fd00::1%\nx', '10.0.0.1'];
   const data = { ...registration(), addresses };
   cluster.handle({ type: 'register', nodeId: 'a', session: 1, data });
-  assert.deepEqual(cluster.dispatcher.node('a')?.registration?.addresses, ['fd00::1', '10.0.0.1']);
+  assert.deepEqual(cluster.dispatcher.view.node('a')?.registration?.addresses, [
+    'fd00::1',
+    '10.0.0.1',
+  ]);
 });

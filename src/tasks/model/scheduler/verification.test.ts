@@ -40,7 +40,7 @@ test('two nodes that agree complete the task', () => {
   assert.notEqual(first, second);
   assert.equal(cluster.state(id), 'completed');
   assert.equal(cluster.task(id).reason, `verified by name-${first}, name-${second}`);
-  assert.deepEqual(cluster.dispatcher.takeWrongResults(), []);
+  assert.deepEqual(cluster.takeEvents('outvoted'), []);
 });
 
 test('the reason of an agreed failure starts with its exit code', () => {
@@ -57,11 +57,11 @@ for (const [kind, wrong] of Object.entries({ file: producing('2'), failure })) {
     const nodes = report(cluster, id, wrong, producing('1'), producing('1'));
     assert.deepEqual(cluster.task(id).outcome, producing('1'));
     assert.deepEqual(
-      nodes.map((node) => cluster.dispatcher.node(node)?.observations.reliability === 1),
+      nodes.map((node) => cluster.dispatcher.view.node(node)?.observations.reliability === 1),
       [false, true, true],
     );
     assert.deepEqual(
-      cluster.dispatcher.takeWrongResults().map(({ nodeId }) => nodeId),
+      cluster.takeEvents('outvoted').map(({ nodeId }) => nodeId),
       nodes.slice(0, 1),
     );
   });
@@ -77,7 +77,7 @@ test('a task without a majority fails, and no node is blamed', () => {
     report(cluster, id, ...nodes.map((_, at) => producing(String(at))));
     assert.equal(cluster.state(id), 'failed');
     assert.match(cluster.task(id).reason ?? '', /^not verified: .* differ \(out\)/);
-    assert.deepEqual(cluster.dispatcher.takeWrongResults(), []);
+    assert.deepEqual(cluster.takeEvents('outvoted'), []);
   }
 });
 
@@ -141,7 +141,7 @@ for (const status of ['failed', 'timeout', 'cancelled'] as const) {
     cluster.end(id, status, { ...producing('2'), exit_code: null });
     report(cluster, id, producing('1'), producing('1'));
     assert.equal(cluster.state(id), 'completed');
-    assert.deepEqual(cluster.dispatcher.takeWrongResults(), []);
+    assert.deepEqual(cluster.takeEvents('outvoted'), []);
   });
 }
 
@@ -222,12 +222,12 @@ test('a task with reuse waits for its dependencies, then for its lookup, also af
   const earlier = cluster.add();
   const [hit, miss] = [1, 2].map(() => cluster.add({ reuse: true, after: { [earlier]: 'ok' } }));
   assert.ok(hit && miss);
-  assert.deepEqual(cluster.dispatcher.takeLookups(), []);
+  assert.deepEqual(cluster.lookups, []);
   cluster.end(earlier, 'completed', producing('1'));
   cluster.restart();
   cluster.register('a', { features });
   assert.deepEqual(
-    cluster.dispatcher.takeLookups().map(({ id }) => id),
+    cluster.lookups.map(({ id }) => id),
     [hit, miss],
   );
   assert.equal(cluster.state(miss), 'queued');

@@ -1,9 +1,11 @@
 /** Decides what happens to a task with `verify` after one of its nodes has reported a result. */
+
 import { describeDifferences, tally, type Vote } from '../../receipts/model/result.ts';
 import { nodesFor } from '../placement/place.ts';
 import { isTrustedFor } from '../placement/trust.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { Fleet } from './fleet.ts';
+import type { WrongResult } from './outbox.ts';
 
 export interface Verdict {
   /** Absent if enough nodes agree. The result then counts like that of any other task. */
@@ -12,13 +14,6 @@ export interface Verdict {
   readonly reason: string | null;
   /** Whether enough nodes have reported the same outputs as the last one. */
   readonly isVerified?: boolean;
-}
-
-/** A result that a majority of other nodes contradicted. */
-export interface WrongResult {
-  readonly nodeId: string;
-  readonly taskId: string;
-  readonly description: string;
 }
 
 /** Adds a vote to the task, and lowers the reliability of the nodes that it outvotes. */
