@@ -10,9 +10,11 @@ test('a node that floods requests to sleep causes one decision per second', asyn
   const cluster = new TestCluster();
   cluster.join('a');
   const clock = new ManualClock();
+  const { view } = cluster.dispatcher;
   let decisions = 0;
   const deps = {
-    queue: { dispatcher: cluster.dispatcher },
+    dispatcher: view,
+    nodeDirectory: { live: (id: string) => view.node(id), allLive: () => view.nodes() },
     enrolment: { node: () => undefined },
     runsProvider() {
       decisions += 1;

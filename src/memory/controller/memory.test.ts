@@ -27,7 +27,10 @@ test('an error from one node does not hide the memory of other nodes', async () 
     return { lent_bytes: 5, used_bytes: 0, regions: [] };
   };
   // The test uses no other dependency.
-  const deps = { queue: { nodes: () => nodes }, links: { request: send } } as unknown as MemoryDeps;
+  const deps = {
+    nodeDirectory: { list: () => nodes },
+    links: { request: send },
+  } as unknown as MemoryDeps;
   const list = new Memory(deps).operations().list({}, {} as Parameters<MemoryList>[1]);
   assert.deepEqual(
     (await list).map(({ node }) => node),
@@ -47,7 +50,10 @@ test('a page of the memory list queries only the nodes on that page', async () =
     return { lent_bytes: 5, used_bytes: 0, regions: [] };
   };
   // The test uses no other dependency.
-  const deps = { queue: { nodes: () => nodes }, links: { request: send } } as unknown as MemoryDeps;
+  const deps = {
+    nodeDirectory: { list: () => nodes },
+    links: { request: send },
+  } as unknown as MemoryDeps;
   const { search } = new Memory(deps).operations();
   const call = {} as Parameters<MemoryList>[1];
   const { items, total } = await search({ page: 2, page_size: 2 }, call);
@@ -72,7 +78,7 @@ test('an unresponsive node does not cause its regions to be reported as missing'
     const nodes = [{ id: 'abcd01', name: 'nas', state, address: '10.0.0.2' }];
     const send = () => Promise.reject(new MusterError(nodeError, 'no memory here now'));
     const partialDeps = {
-      queue: { nodes: () => nodes },
+      nodeDirectory: { list: () => nodes },
       links: { request: send },
       replicas: { get: () => null },
     };
@@ -97,7 +103,7 @@ test('replicas avoid a sole controller if two other nodes have room', async () =
   });
   const place = async (size: number, controllerId: string | null) => {
     const partialDeps = {
-      queue: { nodes: () => nodes },
+      nodeDirectory: { list: () => nodes },
       links: { request: send },
       replicas: { get: () => null },
       caPem: () => '',

@@ -15,7 +15,7 @@ test('an unresponsive node does not block fetching an image from another node', 
   const response = { digest, size_bytes: 5 };
   // The stubs implement only the members that this test uses.
   const images = new Images({
-    queue: { nodes: () => nodes, dispatcher: { node: () => ({ closedReason: null }) } },
+    nodeDirectory: { list: () => nodes, live: () => ({ closedReason: null }) },
     links: {
       request: async (id: string) => (id === 'has' ? response : await new Promise(() => {})),
     },
