@@ -18,7 +18,7 @@ const rounds = 8;
 
 /**
  * Encrypted 300-byte packets decoded and encoded per second on one core. Measures two packet types:
- * an ack with a coordinate (half of all packets in an idle cluster), and a ping with two
+ * an ack with a Serf agent's coordinate, and a ping with two
  * piggybacked gossip messages. Packets use AES-GCM with a 32-byte key; the baseline is AES-GCM
  * alone on the same number of bytes.
  */

@@ -11,7 +11,7 @@ interface Header {
 /** Callback for a member event, such as `member-join`, with the names of the affected members. */
 export type MemberEventListener = (event: string, names: readonly string[]) => void;
 
-/** A Serf agent RPC client that works with both HashiCorp's agents and Muster nodes. */
+/** Controls one of HashiCorp's Serf agents. */
 export class AgentClient {
   readonly #socket: Socket;
   readonly #pending = new Map<number, (error: string) => void>();
@@ -24,15 +24,8 @@ export class AgentClient {
     void this.#read();
   }
 
-  /**
-   * Retries until the agent accepts a connection, authenticates unless `authKey` is null, and
-   * subscribes to member events.
-   */
-  static async open(
-    host: string,
-    authKey: string | null,
-    onMembers: MemberEventListener,
-  ): Promise<AgentClient> {
+  /** Retries until the agent accepts a connection, and subscribes to member events. */
+  static async open(host: string, onMembers: MemberEventListener): Promise<AgentClient> {
     for (;;) {
       const socket = connect({ host, port: 7373 });
       const isOpen = await once(socket, 'connect').then(
@@ -45,7 +38,6 @@ export class AgentClient {
       }
       const client = new AgentClient(socket, onMembers);
       await client.#call('handshake', { Version: 1 });
-      if (authKey !== null) await client.#call('auth', { AuthKey: authKey });
       await client.#call('stream', { Type: 'member-join,member-failed' });
       return client;
     }

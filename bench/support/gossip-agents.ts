@@ -1,11 +1,10 @@
 /** Starts Serf and Muster gossip agents in an isolated network namespace. */
 import { type ChildProcess, execFileSync, spawn } from 'node:child_process';
 import { once } from 'node:events';
+import { createInterface } from 'node:readline';
 import { fileURLToPath } from 'node:url';
 import { AgentClient, type MemberEventListener } from './agent-client.ts';
 
-/** Muster agents require an RPC key. It need not be secret inside a private network namespace. */
-const authKey = 'bench';
 const gossipAgent = fileURLToPath(new URL('./gossip-agent.ts', import.meta.url));
 const insideVariable = 'MUSTER_BENCH_INSIDE';
 
@@ -13,12 +12,12 @@ const insideVariable = 'MUSTER_BENCH_INSIDE';
 export const agentKinds = ['serf', 'muster'] as const;
 export type AgentKind = (typeof agentKinds)[number];
 
-/** An agent process, controlled through Serf's agent RPC. */
+/** An agent process and the means to control it. */
 export interface GossipAgent {
   readonly name: string;
   readonly host: string;
   readonly process: ChildProcess;
-  readonly client: AgentClient;
+  readonly client: Pick<AgentClient, 'join' | 'close'>;
 }
 
 /**
@@ -62,29 +61,44 @@ export async function startAgents(
   count: number,
   onMembers: (by: string, ...details: Parameters<MemberEventListener>) => void,
 ): Promise<readonly GossipAgent[]> {
-  const started = Array.from({ length: count }, (_, index) => {
-    const name = `n${index}`;
-    const host = `127.20.0.${index + 1}`;
-    return { name, host, process: startAgent(kind, name, host) };
-  });
+  const start = kind === 'serf' ? startSerfAgent : startMusterAgent;
   return Promise.all(
-    started.map(async (agent) => {
-      const key = kind === 'serf' ? null : authKey;
-      const client = await AgentClient.open(agent.host, key, (event, names) =>
-        onMembers(agent.name, event, names),
-      );
-      return { ...agent, client };
+    Array.from({ length: count }, (_, index) => {
+      const name = `n${index}`;
+      return start(name, `127.20.0.${index + 1}`, (event, names) => onMembers(name, event, names));
     }),
   );
 }
 
-function startAgent(kind: AgentKind, name: string, host: string): ChildProcess {
-  if (kind === 'muster') {
-    const args = [gossipAgent, name, host, authKey];
-    return spawn(process.execPath, args, { stdio: 'ignore' });
-  }
+async function startSerfAgent(
+  name: string,
+  host: string,
+  onMembers: MemberEventListener,
+): Promise<GossipAgent> {
   const args = ['agent', `-node=${name}`, `-bind=${host}:7946`, `-rpc-addr=${host}:7373`];
-  return spawn('serf', args, { stdio: 'ignore' });
+  const child = spawn('serf', args, { stdio: 'ignore' });
+  return { name, host, process: child, client: await AgentClient.open(host, onMembers) };
+}
+
+async function startMusterAgent(
+  name: string,
+  host: string,
+  onMembers: MemberEventListener,
+): Promise<GossipAgent> {
+  const child = spawn(process.execPath, [gossipAgent, name, host], {
+    stdio: ['pipe', 'pipe', 'ignore'],
+  });
+  const lines = createInterface({ input: child.stdout });
+  await once(lines, 'line');
+  lines.on('line', (line) => {
+    const [event = '', ...names] = line.split(' ');
+    onMembers(event, names);
+  });
+  const client = {
+    join: (address: string) => void child.stdin.write(`${address}\n`),
+    close: () => lines.close(),
+  };
+  return { name, host, process: child, client };
 }
 
 /** Kills the agents and waits for them to exit. */

@@ -71,7 +71,7 @@ const definitions: readonly ServerColumn<MemberView, typeof memberValues>[] = [
   {
     key: 'rtt',
     title: 'RTT (ms)',
-    tooltip: 'Estimated round-trip time from the node that served this list.',
+    tooltip: 'Round-trip time of the last ping from the node that served this list.',
     isNumber: true,
     cell: ({ rtt_ms: ms }) => ms?.toFixed(1) ?? '–',
   },

@@ -132,7 +132,7 @@ export async function checkRestart(host: Host): Promise<void> {
 }
 
 function hasLowPort(config: Config): boolean {
-  const names = ['https', 'link', 'gossip', 'beacon', 'agent_rpc', 'hypercore'] as const;
+  const names = ['https', 'link', 'gossip', 'beacon', 'hypercore'] as const;
   const ports = names.map((name) => Number(config[`ports.${name}`].text));
   return ports.some((port) => port > 0 && port < firstUnprivilegedPort);
 }

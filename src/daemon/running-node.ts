@@ -5,8 +5,6 @@
 
 import { join } from 'node:path';
 import { peerProtocols } from '../cluster/controllers/model/peer-protocols.ts';
-import type { AgentRpcServer } from '../cluster/gossip/agent-rpc/server.ts';
-import type { AgentOperations } from '../cluster/gossip/node/agent.ts';
 import { forgetMembership } from '../cluster/identity/membership-file.ts';
 import { controllerAddressOf, saveControllerAddress } from '../cluster/identity/node/membership.ts';
 import {
@@ -18,7 +16,6 @@ import { relayProtocol } from '../gateway/model/relay.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { addressText, splitHostPort } from '../lib/ip-address.ts';
 import { startInOrder } from '../lib/lifecycle.ts';
-import { readOrCreateSecret } from '../lib/system/private-files.ts';
 import { version } from '../lib/version.ts';
 import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions } from '../platform/http/server.ts';
@@ -65,7 +62,6 @@ export class RunningNode {
       controller: () => local.controller && handleOf(local.controller),
       workerDeps: async () =>
         (await import('./worker-deps.ts')).createWorkerDeps(home, context, deps.host),
-      openAgentServer: (agent, authFailed) => this.#openAgentServer(agent, authFailed),
       onCredentialsChanged: () => this.#credentialsChanged(),
       onControllersChanged: () => local.onSetChanged(),
       checkController: (requirements) => local.check(requirements),
@@ -207,19 +203,6 @@ export class RunningNode {
       },
     });
     return { server, options };
-  }
-
-  /** Starts Serf's agent RPC server if it is configured. Rejects if the port is in use. */
-  async #openAgentServer(
-    agent: AgentOperations,
-    authFailed: (address: string) => void,
-  ): Promise<AgentRpcServer | null> {
-    const { home, context } = this.#deps;
-    const port = context.config['ports.agent_rpc'].text;
-    if (port === null) return null;
-    const { openAgentServer } = await import('../cluster/gossip/agent-rpc/server.ts');
-    const authKey = await readOrCreateSecret(join(home, 'agent-rpc.key'), context.random);
-    return await openAgentServer({ ...context, agent, port: Number(port), authKey, authFailed });
   }
 
   /** Starts the plaintext gRPC listener if it is configured. Rejects if the port is in use. */

@@ -17,7 +17,7 @@ export const limits = {
   /** Failed handshakes from one address before `failedHandshakesPerSecond` applies. */
   failedHandshakesBurst: 500,
   /**
-   * Credentials from one address that a memory server or the agent RPC server checks at once. Further
+   * Credentials from one address that a memory server checks at once. Further
    * ones wait.
    */
   authChecksPerAddressMax: 10,

@@ -9,8 +9,6 @@ import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
 import type { JoinAnswer } from '../../src/cluster/enrolment/model/join-messages.ts';
-import { requestBodies, requestHeader } from '../../src/cluster/gossip/model/agent-rpc/messages.ts';
-import { encode } from '../../src/cluster/gossip/model/wire/struct.ts';
 import { gatewayLimits } from '../../src/gateway/limits.ts';
 import { mdnsQuery } from '../../src/gateway/model/mdns.ts';
 import { membershipPath } from '../../src/lib/data-directory.ts';
@@ -36,7 +34,6 @@ const ports = {
   published: 5000,
   linked: 8000,
   memory: 9999,
-  agent: 7373,
   mdns: 5353,
   beacons: 47_100,
 } as const;
@@ -88,15 +85,6 @@ const memoryTarget = {
   template: `${memoryFrame(commands.AUTH, 'x'.repeat(65_536)).slice(0, -65_536)}@`,
   runBytes: 65_536,
 };
-const rpcHandshake = latin1(
-  encode(requestHeader, { command: 'handshake', seq: 1 }),
-  encode(requestBodies.handshake, { version: 1 }),
-);
-const rpcAuth = (authKey: string) =>
-  latin1(
-    encode(requestHeader, { command: 'auth', seq: 2 }),
-    encode(requestBodies.auth, { authKey }),
-  );
 const program = (name: string) => join(import.meta.dirname, 'support', name);
 
 describe('hostile clients', () => {
@@ -112,7 +100,7 @@ describe('hostile clients', () => {
 
   useTestBed(async (testBed) => {
     bed = testBed;
-    const env = { MUSTER_MEMORY_LEND: '16m', MUSTER_AGENT_RPC: String(ports.agent) };
+    const env = { MUSTER_MEMORY_LEND: '16m' };
     node = await bed.node('target');
     const gpus = await FakeGpus.plugIn(node.machine);
     hasGpu = (await buildFakeCuda(node.machine.directory)) !== null;
@@ -437,21 +425,6 @@ describe('hostile clients', () => {
     };
     await withstand(context, { host: address, tcp }, honestClient, enter);
     await node.expect('tasks', 'cancel', task);
-  });
-
-  test('the agent RPC server withstands hostile clients, and audits wrong keys', async (context) => {
-    const streams = [
-      { repeated: rpcHandshake },
-      { start: rpcHandshake, repeated: rpcAuth('wrong') },
-    ];
-    const tcp = { port: ports.agent, isTls: false, streams, template: '@', runBytes: 1024 };
-    const key = readFileSync(join(node.home, 'agent-rpc.key'), 'utf8').trim();
-    const text =
-      rpcHandshake + rpcAuth(key) + latin1(encode(requestHeader, { command: 'members', seq: 3 }));
-    await withstand(context, { host: loopback, tcp }, () =>
-      request(ports.agent, text, 'alive', { host: loopback }),
-    );
-    await untilAudited('agent_rpc.connect', '127.0.0.101 via target');
   });
 
   test('guesses of a join code are throttled and audited', async () => {

@@ -1,11 +1,6 @@
 /** Tests that the parsers of network input take linear time for long runs of one byte. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import {
-  RequestDecoder,
-  requestHeader,
-} from '../../src/cluster/gossip/model/agent-rpc/messages.ts';
-import { encode } from '../../src/cluster/gossip/model/wire/struct.ts';
 import { assertLinear } from '../support/cpu-cost.ts';
 import { targets } from './targets.ts';
 
@@ -42,14 +37,3 @@ for (const name of networkTargets) {
     }
   });
 }
-
-test('pipelined agent RPC requests take linear time', () => {
-  const request = encode(requestHeader, { command: 'members', seq: 1 });
-  assertLinear('requests', 512 << 10, (bytes) => () => {
-    const decoder = new RequestDecoder();
-    decoder.push(Buffer.alloc(bytes, request));
-    let count = 0;
-    while (decoder.next(1024)?.type === 'request') count += 1;
-    assert.equal(count, Math.floor(bytes / request.length));
-  });
-});

@@ -2,7 +2,7 @@
  * Runs one Muster gossip node in its own process, so that tests can put it in a network namespace
  * and kill it. The parent calls methods and receives events over IPC.
  */
-import { type NodeOptions, startNode } from '../../src/cluster/gossip/memberlist.ts';
+import { type NodeOptions, startNode } from '../../src/cluster/gossip/testing/serf-agent.ts';
 
 /** A method call from the parent process. */
 export interface Call {
@@ -54,7 +54,7 @@ async function run(options: NodeOptions): Promise<void> {
     installKey: async (key: string) => (await node.installKey(key)).errors,
     useKey: async (key: string) => (await node.useKey(key)).errors,
     removeKey: async (key: string) => (await node.removeKey(key)).errors,
-    roundTripMs: (a: string, b: string) => node.roundTripMs(a, b),
+    roundTripMs: (member: string) => node.roundTripMs(member),
     stats: () => node.stats(),
     leave: () => node.leave(),
   };

@@ -135,21 +135,11 @@ for (const key of [undefined, randomBytes(32).toString('base64')]) {
       }
     });
 
-    it('round-trip times are estimated from network coordinates', async () => {
+    it('the round-trip time to an agent is measured', async () => {
       await until('a round-trip time is known', async () => {
-        const ms = await nth(ours, 0).call<number | undefined>('roundTripMs', 'our6', 'real1');
+        const ms = await nth(ours, 0).call<number | undefined>('roundTripMs', 'real1');
         return ms !== undefined && ms > 0 && ms < 100;
       });
-      // An agent learns a node's coordinate when it probes that node, and it probes one node per
-      // second.
-      await until('the agent has an estimate too', async () =>
-        nth(real, 0)
-          .serf('rtt', 'our6')
-          .then(
-            (text) => /rtt: [\d.]+ ms/.test(text),
-            () => false,
-          ),
-      );
     });
 
     if (key !== undefined) {

@@ -36,7 +36,7 @@ const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/\/controller(\/|(-module)?\.ts$)/, 'controller'],
   [/\/node(\/|(-module)?\.ts$)|\/attempt-hook\.ts$/, 'node'],
   [/\/routes(\/|\.ts$)/, 'routes'],
-  [/^src\/(platform\/http|gateway\/proxy|memory\/server|cluster\/gossip\/agent-rpc)\//, 'routes'],
+  [/^src\/(platform\/http|gateway\/proxy|memory\/server)\//, 'routes'],
   [/^src\/(daemon|privileged)\/|\/(main|memberlist)\.ts$/, 'wiring'],
 ];
 

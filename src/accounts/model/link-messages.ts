@@ -3,7 +3,7 @@ import { Type } from '../../lib/schema.ts';
 import { defineMessages, text } from '../../platform/link/model/define-messages.ts';
 
 /** The listeners that authenticate clients outside the controller. */
-export const authListeners = ['memory', 'agent_rpc', 'tunnel', 'gateway'] as const;
+export const authListeners = ['memory', 'tunnel', 'gateway'] as const;
 
 /** The control link messages for the audit log, by message type. */
 export const accountMessages = defineMessages({

@@ -1,15 +1,12 @@
-/** Node module for gossip membership and the operations behind Serf's agent RPC. */
+/** Node module for gossip membership. */
 
 import { throttle } from '../../lib/throttle.ts';
-import { version } from '../../lib/version.ts';
 import { isKeyPinned } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { LocalBeacon } from '../discovery/node/local-beacon.ts';
-import { nodeTagNames } from '../nodes/model/node-tags.ts';
 import type { Member } from './model/serf/serf-types.ts';
-import { AgentOperations } from './node/agent.ts';
-import { defaultGossipPort, Gossip } from './node/gossip.ts';
+import { Gossip } from './node/gossip.ts';
 
 /**
  * Minimum interval between two `onMembers` calls. The member list may have thousands of entries,
@@ -20,32 +17,16 @@ const membersIntervalMs = 250;
 interface GossipModuleDeps {
   /** Called after the members have changed, at most once per `membersIntervalMs`. */
   onMembers(members: () => readonly Member[]): void;
-  stopDaemon(): void;
   later(): { readonly beacon: LocalBeacon };
 }
 
-export function gossipModule(
-  context: NodeContext,
-  { onMembers, stopDaemon, later }: GossipModuleDeps,
-) {
-  const { config, clock, log } = context;
-  const agent = new AgentOperations({
-    serf: () => gossip.running(),
-    log,
-    version,
-    ownTags: nodeTagNames,
-    resolve: (address) => context.resolve(address, defaultGossipPort),
-    stop: stopDaemon,
-  });
+export function gossipModule(context: NodeContext, { onMembers, later }: GossipModuleDeps) {
+  const { config, clock } = context;
   const membersChanged = throttle(clock, membersIntervalMs, () =>
     onMembers(() => gossip.members()),
   );
   const gossip: Gossip = new Gossip(context, {
-    changed(change, member) {
-      agent.handlers.memberChanged(change, member);
-      membersChanged();
-    },
-    handlers: agent.handlers,
+    changed: membersChanged,
     beaconChannelOf: (nodeId) => later().beacon.beaconChannelOf(nodeId),
     extraSeeds: () => later().beacon.gossipAddresses(),
     keysChanged: (keys) => void saveKeys(keys),
@@ -67,11 +48,11 @@ export function gossipModule(
   let leaving: Promise<void> | undefined;
 
   /**
-   * Starts leaving the gossip pool in the background once `after` resolves. Announcing the leave is
-   * slow, so this lets it overlap with the rest of the shutdown. `stop` waits for it to finish.
+   * Starts leaving the gossip pool in the background. Announcing the leave is slow, so
+   * this lets it overlap with the rest of the shutdown. `stop` waits for it to finish.
    */
-  function beginLeave(after?: Promise<void>): void {
-    leaving ??= Promise.resolve(after).then(() => gossip.stop());
+  function beginLeave(): void {
+    leaving ??= gossip.stop();
     leaving.catch(() => {});
   }
 
@@ -83,5 +64,5 @@ export function gossipModule(
     },
     onConnected: () => gossip.joinIfAloneNow(),
   };
-  return { ...module, gossip, agent, useKeys, beginLeave };
+  return { ...module, gossip, useKeys, beginLeave };
 }

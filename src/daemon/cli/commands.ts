@@ -26,7 +26,6 @@ export function addDaemonOptions(command: MusterCommand): MusterCommand {
     )
     .option('--memory-port <port>', 'port for remote memory (default: 9999)')
     .option('--beacon-port <port>', 'port for LAN discovery beacons (default: 47100)')
-    .option('--agent-rpc <port>', 'loopback port for Serf’s agent RPC (default: off)')
     .option('--config <file>', 'configuration file (default: MUSTER_HOME/muster.toml)')
     .option('--moved', 'keep the node’s identity after moving its data directory to this machine')
     .option('-d, --detach', 'run in the background and return once the node is ready');

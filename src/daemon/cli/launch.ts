@@ -34,7 +34,6 @@ const daemonFlags: Readonly<Record<string, string>> = {
   gatewayPort: '--gateway-port',
   gossipPort: '--gossip-port',
   memoryPort: '--memory-port',
-  agentRpc: '--agent-rpc',
   beaconPort: '--beacon-port',
   config: '--config',
   moved: '--moved',

@@ -1,14 +1,12 @@
 /** The ordered list of modules that every node runs. See ../README.md. */
 
 import type { Readable } from 'node:stream';
-import { authFailureReporter } from '../../accounts/node.ts';
 import type { ControllerSet } from '../../cluster/controllers/model/controller-set.ts';
 import type { ControllerRequirements } from '../../cluster/controllers/model/link-messages.ts';
 import { leaderModule } from '../../cluster/controllers/node-module.ts';
 import { discoveryModule } from '../../cluster/discovery/node-module.ts';
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
-import type { AgentOperations } from '../../cluster/gossip/node/agent.ts';
 import { gossipModule } from '../../cluster/gossip/node-module.ts';
 import { identityModule } from '../../cluster/identity/node-module.ts';
 import type { LocalControllerHandle } from '../../cluster/identity/ports.ts';
@@ -36,11 +34,6 @@ export interface NodeModulesDeps {
   controller(): ControllerHandle | null;
   /** Loads the adapters that only a worker needs. */
   workerDeps(): Promise<WorkerAdapters>;
-  /** Starts the agent RPC server. Returns null if it is disabled. */
-  openAgentServer(
-    agent: AgentOperations,
-    authFailed: (address: string) => void,
-  ): Promise<{ stop(): Promise<void> } | null>;
   /** Called when the node's certificate or its trusted CAs have changed. */
   onCredentialsChanged(): void;
   /** Called when the controller set may have changed. */
@@ -83,7 +76,6 @@ export function createNodeModules(
       leader.onMembersChanged();
       if (worker && discovery.isControllerVisible()) worker.controlLink.link.retryNow();
     },
-    stopDaemon,
     later: () => discovery,
   });
   const discovery = discoveryModule(context, {
@@ -150,15 +142,8 @@ export function createNodeModules(
       );
     },
   };
-  let agentServer: { stop(): Promise<void> } | null = null;
-  const agentRpc: NodeModule = {
-    async start() {
-      const authFailed = authFailureReporter(context, 'agent_rpc', () => worker?.controlLink.link);
-      agentServer = await deps.openAgentServer(gossip.agent, authFailed);
-    },
-    // Broadcast the gossip leave message in the background, while the remaining modules stop.
-    stop: () => gossip.beginLeave(agentServer?.stop()),
-  };
+  // Broadcasts the gossip leave message in the background, while the remaining modules stop.
+  const gossipLeave: NodeModule = { stop: gossip.beginLeave };
 
   // Modules start in this order and stop in reverse.
   const modules = {
@@ -170,9 +155,7 @@ export function createNodeModules(
     // another machine stops before it runs any task.
     identity,
     worker: { ...workerRole, modules: () => worker },
-    // `agentRpc` starts after `worker`, because an RPC client may stop the daemon as soon as it can
-    // connect.
-    agentRpc,
+    gossipLeave,
     pki,
     metricsRetention: deps.metricsRetention,
   };

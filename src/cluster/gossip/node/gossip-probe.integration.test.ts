@@ -9,7 +9,7 @@ import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import { doctorQuery, parseDoctorQuery } from '../../doctor/model/facts.ts';
 import { createKeyRing, createNonceSource } from '../cipher.ts';
-import { type ClusterNode, startNode } from '../memberlist.ts';
+import { type ClusterNode, startNode } from '../testing/serf-agent.ts';
 import { GossipProbe, type ProbeResult, type ProbeTarget } from './gossip-probe.ts';
 
 const nodeId = 'a'.repeat(32);

@@ -44,9 +44,7 @@ export const defaultGossipPort = 7946;
 
 interface GossipDeps {
   /** Called for each member event. */
-  changed(change: MemberChange, member: Member): void;
-  /** Handlers for user events and queries. */
-  readonly handlers: Required<Pick<SerfHandlers, 'userEvent' | 'query'>>;
+  changed(): void;
   /**
    * How a member's LAN discovery announcements (beacons) reach this node: by multicast, by unicast
    * or not at all. Undefined if LAN discovery is not running.
@@ -81,14 +79,10 @@ export class Gossip {
       create: (host, own) =>
         this.#create(host, {
           ...own,
-          userEvent: callbacks.handlers.userEvent,
-          query: (query) => {
-            callbacks.handlers.query(query);
-            this.#respondToDoctor(query, callbacks.beaconChannelOf);
-          },
+          query: (query) => this.#respondToDoctor(query, callbacks.beaconChannelOf),
         }),
       seeds: () => [...this.#seeds(), ...callbacks.extraSeeds()],
-      memberChanged: (change, member) => callbacks.changed(change, member),
+      memberChanged: () => callbacks.changed(),
       keysChanged: () => callbacks.keysChanged(keyTexts(this.#keyRing)),
     });
   }
@@ -136,16 +130,14 @@ export class Gossip {
       status: member.status,
       node_id: decodeNodeTags(member.tags)?.id ?? null,
       tags: Object.fromEntries(member.tags),
-      rtt_ms: member.name === own ? 0 : this.#roundTripMs(own, member.name),
+      rtt_ms: member.name === own ? 0 : this.#roundTripMs(member.name),
       protocol: member.versions.dCur,
     }));
   }
 
-  /**
-   * Returns the estimated round-trip time, rounded to microseconds because finer digits are noise.
-   */
-  #roundTripMs(from: string, to: string): number | null {
-    const ms = this.serf?.roundTripMs(from, to);
+  /** Rounded to microseconds, because finer digits are noise. */
+  #roundTripMs(member: string): number | null {
+    const ms = this.serf?.roundTripMs(member);
     return ms === undefined ? null : Math.round(ms * 1000) / 1000;
   }
 

@@ -10,7 +10,6 @@ import type {
   Streams,
 } from '../../../lib/ports/network.ts';
 import type { SnapshotFile } from '../../inventory/ports.ts';
-import type { Coordinate } from '../model/serf/coordinates.ts';
 import type { KeyOperation, KeyResult } from '../model/serf/internal-queries.ts';
 import type { QueryRequest } from '../model/serf/queries.ts';
 import { Serf } from '../model/serf/serf.ts';
@@ -147,20 +146,9 @@ export class SerfNode {
     return { ...this.#serf?.stats(), unsent_packets: this.#deps.datagrams.unsent };
   }
 
-  /**
-   * Estimated round-trip time between two nodes in ms, or undefined if either coordinate is
-   * unknown.
-   */
-  roundTripMs(a: string, b: string): number | undefined {
-    return this.#serf?.roundTripMs(a, b);
-  }
-
-  /**
-   * A node's network coordinate, from which round-trip times are estimated. Undefined if it is
-   * unknown.
-   */
-  coordinateOf(name: string): Coordinate | undefined {
-    return this.#serf?.coordinateOf(name);
+  /** Duration of the last acknowledged direct ping to a member. Undefined before the first one. */
+  roundTripMs(name: string): number | undefined {
+    return this.#serf?.roundTripMs(name);
   }
 
   /**

@@ -222,14 +222,6 @@ const table = [
       'beacon interval: 5 s (`lan`) or 30 s (`metered`); default: `lan`, or `metered` on a metered node',
   },
   {
-    key: 'ports.agent_rpc',
-    flag: '--agent-rpc',
-    variable: 'MUSTER_AGENT_RPC',
-    kind: 'port',
-    description:
-      'port for the Serf agent RPC on 127.0.0.1; the `serf` CLI expects 7373; default: off',
-  },
-  {
     key: 'ports.hypercore',
     variable: 'MUSTER_HYPERCORE_PORT',
     kind: 'port',

@@ -4,7 +4,6 @@ import {
   boolean,
   bytes,
   dictionary,
-  float,
   type Infer,
   int53,
   list,
@@ -141,15 +140,4 @@ export const keyResponse = struct({
   message: text,
   keys: list(text),
   primaryKey: text,
-});
-
-/**
- * A node's position in the virtual space that estimates round-trip times (see coordinates.ts), in
- * seconds.
- */
-export const coordinateRecord = struct({
-  vec: list(float),
-  error: float,
-  adjustment: float,
-  height: float,
 });

@@ -22,7 +22,6 @@ import { type JoinResult, Swim } from '../swim/swim.ts';
 import type { SwimDelegate, SwimInput } from '../swim/swim-types.ts';
 import { serfLimits, swimLimits } from '../wire/limits.ts';
 import { decode, encodeMessage, type WireType } from '../wire/struct.ts';
-import { type Coordinate, CoordinateCache } from './coordinates.ts';
 import {
   ConflictVotes,
   encodeConflictResponse,
@@ -82,7 +81,8 @@ export class Serf {
   readonly #members: MemberTable;
   readonly #events: UserEvents;
   readonly #queries: Queries;
-  readonly #coordinates: CoordinateCache;
+  /** Duration of the last acknowledged direct ping, by member name. */
+  readonly #roundTripsMs = new Map<string, number>();
   #tags: Tags;
   #state: SerfState = 'alive';
   #isSnapshotDue = false;
@@ -113,7 +113,6 @@ export class Serf {
     this.#swim = new Swim({ ...swimDeps, userBytesMax });
     this.#clock = this.#newClock();
     this.#queues = new GossipQueues(() => retransmitLimit(profile, this.#members.size));
-    this.#coordinates = new CoordinateCache(random);
     this.#members = this.#newMemberTable();
     this.#events = this.#newUserEvents();
     this.#queries = this.#newQueries();
@@ -238,21 +237,9 @@ export class Serf {
     };
   }
 
-  /**
-   * Estimated round-trip time between two nodes in ms, or undefined if either coordinate is
-   * unknown.
-   */
-  roundTripMs(a: string, b: string): number | undefined {
-    const localName = this.#options.name;
-    return this.#coordinates.roundTripMs(a === localName ? null : a, b === localName ? null : b);
-  }
-
-  /**
-   * A node's network coordinate, from which round-trip times are estimated. Undefined if it is
-   * unknown.
-   */
-  coordinateOf(name: string): Coordinate | undefined {
-    return this.#coordinates.coordinateOf(name === this.#options.name ? null : name);
+  /** Duration of the last acknowledged direct ping to a member. Undefined before the first one. */
+  roundTripMs(name: string): number | undefined {
+    return this.#roundTripsMs.get(name);
   }
 
   /**
@@ -411,9 +398,7 @@ export class Serf {
         if (!mergeState(this.#pushPullDeps(), state, ignoreOld)) this.#malformed += 1;
         if (this.#queues.size > 0) this.#swim.scheduleGossip();
       },
-      ackPayload: () => this.#coordinates.payload,
-      notifyPingComplete: ({ name }, roundTripMs, payload) =>
-        this.#coordinates.recordPing(name, roundTripMs, payload),
+      notifyPingComplete: ({ name }, roundTripMs) => this.#roundTripsMs.set(name, roundTripMs),
       notifyJoin: (member) => this.#members.handleNodeJoin(member),
       notifyUpdate: (member) => this.#members.handleNodeUpdate(member),
       notifyLeave: (member) => this.#members.handleNodeLeave(member),
@@ -452,7 +437,7 @@ export class Serf {
     const { snapshot } = this.#options;
     if (change === 'join') snapshot?.markAlive(member.name, member.address);
     if (change === 'leave' || change === 'failed') snapshot?.markNotAlive(member.name);
-    if (change === 'reap') this.#coordinates.forget(member.name);
+    if (change === 'reap') this.#roundTripsMs.delete(member.name);
     this.#outbox.push({ type: 'member', change, member });
   }
 

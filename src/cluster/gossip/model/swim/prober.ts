@@ -33,7 +33,7 @@ const nackVersionMin = 4;
 
 /** Callbacks of a ping that awaits its ack. */
 interface AckHandler {
-  acked(payload: Uint8Array): void;
+  acked(): void;
   nacked(): void;
 }
 
@@ -94,11 +94,10 @@ export class Prober {
     });
     this.#isProbing = true;
     this.#ackHandlers.set(seqNo, {
-      acked: (payload) => {
+      acked: () => {
         done();
         awareness.add(-1);
-        if (failure === undefined)
-          delegate.notifyPingComplete(member, timers.now - sentAt, payload);
+        if (failure === undefined) delegate.notifyPingComplete(member, timers.now - sentAt);
       },
       nacked: () => {
         if (failure !== undefined) failure.nacks += 1;
@@ -170,12 +169,12 @@ export class Prober {
 
   /** Acks a ping, unless it is addressed to another node name. */
   handlePing(from: Address, message: Ping): void {
-    const { name, counters, delegate, send } = this.#context;
+    const { name, counters, send } = this.#context;
     if (message.node !== '' && message.node !== name) {
       counters.pingsForOthers += 1;
       return;
     }
-    const response = { seqNo: message.seqNo, payload: delegate.ackPayload() };
+    const response = { seqNo: message.seqNo, payload: new Uint8Array(0) };
     send(replyAddress(message, from), encodeMessage(messageTypes.ack, ack, response));
   }
 
@@ -222,7 +221,7 @@ export class Prober {
   }
 
   handleAck(message: Ack): void {
-    this.#ackHandlers.get(message.seqNo)?.acked(message.payload);
+    this.#ackHandlers.get(message.seqNo)?.acked();
   }
 
   handleNack(seqNo: number): void {

@@ -50,10 +50,8 @@ export interface SwimDelegate {
   message(message: Uint8Array): void;
   localState(join: boolean): Uint8Array;
   mergeState(state: Uint8Array, join: boolean): void;
-  /** Returns the payload to include in each ack. */
-  ackPayload(): Uint8Array;
   /** A direct ping was acked. */
-  notifyPingComplete(member: SwimMember, roundTripMs: number, payload: Uint8Array): void;
+  notifyPingComplete(member: SwimMember, roundTripMs: number): void;
   notifyJoin(member: SwimMember): void;
   notifyUpdate(member: SwimMember): void;
   /** A member died or left. */

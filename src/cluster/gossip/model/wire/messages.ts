@@ -41,8 +41,8 @@ export const indirectPing = struct({
 export type IndirectPing = Infer<typeof indirectPing>;
 
 /**
- * The response to a ping. As the payload, Serf sends the data from which round-trip times are
- * estimated (its network coordinate).
+ * The response to a ping. Serf agents send their network coordinate as the payload. Muster ignores
+ * it and sends an empty payload, as an agent with `disable_coordinates` does.
  */
 export const ack = struct({ seqNo: uint32, payload: bytes });
 export type Ack = Infer<typeof ack>;

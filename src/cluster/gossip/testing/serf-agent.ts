@@ -1,35 +1,23 @@
-/**
- * Public entry point of the membership library, a wire-compatible implementation of HashiCorp's
- * memberlist and Serf. A node can join a cluster of `serf` agents and vice versa. See
- * docs/reference/memberlist.md.
- */
+/** A Serf node without a daemon, for tests and benchmarks that need many gossip members. */
 
-import type { MusterError } from '../../lib/errors.ts';
-import { advertisedHost, resolveEndpoints } from '../../lib/net/resolve-endpoint.ts';
-import { TcpStreams } from '../../lib/net/tcp-streams.ts';
-import { UdpSocket } from '../../lib/net/udp-socket.ts';
-import type { Log } from '../../lib/ports/log.ts';
-import { createSystemClock } from '../../lib/system/clock.ts';
-import { createSystemRandom } from '../../lib/system/random.ts';
-import { createTappedLog } from '../../observability/logs/node-log.ts';
-import { AgentRpcServer } from './agent-rpc/server.ts';
-import { createKeyRing, createNonceSource } from './cipher.ts';
-import { rpcLimits } from './model/agent-rpc/messages.ts';
-import type { KeyResult } from './model/serf/internal-queries.ts';
-import type { QueryRequest } from './model/serf/queries.ts';
-import type { IncomingQuery, Member, MemberChange } from './model/serf/serf-types.ts';
-import { type ProfileName, profiles } from './model/swim/profile.ts';
-import { type KeyRing, keyBytes, keyTexts } from './model/wire/key-ring.ts';
-import { serfLimits } from './model/wire/limits.ts';
-import { AgentOperations } from './node/agent.ts';
-import { type QueryResult, SerfNode, type SerfNodeDeps } from './node/serf-node.ts';
-import { TextSnapshot } from './snapshot-file.ts';
-
-export type { KeyResult, Member, MemberChange, MusterError, ProfileName, QueryResult };
+import { advertisedHost, resolveEndpoints } from '../../../lib/net/resolve-endpoint.ts';
+import { TcpStreams } from '../../../lib/net/tcp-streams.ts';
+import { UdpSocket } from '../../../lib/net/udp-socket.ts';
+import type { Log } from '../../../lib/ports/log.ts';
+import { createSystemClock } from '../../../lib/system/clock.ts';
+import { createSystemRandom } from '../../../lib/system/random.ts';
+import { createKeyRing, createNonceSource } from '../cipher.ts';
+import type { KeyResult } from '../model/serf/internal-queries.ts';
+import type { QueryRequest } from '../model/serf/queries.ts';
+import type { IncomingQuery, Member, MemberChange } from '../model/serf/serf-types.ts';
+import { type ProfileName, profiles } from '../model/swim/profile.ts';
+import { type KeyRing, keyBytes, keyTexts } from '../model/wire/key-ring.ts';
+import { serfLimits } from '../model/wire/limits.ts';
+import { type QueryResult, SerfNode, type SerfNodeDeps } from '../node/serf-node.ts';
+import { TextSnapshot } from '../snapshot-file.ts';
 
 const anyHost = '0.0.0.0';
 const defaultPort = 7946;
-const defaultRpcPort = 7373;
 const noopLog: Log = { debug() {}, info() {}, warn() {}, error() {} };
 
 /** An incoming query. `respond` throws if the deadline has passed or the response is too large. */
@@ -52,8 +40,6 @@ export interface NodeEvents {
    * gossiping.
    */
   nameLost(): void;
-  /** An agent RPC client made this node leave, and the node has stopped. */
-  left(): void;
 }
 
 export interface NodeOptions {
@@ -85,11 +71,6 @@ export interface NodeOptions {
   readonly snapshot?: string;
   /** Rejoin the nodes in the snapshot even after a graceful leave. */
   readonly rejoinAfterLeave?: boolean;
-  /**
-   * Enables Serf's agent RPC, so that commands such as `serf members` work against this node. The
-   * auth key grants full access. Default address: 127.0.0.1:7373.
-   */
-  readonly agentRpc?: { readonly authKey: string; readonly host?: string; readonly port?: number };
   readonly on?: Partial<NodeEvents>;
   readonly log?: Log;
 }
@@ -99,11 +80,8 @@ export interface ClusterNode {
   readonly name: string;
   /** The gossip port. */
   readonly port: number;
-  /** The agent RPC port, or undefined if the agent RPC is disabled. */
-  readonly agentPort: number | undefined;
   members(): readonly Member[];
-  /** Round-trip time between two nodes in ms, estimated from their network coordinates. */
-  roundTripMs(a: string, b: string): number | undefined;
+  roundTripMs(member: string): number | undefined;
   stats(): Readonly<Record<string, number>>;
   /**
    * Joins through `HOST`, `HOST:PORT` or `[V6]:PORT` addresses. Resolves with the number that
@@ -151,61 +129,24 @@ export async function startNode(options: NodeOptions): Promise<ClusterNode> {
   const keyRing = createKeyRing(keys);
   const on = options.on ?? {};
   const clock = createSystemClock();
-  const log = createTappedLog(options.log ?? noopLog, clock, rpcLimits.logLinesMax);
   const serf: SerfNode = new SerfNode({
     serf: serfOptions(options, port, keyRing),
     datagrams: new UdpSocket({ host, port }),
     streams: new TcpStreams({ host, port }, streamTimeoutMs),
     clock,
-    log,
+    log: options.log ?? noopLog,
     snapshotFile: options.snapshot === undefined ? null : new TextSnapshot(options.snapshot),
     rejoinAfterLeave: options.rejoinAfterLeave ?? false,
     handlers: {
-      memberChanged(change, member) {
-        on.member?.(change, member);
-        agent.handlers.memberChanged(change, member);
-      },
-      userEvent(event) {
-        on.event?.(event.name, event.payload);
-        agent.handlers.userEvent(event);
-      },
-      query(query) {
-        on.query?.(toQuery(serf, query));
-        agent.handlers.query(query);
-      },
+      memberChanged: (change, member) => on.member?.(change, member),
+      userEvent: (event) => on.event?.(event.name, event.payload),
+      query: (query) => on.query?.(toQuery(serf, query)),
       keysChanged: () => on.keys?.(),
       nameLost: () => on.nameLost?.(),
     },
   });
-  const agent = new AgentOperations({
-    serf: () => serf,
-    log,
-    version: 'musterd/memberlist',
-    ownTags: [],
-    resolve: (address) => resolveEndpoints(address, defaultPort),
-    stop: () => void node.stop().then(() => on.left?.()),
-  });
-  const { agentRpc } = options;
-  const rpcServer =
-    agentRpc === undefined
-      ? null
-      : new AgentRpcServer({
-          agent,
-          clock,
-          log,
-          host: '127.0.0.1',
-          port: defaultRpcPort,
-          ...agentRpc,
-        });
-  const node = toClusterNode(serf, { name, port, keyRing, rpcServer });
   await serf.start();
-  try {
-    await rpcServer?.start();
-  } catch (error) {
-    await node.stop();
-    throw error;
-  }
-  return node;
+  return toClusterNode(serf, { name, port, keyRing });
 }
 
 function serfOptions(
@@ -233,24 +174,13 @@ function serfOptions(
 
 function toClusterNode(
   serf: SerfNode,
-  {
-    name,
-    port,
-    keyRing,
-    rpcServer,
-  }: { name: string; port: number; keyRing: KeyRing | null; rpcServer: AgentRpcServer | null },
+  { name, port, keyRing }: { name: string; port: number; keyRing: KeyRing | null },
 ): ClusterNode {
-  const stop = async (): Promise<void> => {
-    await Promise.all([rpcServer?.stop(), serf.stop()]);
-  };
   return {
     name,
     port,
-    get agentPort() {
-      return rpcServer?.port;
-    },
     members: () => serf.members(),
-    roundTripMs: (a, b) => serf.roundTripMs(a, b),
+    roundTripMs: (member) => serf.roundTripMs(member),
     stats: () => serf.stats(),
     async join(addresses, joinOptions) {
       const endpoints = await Promise.all(addresses.map((a) => resolveEndpoints(a, defaultPort)));
@@ -269,9 +199,9 @@ function toClusterNode(
     listKeys: () => serf.changeKeys('list-keys'),
     async leave() {
       await serf.leave();
-      await stop();
+      await serf.stop();
     },
-    stop,
+    stop: () => serf.stop(),
   };
 }
 

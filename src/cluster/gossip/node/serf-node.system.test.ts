@@ -1,12 +1,12 @@
-/** Tests the membership library with real nodes on loopback. */
+/** Tests Serf nodes with real sockets on loopback. */
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
-import { MusterError } from '../../lib/errors.ts';
-import { type ClusterNode, type NodeOptions, startNode } from './memberlist.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { type ClusterNode, type NodeOptions, startNode } from '../testing/serf-agent.ts';
 
 const running: ClusterNode[] = [];
 after(() => Promise.all(running.map((node) => node.stop())));
