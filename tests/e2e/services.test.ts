@@ -2,11 +2,15 @@
  * End-to-end tests of services: placement, health checks, rollback, ports, draining and removal.
  */
 import assert from 'node:assert/strict';
+import { writeFile } from 'node:fs/promises';
+import { join } from 'node:path';
 import { describe, test } from 'node:test';
+import type { NodeView } from '../../src/cluster/nodes/api.ts';
 import type { ServiceView } from '../../src/services/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { useTestBed } from './support/test-bed.ts';
+import { codeBlocks } from './support/tutorial.ts';
 
 /** Python HTTP server that responds with a greeting, its node's name and the request's cookies. */
 const server = (greeting: string) =>
@@ -49,10 +53,36 @@ describe('services', () => {
     assert.deepEqual([web.state, web.ready, nodesOf(web)], ['running', 2, ['controller', 'other']]);
   });
 
-  test('services export generates a reverse proxy configuration with the node addresses', async () => {
-    const options = ['--format', 'caddy', '--domain', 'example.org'];
-    const text = await controller.expect('services', 'export', 'web', ...options);
-    assert.match(text, /^web\.example\.org \{\n\treverse_proxy( https:\/\/[\d.]+:\d+){2} \{$/m);
+  test('the documented Caddyfile publishes only the listed service, and survives a dead gateway', async () => {
+    const { machine } = controller;
+    const [recipe] = await codeBlocks('docs/guides/internet.md');
+    const [gateway] = await controller.json<NodeView[]>('nodes', 'list');
+    const caddyfile = join(machine.directory, 'Caddyfile');
+    await writeFile(
+      join(machine.directory, 'muster-ca.pem'),
+      await controller.expect('ca', 'show', '--pem'),
+    );
+    // No public CA is reachable, and the gateway of this machine has the default ports.
+    const options = 'local_certs\nskip_install_trust\nadmin off\nhttp_port 9080\nhttps_port 9443';
+    await writeFile(
+      caddyfile,
+      `{\n${options}\n}\n${recipe?.code}`
+        .replace('192.168.1.10:443', '127.0.0.1:9')
+        .replace('192.168.1.11:443', `${gateway?.address}:${gateway?.gateway_port}`)
+        .replace('/etc/caddy', machine.directory),
+    );
+    const caddy = machine.start('caddy', ['run', '--config', caddyfile], {
+      env: { HOME: machine.directory },
+      isLongRunning: true,
+    });
+    const site = ['--resolve', 'web.example.org:9443:127.0.0.1', 'https://web.example.org:9443/'];
+    const get = async (...flags: string[]) =>
+      (await machine.execute('curl', ['-sk', ...flags, ...site])).stdout;
+    await until('Caddy serves the service', async () => (await get()).startsWith('one from'));
+    assert.match(await get(), /^one from/);
+    assert.doesNotMatch(await get('-H', 'Host: web.local'), /one from/);
+    caddy.signal('SIGTERM');
+    await caddy.ended;
   });
 
   test('muster forward opens a local port to the service and redacts the session cookie', async () => {

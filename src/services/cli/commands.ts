@@ -76,26 +76,6 @@ export function define(program: MusterCommand, run: Run): void {
     '--input',
   );
 
-  leaf(
-    services,
-    'export [services...]',
-    'export services as reverse proxy configuration or Kubernetes manifests',
-    [
-      [
-        'muster services export web --format caddy --domain example.org',
-        'serve it at https://web.example.org',
-      ],
-      ['muster services export --format kubernetes | kubectl apply -f -', 'migrate to Kubernetes'],
-    ],
-  )
-    .addOption(
-      choiceOption('--format <format>', 'target system', [
-        ...['caddy', 'haproxy', 'kubernetes'],
-      ]).makeOptionMandatory(),
-    )
-    .option('--domain <domain>', 'public domain of the services, e.g. example.org')
-    .remoteAction(run(async () => (await import('../export/cli/export.ts')).exportServices));
-
   const changes = [
     ['restart', 'restart a service, one replica at a time'],
     ['stop', 'stop a service’s replicas but keep its definition'],
