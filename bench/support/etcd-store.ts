@@ -17,7 +17,6 @@ const nodeIds = ['one', 'two', 'three'];
 export async function replicateThroughEtcd(store: Replica, directory: string): Promise<void> {
   const clock = createSystemClock();
   const log = { debug() {}, info() {}, warn: console.warn, error: console.error };
-  const searchPath = process.env['PATH'] ?? '';
   const dial = async (nodeId: string) => {
     const [near, far] = duplexPair();
     members[nodeIds.indexOf(nodeId)]?.accept(far);
@@ -26,7 +25,7 @@ export async function replicateThroughEtcd(store: Replica, directory: string): P
   };
   const members: EtcdMember[] = nodeIds.map((nodeId) => {
     const home = join(directory, nodeId);
-    return new EtcdMember({ home, nodeId, leaseMs: 3000, searchPath, clock, log, dial });
+    return new EtcdMember({ home, nodeId, leaseMs: 3000, clock, log, dial });
   });
   const record = {
     journalId: 'bench',

@@ -148,9 +148,7 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
         (localMember?.membership.controllers.length ?? 0) > 1,
       ),
     etcdProblem: async () =>
-      isPostgresUrl(store)
-        ? null
-        : await etcdVersion(process.env['PATH'] ?? '').then(() => null, toMusterError),
+      isPostgresUrl(store) ? null : await etcdVersion().then(() => null, toMusterError),
     readMachine: async (isController) => ({
       ...(await readMachineFacts(
         home,

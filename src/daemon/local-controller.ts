@@ -43,7 +43,6 @@ import type { DaemonReport } from './model/start-report.ts';
 import { addNodeEndpoints } from './node/host.ts';
 import type { Node } from './node/node.ts';
 
-const searchPath = process.env['PATH'] ?? '/usr/local/bin:/usr/bin:/bin';
 const retryMs = 2000;
 /**
  * The interval of the periodic role check. It is long, because a change of the controller set also
@@ -175,7 +174,7 @@ export class LocalController {
   async check(leader: ControllerRequirements): Promise<ControllerAddress> {
     const { home, context, storePath } = this.#deps;
     const { checkMatchesLeader } = await import('../cluster/controllers/requirements.ts');
-    const machine = { home, nodeId: context.identity.nodeId, clock: context.clock, searchPath };
+    const machine = { home, nodeId: context.identity.nodeId, clock: context.clock };
     await checkMatchesLeader(machine, storePath === null, leader);
     if (storePath === null) await this.#checkDatabase();
     await this.#chooseLinkPort();
@@ -317,7 +316,6 @@ export class LocalController {
       nodeId: context.identity.nodeId,
       identity: context.identity,
       store: this.#store,
-      searchPath,
       leaseMs: leaderLeaseMs(config),
       settings: Object.fromEntries(settings.map(([key, { text }]) => [key, text])),
       clock: context.clock,

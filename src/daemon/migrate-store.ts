@@ -2,7 +2,7 @@
  * `muster store migrate`: moves a stopped controller's state to another store. The new setting is written
  * only after the copy has been verified, so an interruption leaves the controller on its old store.
  */
-import { spawn } from 'node:child_process';
+
 import { once } from 'node:events';
 import { rename, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -14,6 +14,7 @@ import { fromErrorData, MusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
+import { startProgram } from '../lib/system/programs.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { unprivilegedCommand } from '../lib/system/unprivileged-command.ts';
 import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
@@ -148,7 +149,7 @@ async function copyAsDaemon(job: CopyJob): Promise<ContentsSummary> {
     program,
   );
   // A detached process has no controlling terminal, into which it could otherwise inject input.
-  const child = spawn(command, args, { cwd: '/', env: { PATH: '/usr/bin:/bin' }, detached: true });
+  const child = startProgram(command, args, { cwd: '/', detached: true });
   child.stdin.on('error', () => {}).write(`${JSON.stringify(job)}\n`);
   const [output, errors] = await Promise.all([
     text(child.stdout),

@@ -1,10 +1,10 @@
 /** Looks up Unix users and groups. */
-import { execFile } from 'node:child_process';
+
 import { userInfo } from 'node:os';
 import { basename, join } from 'node:path';
-import { promisify } from 'node:util';
 import { groupSocketDirectory, groupSocketPath } from '../lib/data-directory.ts';
 import { MusterError } from '../lib/errors.ts';
+import { runProgram } from '../lib/system/programs.ts';
 import type { Config } from '../platform/config/model/config.ts';
 import { sandboxUser } from './sandbox/system-view.ts';
 
@@ -25,13 +25,11 @@ export function currentUnixAccount(): {
   }
 }
 
-const run = promisify(execFile);
-
 /**
  * Resolves a group name to its gid with `getent`. Rejects with INVALID_CONFIG if it does not exist.
  */
 async function systemGroupId(name: string): Promise<number> {
-  const { stdout } = await run('getent', ['group', name]).catch((cause: unknown) => {
+  const stdout = await runProgram('getent', ['group', name]).catch((cause: unknown) => {
     throw new MusterError('INVALID_CONFIG', `this system has no group ${name}`, {
       details: 'socket_group is set to this group so that its members can use this node',
       suggestion: `create the group: groupadd ${name}; then add users: usermod -aG ${name} USER`,

@@ -1,9 +1,9 @@
 /** Obtains certificates from an ACME certificate authority (RFC 8555), such as Let's Encrypt. */
-import { execFile } from 'node:child_process';
+
 import { readFile } from 'node:fs/promises';
 import { Agent } from 'node:https';
-import { promisify } from 'node:util';
 import { MusterError } from '../lib/errors.ts';
+import { ProgramError, runProgram } from '../lib/system/programs.ts';
 import { type Config, commandOf, listOf, textOf } from '../platform/config/model/config.ts';
 import type { AcmeIssuer } from './ports.ts';
 
@@ -73,12 +73,13 @@ async function runDnsCommand(
 ): Promise<void> {
   // Pass no other variables, because the daemon's environment may contain secrets.
   const env = { PATH, HOME };
-  const options = { cwd: '/', env, timeout: dnsCommandTimeoutMs, killSignal: 'SIGKILL' } as const;
+  const options = { cwd: '/', env, timeoutMs: dnsCommandTimeoutMs };
   try {
-    await promisify(execFile)(program, [...fixed, ...args], options);
+    await runProgram(program, [...fixed, ...args], options);
   } catch (error) {
     // The message and the output could contain credentials, and every viewer can read the failure.
-    const status = error instanceof Error && 'code' in error ? String(error.code) : 'unknown';
+    const status =
+      error instanceof ProgramError ? (error.output.exitCode ?? error.reason) : 'unknown';
     throw new MusterError('UNAVAILABLE', `acme.dns_command failed with status ${status}`);
   }
 }

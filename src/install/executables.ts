@@ -3,7 +3,7 @@
  * the controller builds them and signs them with its local build key. If it runs a release that
  * another key signed, it serves copies of that release instead.
  */
-import { spawn } from 'node:child_process';
+
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { createReadStream } from 'node:fs';
@@ -18,6 +18,7 @@ import type { Clock } from '../lib/ports/clock.ts';
 import type { ExecutableFile, ExecutableFiles } from '../lib/ports/process.ts';
 import { formatSize } from '../lib/size.ts';
 import { isSingleExecutable, subprocessArguments } from '../lib/subprocess.ts';
+import { startProgram } from '../lib/system/programs.ts';
 import { version } from '../lib/version.ts';
 import { currentPlatform, type Environment } from './runtimes.ts';
 import { hashOf, signExecutable, signerOf, verifyExecutable } from './signed-file.ts';
@@ -223,7 +224,7 @@ export class ExecutableBuildCache implements ExecutableFiles {
   /** Builds in a subprocess, because the daemon would never release the bundler's memory (hundreds of MB). */
   async #build(platform: Platform, path: string): Promise<void> {
     this.#stopping.signal.throwIfAborted();
-    const child = spawn(
+    const child = startProgram(
       process.execPath,
       [...subprocessArguments('__program', import.meta.url), platform, path],
       {

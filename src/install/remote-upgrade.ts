@@ -3,7 +3,6 @@
  * started as root, it runs in the privileged process.
  */
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { accessSync, constants } from 'node:fs';
 import { dirname } from 'node:path';
@@ -14,6 +13,7 @@ import { MusterError } from '../lib/errors.ts';
 import { executableCopiesDirectory } from '../lib/executable.ts';
 import { portableSystem } from '../lib/operating-system.ts';
 import { isSingleExecutable, subprocessArguments } from '../lib/subprocess.ts';
+import { startProgram, userEnvironment } from '../lib/system/programs.ts';
 
 /** Read at startup, while the path still refers to the running file. */
 export const installedPath = process.execPath;
@@ -49,7 +49,8 @@ export async function runUpgradeStep(
 ): Promise<void> {
   const command = [...subprocessArguments('__upgrade', import.meta.url), ...args];
   // The step is detached, because `restart` ends the process that started it.
-  const child = spawn(installedPath, command, {
+  const child = startProgram(installedPath, command, {
+    env: userEnvironment(),
     stdio: ['pipe', 'ignore', 'pipe'],
     detached: true,
   });

@@ -1,11 +1,11 @@
 /** Provides the Bun runtime that goes into the executable of each platform. */
-import { execFile } from 'node:child_process';
+
 import { mkdir, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import manifest from '../../package.json' with { type: 'json' };
 import { executableSuffix, type Platform } from '../lib/executable.ts';
 import { isSingleExecutable } from '../lib/subprocess.ts';
+import { ProgramError, runProgram } from '../lib/system/programs.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -103,13 +103,18 @@ async function install(
   // The cache must be empty, because cached packages are not verified again.
   const env = { ...inherited, BUN_BE_BUN: '1', BUN_INSTALL_CACHE_DIR: join(directory, 'cache') };
   const args = ['install', '--frozen-lockfile', '--ignore-scripts'];
-  const installed = promisify(execFile)(process.execPath, args, { cwd: directory, env });
-  const stop = () => void installed.child.kill();
+  const stopping = new AbortController();
+  const stop = () => stopping.abort();
   process.once('SIGTERM', stop);
   try {
-    await installed;
+    await runProgram(process.execPath, args, {
+      cwd: directory,
+      env,
+      timeoutMs: null,
+      signal: stopping.signal,
+    });
   } catch (cause) {
-    const output = cause instanceof Error && 'stderr' in cause ? String(cause.stderr) : '';
+    const output = cause instanceof ProgramError ? cause.output.stderr : '';
     const [, reason = 'the download failed'] = /^error: (.*)$/m.exec(output) ?? [];
     throw new Error(reason, { cause });
   } finally {

@@ -1,8 +1,9 @@
 /** Runs provider commands as the daemon's user, without a shell. */
-import { spawn } from 'node:child_process';
+
 import { join } from 'node:path';
 import type { Clock } from '../lib/ports/clock.ts';
 import { programArguments } from '../lib/subprocess.ts';
+import { startProgram } from '../lib/system/programs.ts';
 import { poolLimits } from './limits.ts';
 import type { Providers } from './ports.ts';
 import { readProvider } from './provider-files.ts';
@@ -17,7 +18,7 @@ const drainMs = 500;
 function killWithDaemon(groupId: number): () => void {
   // `read` fails when the pipe closes without a line, which the kernel does when the daemon dies.
   const script = 'read -r _ || kill -s KILL -- "-$1"';
-  const watchdog = spawn('sh', ['-c', script, 'sh', String(groupId)], {
+  const watchdog = startProgram('sh', ['-c', script, 'sh', String(groupId)], {
     cwd: '/',
     detached: true,
     stdio: ['pipe', 'ignore', 'ignore'],
@@ -47,7 +48,7 @@ export function localProviders(
 
     async run({ pool, env }, { argv: [program = '', ...args], stdin }, signal) {
       if (signal.aborted) return { failure: 'the call was aborted', stdout: '', stderr: '' };
-      const child = spawn(program, args, {
+      const child = startProgram(program, args, {
         cwd: '/',
         env: { ...Object.fromEntries(inherited), ...env, MUSTER_POOL: pool },
         detached: true,

@@ -1,10 +1,10 @@
 /** Suspends this machine, and sends Wake-on-LAN packets to others. */
-import { execFile } from 'node:child_process';
+
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { networkInterfaces } from 'node:os';
-import { promisify } from 'node:util';
 import { MusterError } from '../lib/errors.ts';
+import { describeFailure, runProgram, userEnvironment } from '../lib/system/programs.ts';
 import { type WakeInterface, wakeInterfacesMax } from './model/link-messages.ts';
 import { broadcastAddress, magicPacket, wakeDestinations, wakePort } from './model/wake-on-lan.ts';
 
@@ -17,13 +17,13 @@ const suspendCommandMsMax = 300_000;
 /** Runs the `worker.suspend_command` setting, and waits for it. Rejects with UNAVAILABLE. */
 export async function runSuspendCommand([program = '', ...args]: readonly string[]): Promise<void> {
   try {
-    await promisify(execFile)(program, args, {
-      timeout: suspendCommandMsMax,
-      killSignal: 'SIGKILL',
+    await runProgram(program, args, {
+      env: userEnvironment(),
+      timeoutMs: suspendCommandMsMax,
     });
   } catch (error) {
     throw new MusterError('UNAVAILABLE', 'the suspend command failed', {
-      details: error instanceof Error ? error.message.trim().slice(0, 512) : program,
+      details: describeFailure(error).slice(0, 512),
       suggestion: 'check the setting worker.suspend_command',
     });
   }

@@ -7,6 +7,7 @@ import assert from 'node:assert/strict';
 import { readlink } from 'node:fs/promises';
 import { test } from 'node:test';
 import { type IsolationLevel, isSandboxed } from '../../src/drivers/model/isolation.ts';
+import { searchPath } from '../../src/lib/system/programs.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,
@@ -98,7 +99,7 @@ export function enterTests(subject: DriverSubject, level: IsolationLevel): void 
       await attempt.started;
       const command = await world.driver.enter(attempt.key, ['/bin/sh', '-c', 'echo in$((1+1))']);
       assert.deepEqual(command.env, {
-        PATH: '/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin',
+        PATH: searchPath,
       });
       assert.doesNotMatch(command.argv.join(' '), /LD_PRELOAD|evil/);
       const screen = await openScreen(t, command);

@@ -37,7 +37,7 @@ const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/\/node(\/|(-module)?\.ts$)|\/attempt-hook\.ts$/, 'node'],
   [/\/routes(\/|\.ts$)/, 'routes'],
   [/^src\/(platform\/http|gateway\/proxy|memory\/server)\//, 'routes'],
-  [/^src\/(daemon|privileged)\/|\/(main|memberlist)\.ts$/, 'wiring'],
+  [/^src\/(daemon|privileged)\/|\/main\.ts$/, 'wiring'],
 ];
 
 /** The other layers that each layer may import. */
@@ -61,6 +61,24 @@ const daemonImporters: readonly Layer[] = ['api', 'cli', 'client', 'wiring'];
 /** The only packages that the model layer may import. None of them performs I/O. */
 const purePackages =
   /^(@bufbuild\/cel|ajv|typebox(\/.*)?|smol-toml|croner|dns-packet|re2js|tar-stream|yaml|node:zlib)$/;
+
+const programsModule = 'src/lib/system/programs.ts';
+
+/** Finds product code that bypasses the module that starts programs. Types may be imported. */
+export function programStarts(files: readonly SourceFile[]): readonly Finding[] {
+  const message = `start programs with ${programsModule}, which has the search path and the limits`;
+  return files
+    .filter(({ path }) => layerOf(path) !== undefined && !isTest(path) && path !== programsModule)
+    .flatMap(({ path, text }) =>
+      [...text.matchAll(/(?<!import type \{[^}]*\} from )'node:child_process'/g)].map(
+        ({ index }) => ({
+          path,
+          line: lineAt(text, index),
+          message,
+        }),
+      ),
+    );
+}
 
 /** Finds imports that break the layer rules. Tests may import anything. */
 export function importRules(files: readonly SourceFile[]): readonly Finding[] {
@@ -149,6 +167,8 @@ function checkImport(path: string, layer: Layer, specifier: string): string | un
   if (isDaemon(target) && !isDaemon(path) && !daemonImporters.includes(layer)) {
     return `features may not import ${specifier}: the daemon depends on features, not the reverse`;
   }
+  // Commands and the client run programs on the user's machine, without injected ports.
+  if (target === programsModule && (layer === 'cli' || layer === 'client')) return undefined;
   const allowed = [layer, ...allowedLayers[layer]];
   const targetLayer = layerOf(target);
   if (targetLayer !== undefined && allowed.includes(targetLayer)) return undefined;

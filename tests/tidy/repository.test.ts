@@ -12,7 +12,7 @@ import { droppedPromises } from './dropped-promises.ts';
 import { featureReadmes, fileHeaders } from './file-headers.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importCycles } from './import-cycles.ts';
-import { featureDependencies, importRules } from './import-rules.ts';
+import { featureDependencies, importRules, programStarts } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { privilegedPaths } from './privileged-paths.ts';
@@ -31,6 +31,7 @@ type Rule = (files: readonly SourceFile[]) => readonly Finding[] | Promise<reado
 const rules: Readonly<Record<string, Rule>> = {
   'imports follow the layer rules': importRules,
   'features depend on each other in the declared order': featureDependencies,
+  'only one module starts programs': programStarts,
   'imports form no cycles': importCycles,
   'the wall clock is read only in the allowed files': wallClock,
   'privileged code makes no path-based file system calls': privilegedPaths,

@@ -10,7 +10,7 @@ import { docComments } from './doc-comments.ts';
 import { droppedPromises } from './dropped-promises.ts';
 import { generatedDocs } from './generated-docs.ts';
 import { importCycles } from './import-cycles.ts';
-import { featureDependencies, importRules } from './import-rules.ts';
+import { featureDependencies, importRules, programStarts } from './import-rules.ts';
 import { lateAwaits } from './late-awaits.ts';
 import { lockFile } from './lock-file.ts';
 import { privilegedPaths } from './privileged-paths.ts';
@@ -445,4 +445,14 @@ describe('the feature order', () => {
     );
     assert.deepEqual(featureDependencies(files, []), []);
   });
+});
+
+test('only the types of node:child_process may be imported', () => {
+  const text = [
+    "import type { ChildProcess } from 'node:child_process';",
+    "import { spawn } from 'node:child_process';",
+    "await import('node:child_process');",
+  ].join('\n');
+  const files = ['src/drivers/x.ts', 'src/drivers/x.test.ts'].map((path) => example(path, text));
+  assert.deepEqual(locations(programStarts(files)), ['src/drivers/x.ts:2', 'src/drivers/x.ts:3']);
 });

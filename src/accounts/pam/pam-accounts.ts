@@ -2,12 +2,12 @@
  * Host accounts backed by PAM, `id` and `getent`. Each password check runs in its own helper
  * process.
  */
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
-import { promisify } from 'node:util';
 import type { HostSigninFacts } from '../../cluster/doctor/model/facts.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -15,12 +15,17 @@ import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
 import { descendants, readProcessTable, sendSignal } from '../../lib/system/process-table.ts';
+import {
+  describeFailure,
+  helperEnvironment,
+  runProgram,
+  startProgram,
+} from '../../lib/system/programs.ts';
 import { type Config, listOf, textOf } from '../../platform/config/model/config.ts';
 import type { HostAccounts, HostAuthResult } from '../ports.ts';
 import { PasswordCheckLimiter } from '../scrypt-passwords.ts';
 import { type PamRequest, type PamResponse, pamCodes } from './protocol.ts';
 
-const run = promisify(execFile);
 /**
  * Timeout of a PAM request. It allows for a second factor or a slow directory service, without
  * keeping the user waiting too long at the sign-in form.
@@ -56,11 +61,11 @@ export class PamAccounts implements HostAccounts {
   async groupsOf(name: string): Promise<readonly string[] | undefined> {
     try {
       // Group names may contain spaces, so use -z. `id` uses the host's NSS configuration.
-      const options = { timeout: lookupTimeoutMs, env: hostEnvironment };
-      const { stdout } = await run('id', ['-Gnz', '--', name], options);
+      const options = { timeoutMs: lookupTimeoutMs, env: hostEnvironment };
+      const stdout = await runProgram('id', ['-Gnz', '--', name], options);
       return stdout.split('\0').filter((group) => group !== '');
     } catch (error) {
-      const stderr = error instanceof Error && 'stderr' in error ? String(error.stderr) : '';
+      const stderr = describeFailure(error);
       // Do not log unknown names: they may be passwords typed into the wrong field.
       if (!stderr.includes('no such user')) {
         this.#log.warn('failed to read the groups of a host account', {
@@ -72,9 +77,9 @@ export class PamAccounts implements HostAccounts {
   }
 
   async isLockedOrExpired(name: string): Promise<boolean> {
-    const options = { timeout: lookupTimeoutMs, env: hostEnvironment };
+    const options = { timeoutMs: lookupTimeoutMs, env: hostEnvironment };
     // Directory accounts (LDAP, SSSD) have no shadow entry. Only PAM can reject them.
-    const { stdout } = await run('getent', ['shadow', name], options).catch(() => ({ stdout: '' }));
+    const stdout = await runProgram('getent', ['shadow', name], options).catch(() => '');
     // See shadow(5): the password hash and the account's expiry date in days since the epoch.
     const [, password = '', , , , , , expiresDay = ''] = stdout.trimEnd().split(':');
     // `usermod --lock` prefixes the hash with `!`. A `!` with no hash after it only means that the
@@ -175,14 +180,14 @@ function unavailable(details: string): MusterError {
 }
 
 /** A fixed environment, so that account lookups do not depend on the daemon's environment. */
-const hostEnvironment = { PATH: '/usr/sbin:/usr/bin:/sbin:/bin', LC_ALL: 'C' };
+const hostEnvironment = { ...helperEnvironment, LC_ALL: 'C' };
 
 /**
  * Runs one PAM request in a helper process. At the deadline, the helper and its descendants are
  * killed. Rejects with TIMEOUT, or with UNAVAILABLE if the helper crashes.
  */
 async function runHelper(request: PamRequest, clock: Clock): Promise<PamResponse> {
-  const child = spawn(process.execPath, subprocessArguments('__accounts', import.meta.url), {
+  const child = startProgram(process.execPath, subprocessArguments('__accounts', import.meta.url), {
     cwd: '/',
     env: hostEnvironment,
     // The response has its own pipe, because PAM modules may write to stdout and stderr.

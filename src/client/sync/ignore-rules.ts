@@ -1,9 +1,10 @@
 /** Decides which entries of a directory are synced, from Git's ignore files and `.musterignore`. */
-import { spawnSync } from 'node:child_process';
+
 import { readFileSync } from 'node:fs';
 import { homedir } from 'node:os';
 import { dirname, join, resolve } from 'node:path';
 import ignore, { type Ignore } from 'ignore';
+import { runProgramSync, userEnvironment } from '../../lib/system/programs.ts';
 import { fileError } from '../errors.ts';
 
 /** The patterns of one ignore file. */
@@ -133,11 +134,10 @@ function readLevel(file: string | Buffer | undefined, relative: Level['relative'
 function runGit(cwd: string, ...args: readonly string[]): string | undefined {
   // Disable `core.fsmonitor`, through which a repository's configuration could make Git run any
   // program.
-  const { status, stdout } = spawnSync('git', ['-c', 'core.fsmonitor=false', ...args], {
-    cwd,
-    encoding: 'utf8',
-    stdio: ['ignore', 'pipe', 'ignore'],
-    maxBuffer: 256 << 20,
-  });
-  return status === 0 ? stdout : undefined;
+  const options = { cwd, env: userEnvironment(), timeoutMs: null, outputBytesMax: 256 << 20 };
+  try {
+    return runProgramSync('git', ['-c', 'core.fsmonitor=false', ...args], options);
+  } catch {
+    return undefined;
+  }
 }

@@ -5,7 +5,8 @@
  * peer through a socket that is named after the peer's node id. The daemon relays those connections
  * over mutual TLS, so the members keep working when their IP addresses change.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { existsSync, rmSync } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
@@ -19,6 +20,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import { EtcdClient } from '../../platform/store/journal/etcd-client.ts';
 import { etcdEnvironment } from './etcd-program.ts';
 
@@ -75,8 +77,6 @@ export interface EtcdMemberDeps {
   readonly home: string;
   readonly nodeId: string;
   readonly leaseMs: number;
-  /** The daemon's PATH, on which etcd is looked up. */
-  readonly searchPath: string;
   readonly clock: Clock;
   readonly log: Log;
   /** Opens a connection to another controller's etcd member. */
@@ -215,9 +215,9 @@ export class EtcdMember {
     // etcd does not start if a crash has left its sockets behind.
     for (const name of ['client', memberNameOf(this.#deps.nodeId)])
       rmSync(join(this.directory, socketName(name)), { force: true });
-    const child = spawn('sh', ['-c', supervisedCommand, 'etcd', ...this.#flags(record)], {
+    const child = startProgram('sh', ['-c', supervisedCommand, 'etcd', ...this.#flags(record)], {
       cwd: this.directory,
-      env: etcdEnvironment(this.#deps.searchPath),
+      env: etcdEnvironment(),
       stdio: ['pipe', 'ignore', 'pipe'],
     });
     this.#child = child;

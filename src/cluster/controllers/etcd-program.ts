@@ -1,10 +1,10 @@
 /** Finds the etcd program, and checks that a machine is fit to run it. */
-import { execFile } from 'node:child_process';
+
 import { open, readFile, rm, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { runProgram, userEnvironment } from '../../lib/system/programs.ts';
 
 /**
  * The free disk space required. etcd preallocates two write-ahead log files of 64 MB, and the replica
@@ -31,17 +31,20 @@ export function etcdInstallCommand(osRelease: string): string {
 }
 
 /** The environment of etcd. It omits `ETCD_*` variables, which would conflict with the flags. */
-export function etcdEnvironment(searchPath: string): Record<string, string> {
+export function etcdEnvironment(): NodeJS.ProcessEnv {
   // etcd 3.4 starts on these architectures only if the variable names them.
   const isExperimental = process.arch === 'arm64' || process.arch === 'arm';
-  return { PATH: searchPath, ...(isExperimental && { ETCD_UNSATISFIABLE_ARCH: process.arch }) };
+  return {
+    PATH: userEnvironment()['PATH'],
+    ...(isExperimental && { ETCD_UNSATISFIABLE_ARCH: process.arch }),
+  };
 }
 
 /** Returns the minor version, such as `3.4`. Rejects with UNSATISFIABLE if etcd is missing or too old. */
-export async function etcdVersion(searchPath: string): Promise<string> {
-  const options = { env: etcdEnvironment(searchPath), timeout: 8000 };
-  const result = await promisify(execFile)('etcd', ['--version'], options).catch(() => null);
-  const [, minor] = /^etcd Version: 3\.(\d+)/m.exec(result?.stdout ?? '') ?? [];
+export async function etcdVersion(): Promise<string> {
+  const options = { env: etcdEnvironment(), timeoutMs: 8000 };
+  const output = await runProgram('etcd', ['--version'], options).catch(() => '');
+  const [, minor] = /^etcd Version: 3\.(\d+)/m.exec(output) ?? [];
   if (Number(minor) >= 4) return `3.${minor}`;
   const command = etcdInstallCommand(await readFile('/etc/os-release', 'utf8').catch(() => ''));
   throw new MusterError('UNSATISFIABLE', 'etcd 3.4 or later is not installed', {

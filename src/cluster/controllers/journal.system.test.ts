@@ -28,8 +28,7 @@ import { EtcdMember, memberNameOf } from './etcd-member.ts';
 import { etcdInstallCommand, etcdVersion } from './etcd-program.ts';
 
 const clock = createSystemClock();
-const searchPath = process.env['PATH'] ?? '';
-const skip = await etcdVersion(searchPath).then(
+const skip = await etcdVersion().then(
   () => false,
   () => 'etcd is not installed',
 );
@@ -63,7 +62,7 @@ class LossyClient extends EtcdClient {
 }
 
 test('a missing etcd is reported with the install command of the system', async () => {
-  await assert.rejects(etcdVersion('/nonexistent'), {
+  await assert.rejects(etcdVersion(), {
     message: /etcd 3.4 or later is not installed/,
   });
   assert.match(etcdInstallCommand('ID=raspbian\nID_LIKE=debian\n'), /apt install etcd-server/);
@@ -120,7 +119,7 @@ describe('replicas of one journal', { skip }, () => {
     home = await mkdtemp(join(tmpdir(), 'journal-'));
     const log = { debug() {}, info() {}, warn() {}, error() {} };
     const dial = () => Promise.reject(new Error('there are no other members'));
-    member = new EtcdMember({ home, nodeId: 'one', leaseMs: 2000, searchPath, clock, log, dial });
+    member = new EtcdMember({ home, nodeId: 'one', leaseMs: 2000, clock, log, dial });
     await member.create({
       journalId: 'test',
       generation: 0,

@@ -10,18 +10,16 @@ interface Machine {
   readonly home: string;
   readonly nodeId: string;
   readonly clock: Clock;
-  /** The daemon's PATH. */
-  readonly searchPath: string;
 }
 
 /** Checks this machine, and returns what other controllers must match. */
 export async function checkMachine(
-  { home, nodeId, clock, searchPath }: Machine,
+  { home, nodeId, clock }: Machine,
   usesPostgres: boolean,
 ): Promise<ControllerRequirements> {
   if (usesPostgres) return { version, etcd_version: null };
   checkSocketPaths(home, nodeId);
-  const requirements = { version, etcd_version: await etcdVersion(searchPath) };
+  const requirements = { version, etcd_version: await etcdVersion() };
   await checkDisk(home, clock);
   return requirements;
 }

@@ -78,8 +78,6 @@ export interface RoleDeps extends PeersDeps, Pick<Leadership, 'knownSet' | 'adop
   /** This node's copies of the task files. Must be started. */
   readonly blobs: LocalBlobs;
   readonly leaseMs: number;
-  /** The daemon's PATH, on which etcd is looked up. */
-  readonly searchPath: string;
   /** The values of the settings that should be equal on all controllers. */
   readonly settings: Readonly<Record<string, unknown>>;
   readonly clock: Clock;

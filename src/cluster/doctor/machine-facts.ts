@@ -1,6 +1,5 @@
 /** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
 
-import { execFile } from 'node:child_process';
 import { constants } from 'node:fs';
 import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
 import { request } from 'node:https';
@@ -8,20 +7,17 @@ import { connect } from 'node:net';
 import { arch, platform, release, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { TLSSocket } from 'node:tls';
-import { promisify } from 'node:util';
 import { findEngine } from '../../drivers/container/engine.ts';
 import { findMicrovmRequirements } from '../../drivers/microvm/requirements.ts';
 import { findOciRuntime } from '../../drivers/oci/support.ts';
-import {
-  defaultProgramDirectories,
-  findPrograms as findDriverPrograms,
-} from '../../drivers/process/programs.ts';
+import { findPrograms as findDriverPrograms } from '../../drivers/process/programs.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import { describeFailure, findProgram, runProgram } from '../../lib/system/programs.ts';
 import { isDivided } from '../../lib/system/service-users.ts';
 import { createTlsDialer } from '../../platform/link/tls/connection.ts';
 import type { TlsCredentials } from '../identity/ports.ts';
@@ -29,7 +25,6 @@ import { MachineGpus } from '../inventory/probes/machine-gpus.ts';
 import { PciGpus } from '../inventory/probes/pci-gpus.ts';
 import { type MachineFacts, programNames, type ServerFacts } from './model/facts.ts';
 
-const run = promisify(execFile);
 /** Install commands, keyed by package manager. */
 const installers = {
   'apt-get': 'apt-get install',
@@ -56,19 +51,19 @@ export async function readMachineFacts(
 ): Promise<
   Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts' | 'hostSignin'>
 > {
-  const [programs, installer, disk, sandboxProblem, cgroups, driver, gpuProblems, chains, engine] =
-    await Promise.all([
-      findPrograms(programNames),
-      findPrograms(Object.keys(installers)),
-      readDisk(home),
-      trySandbox(),
-      hasCgroups(),
-      readText('/proc/driver/nvidia/version'),
-      findGpuProblems(),
-      defaultDropChains(),
-      tryEngine(env),
-    ]);
-  const found = Object.entries(installers).find(([name]) => installer[name] === true);
+  const [disk, sandboxProblem, cgroups, driver, gpuProblems, chains, engine] = await Promise.all([
+    readDisk(home),
+    trySandbox(),
+    hasCgroups(),
+    readText('/proc/driver/nvidia/version'),
+    findGpuProblems(),
+    defaultDropChains(),
+    tryEngine(env),
+  ]);
+  const programs = Object.fromEntries(
+    programNames.map((name) => [name, findProgram(name) !== undefined]),
+  );
+  const found = Object.entries(installers).find(([name]) => findProgram(name));
   const sudo = process.getuid?.() === 0 ? '' : 'sudo ';
   const pci = await new PciGpus(new KernelFiles()).find().catch(() => []);
   return {
@@ -153,18 +148,6 @@ async function blockingSysctls(): Promise<readonly string[]> {
   return found.flat();
 }
 
-async function findPrograms(names: readonly string[]): Promise<Readonly<Record<string, boolean>>> {
-  const found = await Promise.all(
-    names.map(async (name): Promise<[string, boolean]> => {
-      const checks = defaultProgramDirectories.map((directory) =>
-        isExecutable(join(directory, name)),
-      );
-      return [name, (await Promise.all(checks)).includes(true)];
-    }),
-  );
-  return Object.fromEntries(found);
-}
-
 async function readDisk(
   home: string,
 ): Promise<Pick<MachineFacts, 'homeProblem' | 'diskFreeBytes'>> {
@@ -185,10 +168,10 @@ async function trySandbox(): Promise<string | null> {
   const [program = '', ...args] =
     process.getuid?.() === 0 ? ['setpriv', ...unprivileged, ...sandbox] : sandbox;
   try {
-    await run(program, args, { timeout: commandTimeoutMs });
+    await runProgram(program, args, { timeoutMs: commandTimeoutMs });
     return null;
   } catch (error) {
-    return error instanceof Error ? (error.message.trim().split('\n').at(-1) ?? '') : String(error);
+    return describeFailure(error).split('\n').at(-1) ?? '';
   }
 }
 
@@ -219,7 +202,9 @@ interface Chain {
 async function defaultDropChains(): Promise<readonly string[] | null> {
   if (process.getuid?.() !== 0) return null;
   try {
-    const { stdout } = await run('nft', ['-j', 'list', 'chains'], { timeout: commandTimeoutMs });
+    const stdout = await runProgram('nft', ['-j', 'list', 'chains'], {
+      timeoutMs: commandTimeoutMs,
+    });
     // This is nft's JSON output format. Missing fields are read as undefined.
     const { nftables = [] } = JSON.parse(stdout) as { nftables?: { chain?: Chain }[] };
     return nftables.flatMap(({ chain }) =>
@@ -234,10 +219,6 @@ async function defaultDropChains(): Promise<readonly string[] | null> {
 
 function isWritable(path: string): Promise<boolean> {
   return isAllowed(path, constants.W_OK);
-}
-
-function isExecutable(path: string): Promise<boolean> {
-  return isAllowed(path, constants.X_OK);
 }
 
 async function isAllowed(path: string, mode: number): Promise<boolean> {

@@ -2,13 +2,12 @@
  * Decides which host directories may be shared with tasks, and resolves task paths within them
  * safely.
  */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
+
 import { lstat, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
-import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
+import { ProgramError, runProgram } from '../../lib/system/programs.ts';
 import { syntaxProblem } from '../../tasks/model/mount-points.ts';
 import type { SharedDirectories, SharedPath, SharedPathRequest } from '../inventory/ports.ts';
 import {
@@ -138,30 +137,18 @@ readlink -f "\${path:-/}"`;
  * file I/O.
  */
 async function resolvePath(path: string, timeoutMs: number) {
-  const child = spawn('sh', ['-c', resolveScript, path], {
-    cwd: '/',
-    stdio: ['ignore', 'pipe', 'ignore'],
-  });
-  const signal = AbortSignal.timeout(timeoutMs);
-  const output = text(child.stdout);
-  output.catch(() => {});
   try {
-    await once(child, 'close', { signal });
-    const [type, missing = '', real = ''] = (await output).replace(/\n$/, '').split('\0');
-    if (child.exitCode === 0) return { type, missing, real };
-  } catch {
-    // Do not wait for the exit: a process in uninterruptible I/O may not react to SIGKILL.
-    child.kill('SIGKILL');
-    child.stdout.destroy();
-    child.unref();
-  }
-  if (signal.aborted) {
+    const output = await runProgram('sh', ['-c', resolveScript, path], { cwd: '/', timeoutMs });
+    const [type, missing = '', real = ''] = output.replace(/\n$/, '').split('\0');
+    return { type, missing, real };
+  } catch (error) {
+    if (!(error instanceof ProgramError && error.reason === 'timed_out'))
+      throw notShared(path, 'no such directory on this machine');
     throw new MusterError('UNAVAILABLE', `directory ${path} is not responding`, {
       details: 'the directory may be on an unreachable network file system',
       suggestion: 'contact the machine owner, or stop sharing it: muster shares remove',
     });
   }
-  throw notShared(path, 'no such directory on this machine');
 }
 
 /**

@@ -1,5 +1,6 @@
 /** Starts the daemon as a child process and waits until it is ready. */
-import { type ChildProcess, spawn } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import { once } from 'node:events';
 import { constants, type FileHandle, mkdir, open, readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -9,6 +10,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import { type ErrorCode, fromErrorData, MusterError, toMusterError } from '../../lib/errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../lib/subprocess.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import type { DaemonReport } from '../model/start-report.ts';
 
 /** Converts the parsed flags of `up` or `join` to daemon arguments. */
@@ -80,7 +82,7 @@ export async function startInBackground(
   const logPath = join(directory, 'muster.log');
   await using log = await openLog(logPath);
   const args = [...subprocessArguments('__daemon', import.meta.url), ...options.args];
-  const child = spawn(process.execPath, args, {
+  const child = startProgram(process.execPath, args, {
     stdio: ['ignore', log.fd, log.fd, 'pipe'],
     detached: options.detached,
     windowsHide: true,

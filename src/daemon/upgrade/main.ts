@@ -6,13 +6,15 @@
  * - `restart PID FLAGS...` runs in the new executable, as root. It prepares the data directory and
  *   replaces the privileged process for the stopped daemon with this pid, which then restarts itself.
  */
-import { spawnSync } from 'node:child_process';
+
+import { once } from 'node:events';
 import { createWriteStream } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { executableBytesMax } from '../../lib/executable.ts';
+import { startProgram, userEnvironment } from '../../lib/system/programs.ts';
 import { prepareRestart } from '../drop-privileges.ts';
 
 /** Resolves with the exit code. */
@@ -36,10 +38,12 @@ async function install(): Promise<number> {
   try {
     const file = join(directory, 'download');
     await pipeline(process.stdin, limitSize, createWriteStream(file, { mode: 0o600 }));
-    const { status } = spawnSync(executable, ['upgrade', '--no-restart', file], {
+    const child = startProgram(executable, ['upgrade', '--no-restart', file], {
+      env: userEnvironment(),
       stdio: 'inherit',
     });
-    return status ?? 1;
+    await once(child, 'exit');
+    return child.exitCode ?? 1;
   } finally {
     await rm(directory, { recursive: true, force: true });
   }

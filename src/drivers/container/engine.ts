@@ -1,17 +1,21 @@
 /** A client for Docker and Podman, with engine detection and network setup. */
 
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { lstat, mkdir, readFile, readlink, rm, stat, symlink } from 'node:fs/promises';
 import { type IncomingMessage, request } from 'node:http';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pipeline, Readable } from 'node:stream';
 import { text as textOf } from 'node:stream/consumers';
-import { promisify } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import {
+  describeFailure,
+  ProgramError,
+  runProgram,
+  startProgram,
+} from '../../lib/system/programs.ts';
 import type { CheckConfig } from '../images/model/image-check.ts';
 
-const run = promisify(execFile);
 /** An engine that does not respond within this time is considered unavailable. */
 const responseTimeoutMs = 10_000;
 /**
@@ -83,15 +87,11 @@ export class Engine {
    */
   async request(args: readonly string[], timeoutMs = 0, input?: Readable): Promise<string> {
     try {
-      const options = { env: this.#env, timeout: timeoutMs, maxBuffer: responseBytesMax };
-      const running = run(this.program, args, options);
-      // Ignore pipe errors. A command that stops reading early reports its own error.
-      if (input && running.child.stdin) pipeline(input, running.child.stdin, () => undefined);
-      return (await running).stdout.trim();
+      const limits = { timeoutMs: timeoutMs || null, outputBytesMax: responseBytesMax };
+      return (await runProgram(this.program, args, { ...limits, env: this.#env, input })).trim();
     } catch (error) {
-      // stderr is empty if the executable is missing.
-      const stderr = error instanceof Error && 'stderr' in error ? error.stderr : '';
-      throw engineError(this.program, stderr === '' ? error : stderr);
+      const stderr = error instanceof ProgramError && error.output.stderr;
+      throw engineError(this.program, stderr || describeFailure(error));
     }
   }
 
@@ -104,7 +104,7 @@ export class Engine {
     signal?: AbortSignal,
     input: Readable = Readable.from([]),
   ): Promise<void> {
-    const child = spawn(this.program, args, { env: this.#env, signal });
+    const child = startProgram(this.program, args, { env: this.#env, signal });
     // Ignore pipe errors. A command that stops reading early reports its own error.
     pipeline(input, child.stdin, () => undefined);
     const ended = new Promise<number | null>((resolve, reject) => {
@@ -123,7 +123,10 @@ export class Engine {
    * the command does.
    */
   read(args: readonly string[]): Readable {
-    const child = spawn(this.program, args, { env: this.#env, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = startProgram(this.program, args, {
+      env: this.#env,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     let problem = '';
     child.stderr.on('data', (text: Buffer) => {
       problem = `${problem}${text}`.slice(-2000);
@@ -273,7 +276,7 @@ export class Engine {
     stdio: readonly ('pipe' | 'ignore' | number)[] = ['ignore', 'ignore', 'ignore'],
   ): ChildProcess {
     const options = { env: this.#env, detached: true, stdio: [...stdio] };
-    const child = spawn('sh', ['-c', script, 'sh', ...args], options);
+    const child = startProgram('sh', ['-c', script, 'sh', ...args], options);
     child.on('error', () => undefined).unref();
     return child;
   }

@@ -6,8 +6,7 @@
  * to a staging directory next to the image's root, so that it needs access to only one directory
  * tree. After the process has exited, the copies are moved into place.
  */
-import { spawn } from 'node:child_process';
-import { once } from 'node:events';
+
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -15,6 +14,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { InputOf } from '../../lib/rpc/operations.ts';
 import { Slots } from '../../lib/slots.ts';
 import { startConfinedHelper } from '../../lib/system/confined-process.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { enclosingMount } from '../../tasks/model/mount-points.ts';
 import { driverLimits } from '../limits.ts';
@@ -262,14 +262,12 @@ export async function moveTree(
   const user =
     uid === undefined ? [] : ['setpriv', `--reuid=${uid}`, `--regid=${uid}`, '--clear-groups'];
   const [program, ...args] = [...user, 'cp', '-a', '/proc/self/fd/3/.', '/proc/self/fd/4/'];
-  const child = spawn(program, args, {
-    stdio: ['ignore', 'ignore', 'ignore', from.fd, to.fd],
-    timeout: copyTimeoutMs,
-  });
-  const exit: readonly unknown[] = await once(child, 'exit');
-  if (exit[0] === 0) return;
-  await parent.empty(basename(target));
-  throw new MusterError('UNAVAILABLE', 'copying files from the image to a volume failed', {
-    suggestion: 'check that the disk with the volumes has free space',
-  });
+  try {
+    await runProgram(program, args, { descriptors: [from.fd, to.fd], timeoutMs: copyTimeoutMs });
+  } catch {
+    await parent.empty(basename(target));
+    throw new MusterError('UNAVAILABLE', 'copying files from the image to a volume failed', {
+      suggestion: 'check that the disk with the volumes has free space',
+    });
+  }
 }

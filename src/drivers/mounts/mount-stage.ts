@@ -5,7 +5,7 @@
  * opened, so replacing a path afterwards cannot redirect it. The stage is outside the data directory, so
  * that deleting an attempt's files can never reach a shared directory.
  */
-import { spawn } from 'node:child_process';
+
 import { createHash } from 'node:crypto';
 import { once } from 'node:events';
 import * as fs from 'node:fs';
@@ -22,6 +22,7 @@ import {
   openUserNamespace,
   setMountAttributes,
 } from '../../lib/linux/mount-api.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 
 export const stagesDirectory = '/run/muster-mounts';
 const commandTimeoutMs = 30_000;
@@ -188,9 +189,8 @@ export async function run(
   [program = '', ...args]: readonly string[],
   fd?: number,
 ): Promise<string | undefined> {
-  const child = spawn(program, args, {
+  const child = startProgram(program, args, {
     cwd: '/',
-    env: { PATH: '/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin' },
     stdio: ['ignore', 'ignore', 'pipe', ...(fd === undefined ? [] : [fd])],
     timeout: commandTimeoutMs,
   });

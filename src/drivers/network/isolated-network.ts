@@ -2,16 +2,16 @@
  * Creates isolated network namespaces for runners, and gives them outbound access through
  * slirp4netns.
  */
-import { execFile, spawn } from 'node:child_process';
+
 import { randomUUID } from 'node:crypto';
 import { once } from 'node:events';
 import { closeSync, constants, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { text } from 'node:stream/consumers';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { describeFailure, runProgram, startProgram } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import type { ExecHost, Programs } from '../process/host-types.ts';
 
@@ -98,7 +98,7 @@ async function startPlaceholder(programs: Programs, hasEgress: boolean): Promise
   }
   const [program, ...options] = creator;
   const command = [sh, '-c', placeholderScript];
-  const child = spawn(
+  const child = startProgram(
     program,
     [...options, '--unshare-net', '--dev-bind', '/', '/', '--', ...command],
     {
@@ -160,7 +160,7 @@ export async function openExitPipe({
   if (!programs.mkfifo) throw noEgress('mkfifo is not installed');
   const name = `.egress-${randomUUID()}`;
   using directory = Directory.open(attemptsDirectory);
-  await promisify(execFile)(programs.mkfifo, ['-m', '600', join(attemptsDirectory, name)]);
+  await runProgram(programs.mkfifo, ['-m', '600', join(attemptsDirectory, name)]);
   using opened = new DisposableStack();
   const open = (flags: number) =>
     opened.adopt(directory.openDescriptor(name, 'FIFO', flags), closeSync);
@@ -196,7 +196,7 @@ export async function openEgress(
   const isolation = ['--enable-sandbox', '--enable-seccomp'];
   const command = [slirp4netns, ...options, ...isolation, '--ready-fd=3', '--exit-fd=4'];
   const [program, ...prefix] = withoutRoot(programs, uid);
-  const child = spawn(program, [...prefix, ...command, String(pid), 'tap0'], {
+  const child = startProgram(program, [...prefix, ...command, String(pid), 'tap0'], {
     stdio: ['ignore', 'ignore', 'ignore', 'pipe', reader],
     detached: true,
     env: {},
@@ -221,8 +221,8 @@ async function keepLoopbackLocal(nsenter: string, ip: string, pid: number): Prom
   const owner = process.getuid?.() === 0 ? [] : ['--preserve-credentials', '--user'];
   const route = ['route', 'add', 'local', '127.0.0.0/8', 'dev', 'tap0', 'metric', '1'];
   const command = [`--target=${pid}`, '--net', ...owner, '--', ip, ...route];
-  await promisify(execFile)(nsenter, command, { env: {} }).catch((error: unknown) => {
-    throw noEgress(String(error));
+  await runProgram(nsenter, command, { env: {} }).catch((error: unknown) => {
+    throw noEgress(describeFailure(error));
   });
 }
 

@@ -1,9 +1,7 @@
 /** Reclaims the node's own ports by killing the attempts that have bound them. */
 
-import { execFile } from 'node:child_process';
 import { readlink } from 'node:fs/promises';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
@@ -14,6 +12,7 @@ import {
   readProcessTable,
   sendSignal,
 } from '../../lib/system/process-table.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import { isPortTaken } from './free-port.ts';
 import { type Socket, socketsAt, tcpTables } from './listening-sockets.ts';
 import { attemptsOf, processesWithSocket } from './port-owners.ts';
@@ -124,5 +123,5 @@ async function uidsInNetwork(): Promise<ReadonlySet<number>> {
 async function killUid(uid: number): Promise<void> {
   const ids = ['--reuid', String(uid), '--regid', String(uid), '--clear-groups', '--'];
   // The shell kills itself too, so ignore its exit status.
-  await promisify(execFile)('setpriv', [...ids, 'sh', '-c', 'kill -s KILL -- -1']).catch(() => {});
+  await runProgram('setpriv', [...ids, 'sh', '-c', 'kill -s KILL -- -1']).catch(() => {});
 }

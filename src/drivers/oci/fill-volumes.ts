@@ -1,13 +1,12 @@
 /** Initialises empty volumes with the image's files, including their owners, as Docker does. */
 
-import { execFile } from 'node:child_process';
 import { basename, dirname } from 'node:path';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import type { OciPrograms } from '../process/host-types.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
-import { createNamespaces, enterNamespaces, programEnvironment } from './namespaces.ts';
+import { createNamespaces, enterNamespaces } from './namespaces.ts';
 
 const copyTimeoutMs = 30 * 60_000;
 
@@ -38,8 +37,8 @@ export async function fillVolume(
     using holder = await createNamespaces(programs, { uid, networkPid: process.pid, plan });
     const [program, ...args] = enterNamespaces(programs, holder.pid);
     const copy = ['cp', '-a', `${bundleDirectory}/from/.`, `${bundleDirectory}/to/`];
-    const options = { env: programEnvironment, timeout: copyTimeoutMs };
-    await promisify(execFile)(program, [...args, ...copy], options).catch(() => {
+    const options = { timeoutMs: copyTimeoutMs };
+    await runProgram(program, [...args, ...copy], options).catch(() => {
       throw new MusterError('UNAVAILABLE', 'copying files from the image to a volume failed', {
         suggestion: 'check that the disk with the volumes has free space',
       });

@@ -6,7 +6,6 @@
  */
 
 import { read } from 'bun:ffi';
-import { execFileSync } from 'node:child_process';
 import * as fs from 'node:fs';
 import { join } from 'node:path';
 import { getSystemErrorName } from 'node:util';
@@ -19,6 +18,7 @@ import {
   setMountAttributes,
 } from '../../lib/linux/mount-api.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
+import { runProgramSync } from '../../lib/system/programs.ts';
 import { deviceNumbers } from '../process/device-numbers.ts';
 import {
   bundleDirectory,
@@ -88,7 +88,14 @@ function carryOut(plan: MountPlan): void {
   if (devices.length > 0) mount('tmpfs', at('devices'), MS_NOSUID | MS_NOEXEC, 'mode=755,size=4k');
   for (const [index, path] of devices.entries()) {
     const { major, minor } = deviceNumbers(fs.statSync(path).rdev);
-    execFileSync('mknod', ['-m', '666', at(`devices/${index}`), 'c', String(major), String(minor)]);
+    runProgramSync('mknod', [
+      '-m',
+      '666',
+      at(`devices/${index}`),
+      'c',
+      String(major),
+      String(minor),
+    ]);
   }
   if (!hasRoot) return;
   const layers = `lowerdir=${at('image')},upperdir=${at('attempt/upper')},workdir=${at('attempt/work')}`;

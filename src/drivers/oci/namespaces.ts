@@ -1,18 +1,16 @@
 /** Creates the user and mount namespaces in which runc starts a container. See README.md. */
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { writeFileSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { MusterError } from '../../lib/errors.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import { containerIdMax } from '../images/model/accounts.ts';
 import type { OciPrograms } from '../process/host-types.ts';
 import { shellQuote } from '../process/runner.ts';
 import type { MountPlan } from './model/mount-plan.ts';
-
-export const programEnvironment = { PATH: '/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin' };
 
 const idsPerContainer = containerIdMax + 1;
 /** The host ids from here up to those of attempts are used by neither systemd nor container engines. */
@@ -48,9 +46,8 @@ async function startHolder(
   [program, ...args]: readonly [string, ...string[]],
   plan?: MountPlan,
 ): Promise<Holder> {
-  const child = spawn(program, args, {
+  const child = startProgram(program, args, {
     cwd: '/',
-    env: programEnvironment,
     detached: true,
     stdio: ['pipe', 'pipe', 'pipe', plan ? 'pipe' : 'ignore'],
   });

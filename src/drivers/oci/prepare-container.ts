@@ -1,9 +1,7 @@
 /** Prepares an attempt's OCI container, and returns the command with which its runner starts it. */
 
-import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -12,6 +10,7 @@ import {
   type ProcessIdentity,
   readProcessStat,
 } from '../../lib/system/process-table.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import { assertContainerOptions, extraHostsOf, isPrivileged } from '../container/launch-options.ts';
 import { type ContainerUser, containerIdMax, resolveUser } from '../images/model/accounts.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
@@ -54,7 +53,6 @@ import {
 import { encodeRuntimeConfig, runtimeConfig, securityOption } from './runtime-config.ts';
 import { initProgramOf, makeOverlayDirectories } from './support.ts';
 
-const run = promisify(execFile);
 /** Docker's PATH for an image that sets none. */
 const defaultPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
 const initPath = '/dev/init';
@@ -271,7 +269,7 @@ async function startLauncher(
   await attempt.makeDirectory(launcherDirectory, 0o755);
   await attempt.chmod(launcherDirectory, 0o755);
   for (const name of ['request', 'reply'].map((fifo) => join(launcherDirectory, fifo))) {
-    await run(programs.mkfifo, ['-m', '600', join(launch.directory, name)]);
+    await runProgram(programs.mkfifo, ['-m', '600', join(launch.directory, name)]);
     await attempt.chown(name, uid, uid);
   }
   return await startWithMounts(programs, { networkPid: runner.pid, plan }, [
@@ -308,7 +306,7 @@ async function raiseHardLimits({ host, launch, runner }: ContainerRequest): Prom
     if (current === undefined || (hard !== -1 && hard <= Number(current))) continue;
     const wanted = hard === -1 ? 'unlimited' : hard;
     const change = ['--pid', String(runner.pid), `--${name}=:${wanted}`];
-    await run(host.programs.prlimit ?? 'prlimit', change).catch(() => {
+    await runProgram(host.programs.prlimit ?? 'prlimit', change).catch(() => {
       throw new MusterError(
         'UNSATISFIABLE',
         `this node cannot raise the ulimit ${name} to ${wanted}`,

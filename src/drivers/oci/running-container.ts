@@ -12,6 +12,7 @@ import {
   readProcessStat,
   sendSignal,
 } from '../../lib/system/process-table.ts';
+import { helperEnvironment } from '../../lib/system/programs.ts';
 import { type StopSignal, signalNumber } from '../images/model/documents.ts';
 import { writableCopiesDirectory } from '../images/model/image-paths.ts';
 import { type Attempt, supervisorPid } from '../process/attempt.ts';
@@ -20,7 +21,7 @@ import { readTerminalCommand } from '../process/launch-script.ts';
 import { attemptOomScore, shellQuote } from '../process/runner.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
-import { enterNamespaces, programEnvironment } from './namespaces.ts';
+import { enterNamespaces } from './namespaces.ts';
 
 /**
  * The name of every container for runc. It need not be unique, because each has its own state
@@ -178,7 +179,7 @@ export async function enterContainer(
       ...(hasTerminal ? ['--tty', '--env', 'TERM=xterm-256color'] : []),
       ...[containerName, ...(isMainCommand ? await readTerminalCommand(first.pid) : requested)],
     ],
-    env: programEnvironment,
+    env: helperEnvironment,
     directory: '/',
     ...(isMainCommand && { isMainCommand }),
   };

@@ -1,14 +1,13 @@
 /** Determines whether this machine can run images as OCI containers. */
 
-import { execFile } from 'node:child_process';
 import { join } from 'node:path';
-import { promisify } from 'node:util';
 import { toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import type { OciPrograms, Programs } from '../process/host-types.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import type { OciFeature } from './model/oci-features.ts';
-import { createNamespaces, enterNamespaces, programEnvironment, rootIdOf } from './namespaces.ts';
+import { createNamespaces, enterNamespaces, rootIdOf } from './namespaces.ts';
 
 const probeMsMax = 60_000;
 
@@ -52,12 +51,8 @@ export async function findOciRuntime(
     using holder = await createNamespaces(found, { uid, networkPid: process.pid, plan });
     const [program, ...args] = enterNamespaces(found, holder.pid);
     const script = `: >${bundleDirectory}/rootfs/file && exec "$0" --version`;
-    const options = { env: programEnvironment, timeout: probeMsMax };
-    const { stdout } = await promisify(execFile)(
-      program,
-      [...args, sh, '-c', script, runc],
-      options,
-    );
+    const options = { timeoutMs: probeMsMax };
+    const stdout = await runProgram(program, [...args, sh, '-c', script, runc], options);
     // Older versions ignore the option that makes a tree of mounts read-only.
     return /^runc version (0|1\.0)\./.test(stdout) ? 'runc is older than version 1.1' : found;
   } catch (error) {

@@ -2,10 +2,11 @@
  * The `ProcessTree` of Windows: a Job Object. The supervisor joins the job itself before it starts the
  * command, so no descendant ever runs outside it. Windows ends the job when the supervisor exits.
  */
+
 import { dlopen } from 'bun:ffi';
-import { spawn } from 'node:child_process';
 import { statSync } from 'node:fs';
 import { resolve } from 'node:path';
+import { startProgram } from '../../lib/system/programs.ts';
 import { quoteArgument, verbatimArguments, windowsEnvironment } from './model/windows-command.ts';
 import type { ProcessTree, TreeUsage } from './ports.ts';
 
@@ -67,7 +68,7 @@ export class JobObject implements ProcessTree {
     const cwd = resolve(directory);
     const env = windowsEnvironment(this.#systemEnv, taskEnv);
     const program = findProgram(command[0] ?? '', cwd, env);
-    const child = spawn(program, verbatimArguments(command), {
+    const child = startProgram(program, verbatimArguments(command), {
       cwd,
       env,
       argv0: quoteArgument(program),

@@ -1,5 +1,5 @@
 /** The driver of Windows and macOS. It runs each attempt under a supervisor process, without a sandbox. */
-import { spawn } from 'node:child_process';
+
 import { hash } from 'node:crypto';
 import { once } from 'node:events';
 import { existsSync } from 'node:fs';
@@ -13,6 +13,7 @@ import { isWindows, needsLinux } from '../../lib/operating-system.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../lib/subprocess.ts';
 import { readJsonLines, writeJsonLine } from '../../lib/system/detached-processes.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import type {
   AttemptKey,
@@ -134,7 +135,7 @@ export class PortableDriver implements Driver {
     const address = this.#addressOf(directory);
     if (!isWindows) await rm(address, { force: true });
     const args = [...subprocessArguments('__supervisor', import.meta.url), directory, address];
-    const child = spawn(process.execPath, args, {
+    const child = startProgram(process.execPath, args, {
       cwd: this.#options.attemptsDirectory,
       env: { ...longRunningEnvironment, ...(isWindows && this.#options.env) },
       stdio: ['pipe', 'pipe', 'ignore'],

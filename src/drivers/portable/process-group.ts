@@ -2,8 +2,9 @@
  * The `ProcessTree` of macOS, which also works on Linux: a process group. A process that leaves the
  * group is still found by the MUSTER_ATTEMPT variable in its environment.
  */
-import { spawn, spawnSync } from 'node:child_process';
+
 import { portableSystem } from '../../lib/operating-system.ts';
+import { runProgramSync, startProgram } from '../../lib/system/programs.ts';
 import { type ListedProcess, parseProcessList, processColumns } from './model/process-list.ts';
 import type { AttemptSignal } from './model/protocol.ts';
 import type { ProcessTree, TreeUsage } from './ports.ts';
@@ -27,7 +28,7 @@ export class ProcessGroup implements ProcessTree {
     cwd: string,
     env: Readonly<Record<string, string>>,
   ) {
-    const child = spawn(program, args, { cwd, env: { ...env, PWD: cwd }, detached: true });
+    const child = startProgram(program, args, { cwd, env: { ...env, PWD: cwd }, detached: true });
     this.#group = child.pid;
     return child;
   }
@@ -56,13 +57,14 @@ export class ProcessGroup implements ProcessTree {
   }
 
   #members(): readonly ListedProcess[] {
-    const { stdout, error } = spawnSync('/bin/ps', [...psFlags, '-o', processColumns], {
-      encoding: 'latin1',
-      env: {},
-      maxBuffer: listBytesMax,
-      timeout: listTimeoutMs,
-    });
-    return parseProcessList(error ? '' : stdout).filter(
+    let listing = '';
+    try {
+      const options = { env: {}, outputBytesMax: listBytesMax, timeoutMs: listTimeoutMs };
+      listing = runProgramSync('/bin/ps', [...psFlags, '-o', processColumns], options);
+    } catch {
+      // The next measurement tries again.
+    }
+    return parseProcessList(listing).filter(
       ({ group, attempt }) => group === this.#group || attempt === this.#attempt,
     );
   }

@@ -4,7 +4,6 @@
  * and removes its pipes before it exits.
  */
 
-import { execFile } from 'node:child_process';
 import { closeSync, constants, write } from 'node:fs';
 import { basename, dirname } from 'node:path';
 import { clearInterval, setInterval } from 'node:timers';
@@ -12,6 +11,7 @@ import { promisify } from 'node:util';
 import { succeeds } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import { openLog } from './oldest-output.ts';
 import {
   type FromCopier,
@@ -22,7 +22,6 @@ import {
   unwrittenFile,
 } from './output-protocol.ts';
 
-const run = promisify(execFile);
 const writeSome = promisify(write);
 
 /**
@@ -125,7 +124,7 @@ async function preparePipes({ pipes, mkfifo, uid, isUnderWay }: OutputRequest): 
     for (const path of ends) {
       await directory.remove(basename(path));
       // Fall back to the mkfifo program, which also reports why it fails.
-      if (!makePipe(path)) await run(mkfifo, ['-m', '600', path]);
+      if (!makePipe(path)) await runProgram(mkfifo, ['-m', '600', path]);
     }
   }
   if (uid !== undefined)

@@ -3,6 +3,7 @@
 import { text } from 'node:stream/consumers';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { helperEnvironment } from '../../lib/system/programs.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { driverLimits } from '../limits.ts';
 import type { Attempt } from './attempt.ts';
@@ -117,8 +118,14 @@ const nothingUsed: Used = { amounts: new Map(), cpuMs: 0 };
  * spawned.
  */
 async function usedBy(directories: readonly string[], du: readonly string[]): Promise<Used> {
-  const options = { stdout: 'pipe', stderr: 'ignore', timeout: scanTimeoutMs } as const;
+  const options = {
+    env: helperEnvironment,
+    stdout: 'pipe',
+    stderr: 'ignore',
+    timeout: scanTimeoutMs,
+  } as const;
   try {
+    // Only `Bun.spawn` reports the CPU time that a program used.
     const scan = Bun.spawn([...du, '--', ...directories], options);
     const lines = (await text(scan.stdout)).split('\n').map((line) => line.split('\t'));
     // Ignore the exit status, which is non-zero whenever a file disappears during the scan.

@@ -10,6 +10,7 @@ import {
   readEnvironment,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
+import { helperEnvironment } from '../../lib/system/programs.ts';
 import { isSandboxed } from '../model/isolation.ts';
 import type { CommandDescriptor, TerminalCommand } from '../pty/ports.ts';
 import { withoutSetuid } from '../sandbox/seccomp.ts';
@@ -25,8 +26,6 @@ import {
 } from './launch-script.ts';
 import { attemptOomScore, shellQuote } from './runner.ts';
 
-/** PATH for the programs that enter the attempt. The command itself gets the attempt's PATH. */
-const programPath = '/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin';
 const environmentBytesMax = 1 << 20;
 /**
  * How often to look for the command's process. An attempt that was just launched may still be
@@ -92,7 +91,8 @@ export async function enterAttempt(
     : { command: userEntryCommand(host, attempt), descriptors: [] };
   return {
     argv: [sh, '-c', outside, 'sh', ...entry.command, '/bin/sh', '-c', 'eval "$(cat <&3)"'],
-    env: { PATH: programPath },
+    // For the programs that enter the attempt. The command itself gets the attempt's PATH.
+    env: helperEnvironment,
     directory: '/',
     ...(hasSandbox && { within: { pid, uid: attempt.facts.uid ?? process.getuid?.() ?? 0 } }),
     ...(isMainCommand && { isMainCommand }),

@@ -1,14 +1,13 @@
 /** Inspects the host for the exec driver, and installs the files that runners and sandboxes need. */
 
-import { execFile } from 'node:child_process';
 import { chmod, mkdir, realpath, rm, writeFile } from 'node:fs/promises';
 import { release } from 'node:os';
 import { dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
 import { readBootId } from '../../lib/system/process-table.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import { ImageStore } from '../images/image-store.ts';
 import { egressResolver, makeEmptyNetwork } from '../network/isolated-network.ts';
 import { projectResolver } from '../network/projects/model/topology.ts';
@@ -60,7 +59,7 @@ interface HostSettings {
 export async function prepareHost(settings: HostSettings): Promise<ExecHost> {
   const { attemptsDirectory } = settings;
   const isRoot = process.getuid?.() === 0;
-  const programs = await findPrograms(settings.programDirectories);
+  const programs = findPrograms(settings.programDirectories);
   const sh = required(programs.sh, 'sh', 'install a POSIX shell');
   await makeDirectory(attemptsDirectory);
   const driverDirectory = join(attemptsDirectory, driverDirectoryName);
@@ -208,8 +207,8 @@ async function prepareSandbox(
   const system = await prepareSystemView(join(driverDirectory, 'etc'));
   const visibleDriverDirectory = join(visibleDirectory, driverDirectoryName);
   const processCountWrapper = await findProcessCountWrapper(programs);
-  const supportsTmpfsSize = await run(bwrap, ['--help']).then(
-    ({ stdout }) => stdout.includes('--size '),
+  const supportsTmpfsSize = await runProgram(bwrap, ['--help']).then(
+    (help) => help.includes('--size '),
     () => false,
   );
   const isUncounted = processCountWrapper === undefined && process.getuid?.() !== 0;
@@ -234,7 +233,6 @@ async function prepareSandbox(
   };
 }
 
-const run = promisify(execFile);
 const noProcessLimitNote =
   'without Linux 5.14 and util-linux 2.36, sandboxes have no process limit unless the task sets one';
 
@@ -251,7 +249,7 @@ async function findProcessCountWrapper({
   const counted = [unshare, '--user', '--map-current-user', '--', sh, '-c'] as const;
   const [program, ...options] = counted;
   const script = [...renderUlimits({ processes: 2 }), '(exit 7)', '[ $? = 7 ]'].join('\n');
-  return run(program, [...options, script], { timeout: 5000 }).then(
+  return runProgram(program, [...options, script], { timeoutMs: 5000 }).then(
     () => counted,
     () => undefined,
   );

@@ -2,14 +2,13 @@
  * Finds and deletes the files and IPC objects that attempts leave outside their own directories.
  */
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import type { ExecHost } from './host-types.ts';
-import { defaultProgramDirectories } from './programs.ts';
 
 /**
  * World-writable directories, for temporary files, POSIX shared memory, message queues and locks.
@@ -53,9 +52,8 @@ export async function removeLeftovers({ programs }: ExecHost, uid: number): Prom
   const ids = ['--reuid', `${uid}`, '--regid', `${uid}`, '--clear-groups', '--no-new-privs'];
   const command = [sh, '-c', script, `${uid}`, ...worldWritableDirectories];
   try {
-    const child = spawn(setpriv, [...ids, '--', ...command], {
+    const child = startProgram(setpriv, [...ids, '--', ...command], {
       cwd: '/',
-      env: { PATH: defaultProgramDirectories.join(':') },
       stdio: 'ignore',
       // Deleting millions of files is slow, and must continue if the daemon exits.
       detached: true,

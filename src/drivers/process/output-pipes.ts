@@ -2,7 +2,7 @@
  * The daemon's side of output capture: starts the output copier and allocates pipes for attempts.
  */
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { closeSync, constants, readSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
@@ -12,6 +12,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../lib/subprocess.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { readProcessStat, sendSignal } from '../../lib/system/process-table.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import { driverDirectoryName } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import {
@@ -196,7 +197,7 @@ export class OutputPipes {
   }
 
   #start(): Copier {
-    const child = spawn(process.execPath, subprocessArguments('__output', import.meta.url), {
+    const child = startProgram(process.execPath, subprocessArguments('__output', import.meta.url), {
       cwd: '/',
       // The copier needs none of the daemon's environment.
       env: longRunningEnvironment,

@@ -2,18 +2,16 @@
  * Sets up an attempt directory: its permissions, start script, sandbox options and image mounts.
  */
 
-import { execFile } from 'node:child_process';
 import type { Stats } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
+import { helperEnvironment, runProgram } from '../../lib/system/programs.ts';
 import { isSandboxed } from '../model/isolation.ts';
 import type { BindMount } from '../mounts/bind-mounts.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
-import { programEnvironment } from '../oci/namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { bubblewrapArguments } from '../sandbox/bubblewrap.ts';
 import { withoutSetuid } from '../sandbox/seccomp.ts';
@@ -135,7 +133,7 @@ export async function writeStartFiles(settings: DirectorySettings): Promise<void
         ? [join(visibleDirectory, 'stdout'), join(visibleDirectory, 'stderr')]
         : pipePathsOf(join(host.visibleDirectory, record.pipes)),
     command,
-    env: containerCommand ? programEnvironment : env,
+    env: containerCommand ? helperEnvironment : env,
     marker,
     joinFiles: group?.joinFiles ?? [],
     rlimits,
@@ -205,8 +203,6 @@ function executed({ command, terminal }: Launch, ofImage = command): readonly st
   return terminal ? terminalPlaceholder(ofImage) : ofImage;
 }
 
-const run = promisify(execFile);
-
 /**
  * Returns the attempt's devices as pairs of source and sandbox path. GPU devices are often
  * restricted to a group that attempts are not in, so an attempt with its own uid gets private
@@ -234,7 +230,7 @@ async function openDevices(
     const own = join(launch.directory, name);
     try {
       const { major, minor } = deviceNumbers(found.rdev);
-      await run(mknod, ['-m', '600', own, 'c', String(major), String(minor)]);
+      await runProgram(mknod, ['-m', '600', own, 'c', String(major), String(minor)]);
       await attempt.chown(name, uid, uid);
       return [join(visibleDirectory, name), path];
     } catch {

@@ -1,6 +1,6 @@
 /** Starts and communicates with `runner.sh` processes, and reads the files that they write. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { uptime } from 'node:os';
 import type { Readable, Writable } from 'node:stream';
@@ -8,6 +8,7 @@ import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { readUptimeMs } from '../../lib/system/clock.ts';
 import type { ProcessIdentity } from '../../lib/system/process-table.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import {
   type ExitPipe,
   existingNetwork,
@@ -372,7 +373,7 @@ function startShell(
   [program, ...args]: readonly [string, ...string[]],
   exitPipe: ExitPipe | undefined,
 ) {
-  return spawn(program, args, {
+  return startProgram(program, args, {
     cwd: host.attemptsDirectory,
     // Attempts must not inherit the daemon's environment. None of its descriptors are passed on
     // either.

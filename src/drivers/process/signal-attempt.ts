@@ -1,9 +1,7 @@
 /** Sends signals to the processes of an attempt, including for a graceful shutdown. */
 
-import { execFile } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
-import { promisify } from 'node:util';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
@@ -12,6 +10,7 @@ import {
   readProcessStat,
   sendSignal,
 } from '../../lib/system/process-table.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import { type StopSignal, signalNumber } from '../images/model/documents.ts';
 import { isSandboxed } from '../model/isolation.ts';
 import type { Driver } from '../ports.ts';
@@ -23,8 +22,6 @@ import {
   sharedUidProcesses,
 } from './attempt-processes.ts';
 import type { ExecHost } from './host-types.ts';
-
-const run = promisify(execFile);
 
 export type AttemptSignal = Parameters<Driver['signal']>[1];
 /** Includes the stop signals that an image can specify. */
@@ -106,7 +103,7 @@ async function signalUid(host: ExecHost, uid: number, signal: AnySignal): Promis
   const ids = ['--reuid', String(uid), '--regid', String(uid), '--clear-groups'];
   const command = [sh, '-c', `kill -s ${signal.slice(3)} -- -1`];
   // `kill` fails if no process is left.
-  await run(setpriv, [...ids, '--', ...command]).catch(() => undefined);
+  await runProgram(setpriv, [...ids, '--', ...command]).catch(() => undefined);
 }
 
 /** Interval between checks of whether the signalled processes have exited. */

@@ -1,15 +1,12 @@
 /** Streams an attempt's stdin through a FIFO. */
 
-import { execFile } from 'node:child_process';
 import { closeSync, constants, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
+import { runProgram } from '../../lib/system/programs.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
-
-const run = promisify(execFile);
 
 /**
  * A marker that is created once all of stdin has been delivered. If it is missing, a restart
@@ -96,7 +93,7 @@ export class StdinStream {
         suggestion: 'apt install coreutils',
       });
     }
-    await run(mkfifo, ['-m', '660', join(directory, 'stdin')]);
+    await runProgram(mkfifo, ['-m', '660', join(directory, 'stdin')]);
     using attempt = Directory.open(directory);
     return new StdinStream(new Fifo(attempt, 'stdin'), directory, isOpened);
   }

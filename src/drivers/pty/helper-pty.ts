@@ -1,15 +1,15 @@
 /** The daemon's side of pseudo-terminals: starts and controls one helper process per terminal. */
-import { type ChildProcess, spawn } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import type { Readable, Writable } from 'node:stream';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
+import { searchPath, startProgram } from '../../lib/system/programs.ts';
 import { currentUnixAccount } from '../unix-accounts.ts';
 import type { FromHelper, ToHelper } from './helper-protocol.ts';
 import type { Pty, PtyExit, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
 
-/** A PATH that finds `setsid` on standard Linux and in Termux. */
-const environment = { PATH: '/usr/bin:/bin:/usr/local/bin:/data/data/com.termux/files/usr/bin' };
 /** Grace period for a closing helper before it is killed. */
 const closeMs = 10_000;
 
@@ -63,14 +63,16 @@ class HelperPty implements Pty {
 
   constructor(clock: Clock) {
     this.#clock = clock;
-    const child = spawn(process.execPath, subprocessArguments('__terminal', import.meta.url), {
-      cwd: '/',
-      // The helper needs none of the daemon's environment.
-      env: environment,
-      // Keep it out of the daemon's process group, so that it does not receive the group's signals.
-      detached: true,
-      stdio: ['pipe', 'pipe', 'ignore', 'ipc'],
-    });
+    const child = startProgram(
+      process.execPath,
+      subprocessArguments('__terminal', import.meta.url),
+      {
+        cwd: '/',
+        // Keep it out of the daemon's process group, so that it does not receive the group's signals.
+        detached: true,
+        stdio: ['pipe', 'pipe', 'ignore', 'ipc'],
+      },
+    );
     this.#child = child;
     this.#gone = new Promise((resolve) => child.once('close', () => resolve()));
     const { stdin, stdout } = child;
@@ -130,9 +132,6 @@ class HelperPty implements Pty {
   }
 }
 
-/** The initial PATH. A login shell replaces it with its own. */
-const programPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin';
-
 /**
  * Builds a command that runs as the user that started the node, without inheriting its environment.
  * @param command If empty, the user's login shell.
@@ -147,7 +146,8 @@ export function loginCommand(command: readonly string[]): TerminalCommand {
       USER: username,
       LOGNAME: username,
       SHELL: loginShell,
-      PATH: programPath,
+      // A login shell replaces this with its own.
+      PATH: searchPath,
       LANG: 'C.UTF-8',
       TERM: 'xterm-256color',
     },

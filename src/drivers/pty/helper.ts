@@ -3,7 +3,8 @@
  * and relays bytes between the terminal and the daemon. When either side closes, it kills all
  * processes on the terminal and exits.
  */
-import { type ChildProcess, type StdioOptions, spawn } from 'node:child_process';
+
+import type { ChildProcess, StdioOptions } from 'node:child_process';
 import { closeSync } from 'node:fs';
 import { createSystemClock, pause } from '../../lib/system/clock.ts';
 import {
@@ -12,6 +13,7 @@ import {
   readProcessTable,
   sendSignal,
 } from '../../lib/system/process-table.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import { type FromHelper, type ToHelper, terminalVariable } from './helper-protocol.ts';
 import type { TerminalMaster } from './libc.ts';
 import type { PtyExit, TerminalCommand } from './ports.ts';
@@ -77,7 +79,7 @@ async function start(
   const { argv, env, directory } = command;
   const stdio: StdioOptions = [slaveFd, slaveFd, slaveFd, ...opened];
   // `setsid -c` creates a new session with this terminal as its controlling terminal.
-  const child = spawn('setsid', ['-c', ...argv], {
+  const child = startProgram('setsid', ['-c', ...argv], {
     cwd: directory,
     env: { ...env, [terminalVariable]: mark },
     stdio,

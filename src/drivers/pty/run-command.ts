@@ -2,11 +2,13 @@
  * Opens a `TerminalCommand`'s extra descriptors, and runs such commands without a terminal for
  * health checks.
  */
-import { type ChildProcess, spawn } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import { closeSync, openSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { sendSignal } from '../../lib/system/process-table.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import { parentOfNamespace } from './libc.ts';
 import type { CommandDescriptor, TerminalCommand } from './ports.ts';
 
@@ -58,7 +60,7 @@ export async function runCommand(
   const [program, ...args] = command.argv;
   const opened = openDescriptors(command);
   const { promise, resolve, reject } = Promise.withResolvers<string | null>();
-  const child = spawn(program, args, {
+  const child = startProgram(program, args, {
     cwd: command.directory,
     env: command.env,
     // A new session keeps the command from signalling the daemon's process group or opening its terminal.

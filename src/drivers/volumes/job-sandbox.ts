@@ -1,12 +1,12 @@
 /** Runs tar, du or restic in a sandbox that contains only the files of one job. See README.md. */
 
-import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { release } from 'node:os';
 import { Duplex } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Ids } from '../../lib/linux/mount-api.ts';
 import { sendSignal } from '../../lib/system/process-table.ts';
+import { startProgram, systemPath } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
 import { isSeccompArchitecture, seccompFilter } from '../sandbox/seccomp.ts';
 
@@ -30,7 +30,6 @@ export interface JobStreams {
   readonly signal: AbortSignal;
 }
 
-const path = '/usr/local/bin:/usr/bin:/bin:/usr/sbin:/sbin:/run/current-system/sw/bin';
 const systemPaths = ['/usr', '/bin', '/sbin', '/lib', '/lib64', '/nix', '/run/current-system'];
 const networkPaths = [
   'resolv.conf',
@@ -51,9 +50,9 @@ export async function runSandboxed(job: SandboxedCommand, streams: JobStreams): 
   const { options, wrapper } = sandboxOf(job);
   // A shell reports a missing program with a distinct exit status.
   const command = [...wrapper, 'sh', '-c', 'exec "$@"', 'sh', ...job.command];
-  const child = spawn('bwrap', ['--args', String(optionsFd), '--', ...command], {
+  const child = startProgram('bwrap', ['--args', String(optionsFd), '--', ...command], {
     cwd: '/',
-    env: { PATH: path },
+    env: { PATH: systemPath },
     // A new session has no terminal, and its process group includes a sandbox that is still starting.
     detached: true,
     stdio: ['pipe', 'pipe', 'pipe', 'pipe', 'pipe'],

@@ -1,16 +1,16 @@
 /** Handlers for `muster daemon` on macOS, which uses launchd, and Windows, which uses the Task Scheduler. */
-import { execFile } from 'node:child_process';
+
 import { existsSync, rmSync } from 'node:fs';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { homedir, userInfo } from 'node:os';
 import { dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
 import { membershipPath } from '../../lib/data-directory.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { isWindows } from '../../lib/operating-system.ts';
 import { programArguments, subprocessArguments } from '../../lib/subprocess.ts';
+import { describeFailure, runProgram, userEnvironment } from '../../lib/system/programs.ts';
 import {
   type BootEntry,
   launchdLabel,
@@ -117,9 +117,9 @@ function managerOf(cli: Cli, { system }: Options): ServiceManager {
 }
 
 async function run(program: string, ...args: string[]): Promise<void> {
-  await promisify(execFile)(program, args).catch((error: unknown) => {
+  await runProgram(program, args, { env: userEnvironment() }).catch((error: unknown) => {
     throw new MusterError('UNAVAILABLE', `${program} ${args[0]} failed`, {
-      details: error instanceof Error ? error.message.trim() : String(error),
+      details: describeFailure(error),
       suggestion: 'run this command in an administrator’s terminal',
     });
   });

@@ -167,7 +167,7 @@ StartLimitIntervalSec=0
 [Service]
 Type=exec
 Environment="MUSTER_HOME=/var/lib/muster"
-Environment="PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/lib/wsl/lib"
+Environment="PATH=/usr/local/bin:/usr/bin:/bin:/usr/local/sbin:/usr/sbin:/sbin:/run/current-system/sw/bin:/usr/lib/wsl/lib"
 Environment="BUN_JSC_heapGrowthMaxIncrease=1"
 Environment="MIMALLOC_PURGE_HOLES_MIN_INTERVAL=10000"
 ExecStart="/opt/muster/bun" "/opt/muster/main.ts" "__daemon"

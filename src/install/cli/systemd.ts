@@ -1,10 +1,15 @@
 /** Renders, installs and removes the node's systemd unit, and wraps systemctl. */
-import { execFile } from 'node:child_process';
+
 import { mkdir, readdir, readFile, realpath, rename, rm, stat, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { promisify } from 'node:util';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { longRunningEnvironment } from '../../lib/subprocess.ts';
+import {
+  describeFailure,
+  runProgram,
+  systemPath,
+  userEnvironment,
+} from '../../lib/system/programs.ts';
 
 /** A unit directory and the systemd instance that manages it. */
 export interface UnitLocation {
@@ -205,13 +210,10 @@ async function requireSystemd(bootedMark: string): Promise<void> {
 
 async function run(program: string, args: readonly string[], scope: ServiceScope): Promise<string> {
   try {
-    const { stdout } = await promisify(execFile)(program, [...args], { timeout: timeoutMs });
-    return stdout;
+    return await runProgram(program, args, { env: userEnvironment(), timeoutMs });
   } catch (error) {
-    const stderr = error instanceof Error && 'stderr' in error ? String(error.stderr).trim() : '';
-    const reason = stderr || (error instanceof Error ? error.message : String(error));
     throw new MusterError('UNAVAILABLE', `systemctl ${args.slice(2).join(' ')} failed`, {
-      details: reason.slice(0, 1000),
+      details: describeFailure(error),
       suggestion:
         scope === 'user'
           ? 'this requires a login session (not sudo or su); see: journalctl --user -u muster'
@@ -264,7 +266,7 @@ const droppedCapabilities =
   'CAP_SYS_BOOT CAP_SYS_TIME CAP_SYSLOG CAP_AUDIT_CONTROL CAP_AUDIT_READ CAP_MAC_ADMIN CAP_MAC_OVERRIDE';
 
 /** systemd's default PATH, plus the directory of nvidia-smi on WSL. */
-const systemPath = '/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin:/usr/lib/wsl/lib';
+const servicePath = `${systemPath}:/usr/lib/wsl/lib`;
 
 /**
  * Renders the unit. Requires systemd 240; versions before 254 ignore `DelegateSubgroup` with a
@@ -282,7 +284,7 @@ export function renderUnit({ scope, home, command }: UnitOptions): string {
   const [program, ...args] = command;
   const variables = {
     MUSTER_HOME: home,
-    ...(isSystem ? { PATH: systemPath } : {}),
+    ...(isSystem ? { PATH: servicePath } : {}),
     ...longRunningEnvironment,
   };
   const lines = [

@@ -1,11 +1,9 @@
 /** Handler for `muster upgrade`, which replaces a single-file executable with a signed one. */
 
-import { execFile } from 'node:child_process';
 import { createReadStream } from 'node:fs';
 import { mkdir, open, readdir, readFile, realpath, rename, rm, stat } from 'node:fs/promises';
 import { basename, dirname, join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
-import { promisify } from 'node:util';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { withInterruptCleanup } from '../../cli/environment.ts';
 import { showTransfer } from '../../cli/progress.ts';
@@ -16,6 +14,7 @@ import { executableBytesMax, executableFileName, type Platform } from '../../lib
 import { portableSystem } from '../../lib/operating-system.ts';
 import { formatSize } from '../../lib/size.ts';
 import { isSingleExecutable } from '../../lib/subprocess.ts';
+import { describeFailure, runProgram, userEnvironment } from '../../lib/system/programs.ts';
 import { version } from '../../lib/version.ts';
 import type { ExecutableView } from '../api.ts';
 import { restartService } from './system-service.ts';
@@ -208,13 +207,10 @@ async function candidateFromFile(cli: Cli, path: string): Promise<Candidate> {
 /** Checks that a verified executable starts on this machine, which may lack a library, for example. */
 async function assertRuns(path: string): Promise<void> {
   try {
-    // Keep this call inside `try`. For an executable of another architecture, execFile throws
-    // synchronously.
-    const options = { timeout: versionMsMax, killSignal: 'SIGKILL' } as const;
-    await promisify(execFile)(path, ['--version'], options);
+    await runProgram(path, ['--version'], { env: userEnvironment(), timeoutMs: versionMsMax });
   } catch (error) {
     throw new MusterError('INVALID_ARGUMENT', 'the new executable does not start on this machine', {
-      details: error instanceof Error ? error.message : path,
+      details: describeFailure(error),
       suggestion: `check that this machine meets the requirements of ${executableFileName(await localPlatform())}`,
       cause: error,
     });

@@ -10,11 +10,12 @@
  * Hard links are not detected. If a task can create the entry, the caller must check its owner or
  * link count. This module needs /proc, so it does not work inside a confined process.
  */
-import { spawn } from 'node:child_process';
+
 import { randomUUID } from 'node:crypto';
 import * as fs from 'node:fs';
 import * as promises from 'node:fs/promises';
 import { MusterError } from '../errors.ts';
+import { startProgram } from '../system/programs.ts';
 import { entryPath, pathOnly, type Resolver, resolveBeneath } from './open-beneath.ts';
 
 const { O_CREAT, O_DIRECTORY, O_EXCL, O_NOFOLLOW, O_NONBLOCK, O_RDONLY, O_WRONLY } = fs.constants;
@@ -208,7 +209,9 @@ export class Directory implements Disposable {
   /** Runs a shell script that gets this directory as descriptor 3. Never rejects. */
   async #runScript(script: string): Promise<void> {
     await new Promise((resolve) => {
-      const child = spawn('sh', ['-c', script], { stdio: ['ignore', 'ignore', 'ignore', this.fd] });
+      const child = startProgram('sh', ['-c', script], {
+        stdio: ['ignore', 'ignore', 'ignore', this.fd],
+      });
       child.on('error', resolve).on('exit', resolve).unref();
     }).catch(() => undefined);
   }

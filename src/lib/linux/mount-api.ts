@@ -1,9 +1,10 @@
 /** Bindings for the descriptor-based mount API of Linux 5.12. Every function needs root. */
-import { spawn } from 'node:child_process';
+
 import { once } from 'node:events';
 import { closeSync, openSync, writeFileSync } from 'node:fs';
 import { MusterError } from '../errors.ts';
 import { openCLibrary } from '../system/libc.ts';
+import { startProgram } from '../system/programs.ts';
 
 /** These system calls have the same numbers on every architecture. */
 const numbers = { open_tree: 428, move_mount: 429, mount_setattr: 442 } as const;
@@ -118,7 +119,7 @@ export async function openUserNamespace({
   shownAs,
   count,
 }: IdMapping): Promise<Descriptor> {
-  const child = spawn('unshare', ['--user', 'sh', '-c', 'echo; read -r line'], {
+  const child = startProgram('unshare', ['--user', 'sh', '-c', 'echo; read -r line'], {
     cwd: '/',
     stdio: ['pipe', 'pipe', 'ignore'],
   });

@@ -3,8 +3,8 @@
  * one directory, so that a path or a symbolic link cannot lead anywhere else. confine.ts is the
  * subprocess's side.
  */
-import { type ChildProcess, execFile, spawn } from 'node:child_process';
-import { promisify } from 'node:util';
+
+import type { ChildProcess } from 'node:child_process';
 import { MusterError, succeeds, toMusterError } from '../errors.ts';
 import { Directory } from '../linux/directory.ts';
 import type { Clock } from '../ports/clock.ts';
@@ -13,6 +13,7 @@ import type { InputOf, Operations, OutputOf } from '../rpc/operations.ts';
 import { formatSize } from '../size.ts';
 import type { Slots } from '../slots.ts';
 import { type Subprocess, subprocessArguments } from '../subprocess.ts';
+import { helperEnvironment, runProgram, startProgram } from './programs.ts';
 
 export interface HelperSettings {
   /** Names the subprocess in errors, such as "the process that unpacks the image". */
@@ -36,7 +37,6 @@ export interface Confinement extends HelperSettings {
   readonly argument?: string;
 }
 
-const environment = { PATH: '/usr/bin:/bin:/usr/sbin:/sbin' };
 /** The environment variables that configure proxies and trusted certificates. */
 const networkVariable =
   /^((https?|all|no)_proxy|NODE_EXTRA_CA_CERTS|NODE_USE_SYSTEM_CA|SSL_CERT_(FILE|DIR))$/i;
@@ -52,7 +52,7 @@ let namespaceCommand: Promise<readonly string[]> | undefined;
  */
 async function findNamespaceCommand(): Promise<readonly string[]> {
   const flags = process.getuid?.() === 0 ? ['--net'] : ['--user', '--map-root-user', '--net'];
-  const probe = promisify(execFile)('unshare', [...flags, 'true'], { env: environment });
+  const probe = runProgram('unshare', [...flags, 'true']);
   return (await succeeds(probe)) ? ['unshare', ...flags, '--'] : [];
 }
 
@@ -145,9 +145,9 @@ function spawnHelper(
     ...(options.argument === undefined ? [] : [options.argument]),
     process.getuid?.() === 0 ? String(uid) : '',
   ];
-  return spawn(program, args, {
+  return startProgram(program, args, {
     cwd: '/',
-    env: { ...environment, ...options.env },
+    env: { ...helperEnvironment, ...options.env },
     // Keep it out of this process group, so that it does not receive the group's signals.
     detached: true,
     stdio: ['pipe', 'pipe', 'ignore', ...(options.descriptors ?? [])],

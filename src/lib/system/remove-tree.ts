@@ -1,8 +1,8 @@
 /** Deletes untrusted directory trees in a subprocess. */
 
-import { spawn } from 'node:child_process';
 import { lstat, readdir, rm, rmdir } from 'node:fs/promises';
 import { isWindows } from '../operating-system.ts';
+import { startProgram } from './programs.ts';
 
 /**
  * Deletes a directory tree or any other file at `path`. The runtime's `rm` takes minutes on a tree
@@ -21,7 +21,7 @@ export function emptyDirectory(path: string): Promise<void> {
   // which only root could otherwise delete.
   const makeWritable = process.getuid?.() === 0 ? '' : 'chmod -R u+rwX "$0"; ';
   const script = `${makeWritable}exec find "$0" -mindepth 1 -delete`;
-  const child = spawn('sh', ['-c', script, path], { stdio: 'ignore' });
+  const child = startProgram('sh', ['-c', script, path], { stdio: 'ignore' });
   child.unref();
   return new Promise((resolve) => child.on('error', () => resolve()).on('exit', () => resolve()));
 }

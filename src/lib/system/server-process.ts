@@ -1,10 +1,12 @@
 /** Describes the servers that outlive the daemon, and starts them as the current user. */
-import { type ChildProcess, spawn } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { MusterError } from '../errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../subprocess.ts';
 import { sendSignal } from './process-table.ts';
+import { startProgram } from './programs.ts';
 import { crashedPidVariable } from './restart-file.ts';
 
 /**
@@ -98,7 +100,7 @@ export function spawnServer(home: string, kind: ServerKind, options: SpawnOption
     kind,
   ] as const;
   const [program, ...args] = wrap?.(command) ?? command;
-  const child = spawn(program, args, {
+  const child = startProgram(program, args, {
     cwd: '/',
     // Do not inherit the caller's environment.
     env: {

@@ -1,8 +1,10 @@
 /** Builds the command line with which root starts a program as one of the service users. */
+
 import { existsSync, readdirSync, realpathSync, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { MusterError } from '../errors.ts';
 import { findPrivateDirectory } from './private-directory.ts';
+import { findProgram } from './programs.ts';
 
 /** Ports below this number need CAP_NET_BIND_SERVICE. */
 export const firstUnprivilegedPort = 1024;
@@ -70,8 +72,7 @@ export function gpuGroups(): readonly number[] {
 }
 
 function systemProgram(name: string): string {
-  const directories = ['/usr/bin', '/bin', '/usr/local/bin', '/run/current-system/sw/bin'];
-  const path = directories.map((directory) => join(directory, name)).find(existsSync);
+  const path = findProgram(name);
   if (path !== undefined) return path;
   throw new MusterError('UNAVAILABLE', `cannot drop root privileges: ${name} is not installed`, {
     suggestion: 'install the util-linux package, or start Muster as an ordinary user',

@@ -1,10 +1,11 @@
 /** The notification channels for alerts: webhook, ntfy, e-mail and command. */
 
-import { type ChildProcess, spawn } from 'node:child_process';
+import type { ChildProcess } from 'node:child_process';
 import { createHmac } from 'node:crypto';
 import { basename } from 'node:path';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import { type Config, commandOf, listOf } from '../../platform/config/model/config.ts';
 import { readSecretSetting } from '../../platform/config/secret-file.ts';
 import type { AlertMessage } from './model/alert.ts';
@@ -88,7 +89,7 @@ export function createCommandChannel({ command, env }: CommandOptions): AlertCha
     name: 'command',
     target: basename(program),
     async send(message, signal) {
-      const child = spawn(program, args, {
+      const child = startProgram(program, args, {
         cwd: '/',
         env: environment(env),
         stdio: ['pipe', 'ignore', 'pipe'],

@@ -2,7 +2,7 @@
  * Makes Muster's code available to the service users. If only root can read the clone or the executable,
  * the node runs from a world-readable executable instead, and the original keeps its permissions.
  */
-import { execFile } from 'node:child_process';
+
 import { createHash } from 'node:crypto';
 import { readdirSync, type Stats, statSync } from 'node:fs';
 import {
@@ -19,12 +19,17 @@ import {
 } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
 import { MusterError } from '../../lib/errors.ts';
 import { executableCopiesDirectory, type Platform } from '../../lib/executable.ts';
 import { isSingleExecutable, programArguments, subprocessArguments } from '../../lib/subprocess.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { findPrivateDirectory } from '../../lib/system/private-directory.ts';
+import {
+  describeFailure,
+  ProgramError,
+  runProgram,
+  userEnvironment,
+} from '../../lib/system/programs.ts';
 
 /**
  * Copies that were selected within this time are not deleted, because a node may be about to run
@@ -92,18 +97,18 @@ async function createCopy(path: string): Promise<void> {
     if (isSingleExecutable(import.meta.url)) await copyFile('/proc/self/exe', temporary);
     else {
       const args = [...subprocessArguments('__program', import.meta.url), ownPlatform(), temporary];
-      await promisify(execFile)(process.execPath, args);
+      await runProgram(process.execPath, args, { env: userEnvironment(), timeoutMs: null });
     }
     await chmod(temporary, 0o755);
     // Another node may have created the same copy in the meantime, and may already be running it.
     await link(temporary, path).catch(() => stat(path));
   } catch (error) {
-    const output = error instanceof Error && 'stdout' in error ? String(error.stdout) : '';
+    const output = error instanceof ProgramError ? error.output.stdout : '';
     throw new MusterError(
       'UNAVAILABLE',
       `cannot create a copy of Muster in ${executableCopiesDirectory}`,
       {
-        details: `only root can read this installation; ${output || String(error)}`,
+        details: `only root can read this installation; ${output || describeFailure(error)}`,
         suggestion:
           'free 400 MB of disk space, or move Muster to a directory that all users can read',
         cause: error,

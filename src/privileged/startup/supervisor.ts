@@ -1,5 +1,5 @@
 /** Starts the privileged process under a shell that restarts it after a crash. */
-import { spawn } from 'node:child_process';
+
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
@@ -14,6 +14,7 @@ import {
   readProcessTable,
   sendSignal,
 } from '../../lib/system/process-table.ts';
+import { startProgram } from '../../lib/system/programs.ts';
 import { runDirectory } from '../paths.ts';
 
 /**
@@ -53,7 +54,7 @@ export async function replacePrivilegedProcess(
     OTEL_EXPORTER_OTLP_HEADERS: _headers,
     ...env
   } = process.env;
-  const child = spawn('/bin/sh', ['-c', script, 'muster-supervisor', ...command], {
+  const child = startProgram('/bin/sh', ['-c', script, 'muster-supervisor', ...command], {
     env: { ...longRunningEnvironment, ...env, MUSTER_HOME: home },
     stdio: ['ignore', 'pipe', 'ignore'],
     detached: true,

@@ -1,8 +1,8 @@
 /** Reads the host's network interfaces from sysfs and `ethtool`. */
-import { execFile } from 'node:child_process';
+
 import { networkInterfaces } from 'node:os';
-import { promisify } from 'node:util';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
+import { runProgram } from '../../../lib/system/programs.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import {
   interfaceKind,
@@ -12,7 +12,6 @@ import {
 } from '../model/network-link.ts';
 import type { NetworkInterface } from '../model/schemas.ts';
 
-const run = promisify(execFile);
 const ethtoolTimeoutMs = 5000;
 
 /** Lists the network interfaces, excluding loopback and container interfaces. */
@@ -79,9 +78,9 @@ async function readInterface(
 /** Returns the maximum link speed. It never changes, so it is read only at startup. */
 async function fastestMode(name: string): Promise<number | undefined> {
   try {
-    const { stdout } = await run('ethtool', [name], {
-      timeout: ethtoolTimeoutMs,
-      maxBuffer: 1 << 16,
+    const stdout = await runProgram('ethtool', [name], {
+      timeoutMs: ethtoolTimeoutMs,
+      outputBytesMax: 1 << 16,
     });
     return parseEthtoolMaxSpeed(stdout);
   } catch {

@@ -2,12 +2,12 @@
  * The `GpuProbe` adapter: discovers and samples NVIDIA, AMD, Intel and Jetson GPUs, and controls
  * which of them a process can access.
  */
-import { execFile } from 'node:child_process';
+
 import { existsSync } from 'node:fs';
-import { promisify } from 'node:util';
 import { MusterError } from '../../../lib/errors.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import { runProgram, userEnvironment } from '../../../lib/system/programs.ts';
 import { amountOf, nameOf } from '../../../lib/text-fields.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import { clusterLimits } from '../../limits.ts';
@@ -19,8 +19,6 @@ import type { GpuAccess, GpuProbe } from '../ports.ts';
 import { memoryNow } from './live-metrics.ts';
 import { NvidiaSmi } from './nvidia-smi.ts';
 import { type PciGpu, PciGpus } from './pci-gpus.ts';
-
-const run = promisify(execFile);
 
 /** Interval for rescanning the PCI bus for added or removed GPUs and renegotiated links. */
 const scanIntervalMs = 30_000;
@@ -217,7 +215,10 @@ export class MachineGpus implements GpuProbe {
     const isLoaded = this.#hasLoadedUnifiedMemory || (await files.exists('dev/nvidia-uvm'));
     if (isLoaded || !(await files.exists('proc/driver/nvidia/version'))) return;
     this.#hasLoadedUnifiedMemory = true;
-    await run(program, ['-u', '-c=0'], { timeout: firstSeenMsMax }).catch(() => undefined);
+    await runProgram(program, ['-u', '-c=0'], {
+      env: userEnvironment(),
+      timeoutMs: firstSeenMsMax,
+    }).catch(() => undefined);
   }
 
   /**

@@ -1,7 +1,9 @@
 /** Supervises the long-running `nvidia-smi` processes and keeps their latest output. */
-import { type ChildProcess, spawn } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { printable } from '../../../lib/printable.ts';
+import { startProgram, userEnvironment } from '../../../lib/system/programs.ts';
 import { platformLimits } from '../../../platform/limits.ts';
 import { LineSplitter } from '../../../platform/link/model/line-codec.ts';
 import { clusterLimits } from '../../limits.ts';
@@ -286,7 +288,10 @@ class LineProcess {
     args: readonly string[],
     handlers: { line(line: string): void; gone(): void },
   ) {
-    this.#child = spawn(program, args, { stdio: ['ignore', 'pipe', 'pipe'] });
+    this.#child = startProgram(program, args, {
+      env: userEnvironment(),
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     const { promise, resolve } = Promise.withResolvers<void>();
     this.#gone = promise;
     for (const stream of [this.#child.stdout, this.#child.stderr]) {

@@ -1,9 +1,9 @@
 /** Reads the power state, available memory and user activity on Windows and macOS. */
+
 import { dlopen } from 'bun:ffi';
-import { execFile } from 'node:child_process';
 import { freemem } from 'node:os';
-import { promisify } from 'node:util';
 import type { PortableSystem } from '../../../lib/operating-system.ts';
+import { runProgram, userEnvironment } from '../../../lib/system/programs.ts';
 import {
   parseIoregIdleMs,
   parsePmset,
@@ -63,8 +63,7 @@ const macSensors: PortableSensors = {
 
 /** Resolves with an empty string if the program fails. */
 function outputOf(program: string, ...args: string[]): Promise<string> {
-  return promisify(execFile)(program, args, { timeout: commandTimeoutMs }).then(
-    ({ stdout }) => stdout,
+  return runProgram(program, args, { env: userEnvironment(), timeoutMs: commandTimeoutMs }).catch(
     () => '',
   );
 }

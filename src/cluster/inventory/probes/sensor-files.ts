@@ -1,7 +1,7 @@
 /** Reads temperature sensors and power supplies from sysfs, or the battery status from Termux. */
-import { execFile } from 'node:child_process';
-import { promisify } from 'node:util';
+
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
+import { runProgram, userEnvironment } from '../../../lib/system/programs.ts';
 import {
   hottestOf,
   type PowerState,
@@ -11,7 +11,6 @@ import {
   type TemperatureSensor,
 } from '../model/sensors.ts';
 
-const run = promisify(execFile);
 const termuxTimeoutMs = 5000;
 
 /** The name and sysfs path of a temperature sensor. */
@@ -64,7 +63,10 @@ export class SensorFiles {
 
   async #termuxBattery(): Promise<PowerState> {
     try {
-      const { stdout } = await run('termux-battery-status', [], { timeout: termuxTimeoutMs });
+      const stdout = await runProgram('termux-battery-status', [], {
+        env: userEnvironment(),
+        timeoutMs: termuxTimeoutMs,
+      });
       return parseTermuxBattery(stdout);
     } catch {
       return {};

@@ -1,14 +1,14 @@
 /** Adds and removes a CA certificate in the system trust store and in browsers' NSS databases. */
-import { execFile } from 'node:child_process';
+
 import type { X509Certificate } from 'node:crypto';
 import { mkdtemp, readdir, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { homedir, tmpdir } from 'node:os';
 import { join, resolve } from 'node:path';
-import { promisify } from 'node:util';
 import type { Environment } from '../../../cli/environment.ts';
 import { parseCertificates } from '../../../client/trust.ts';
 import { MusterError, succeeds } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
+import { describeFailure, runProgram, userEnvironment } from '../../../lib/system/programs.ts';
 
 /** The fields that identify a CA in a trust store. */
 type StoredAuthority = Pick<AuthorityCertificate, 'storeName'> &
@@ -32,31 +32,24 @@ export interface TrustStore {
   remove(authority: StoredAuthority): Promise<void>;
 }
 
-const run = promisify(execFile);
 const timeoutMs = 120_000;
-const stderrLengthMax = 500;
 
 /** Runs a trust store tool and returns its stdout. Rejects with INTERNAL. */
 async function runTool(program: string, args: readonly string[]): Promise<string> {
   try {
-    return (await run(program, args, { timeout: timeoutMs, env: toolEnvironment() })).stdout;
+    return await runProgram(program, args, { timeoutMs, env: toolEnvironment() });
   } catch (error) {
-    const stderr = error instanceof Error && 'stderr' in error ? String(error.stderr) : '';
     throw new MusterError('INTERNAL', `${program} failed`, {
-      details: printable(stderr.trim().slice(-stderrLengthMax) || String(error)),
+      details: printable(describeFailure(error)),
       suggestion: 'run the command manually to see its full output',
       cause: error,
     });
   }
 }
 
-/**
- * Returns the environment for trust store tools. Adds the sbin directories, where the tools are,
- * because those are not on every user's PATH.
- */
 function toolEnvironment(): Record<string, string> {
-  const { PATH = '', HOME = '' } = process.env;
-  return { PATH: `${PATH}:/usr/sbin:/sbin`, HOME, LC_ALL: 'C' };
+  const { PATH = '', HOME = '' } = userEnvironment();
+  return { PATH, HOME, LC_ALL: 'C' };
 }
 
 interface Layout {

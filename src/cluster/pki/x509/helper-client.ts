@@ -1,8 +1,10 @@
 /** Starts the certificate helper process on demand and sends it requests. */
-import { type ChildProcess, spawn } from 'node:child_process';
+
+import type { ChildProcess } from 'node:child_process';
 import { clearTimeout, setTimeout } from 'node:timers';
 import { type ErrorData, fromErrorData, MusterError } from '../../../lib/errors.ts';
 import { subprocessArguments } from '../../../lib/subprocess.ts';
+import { startProgram } from '../../../lib/system/programs.ts';
 import type { Work, WorkRequest } from './helper.ts';
 
 /**
@@ -53,15 +55,19 @@ export async function inHelper<Name extends keyof Work>(
 }
 
 function startHelper(): Helper {
-  const child = spawn(process.execPath, subprocessArguments('__certificates', import.meta.url), {
-    cwd: '/',
-    // The helper needs none of the daemon's environment variables.
-    env: {},
-    serialization: 'advanced',
-    stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
-    // Signals to the daemon's process group must not reach the helper.
-    detached: true,
-  });
+  const child = startProgram(
+    process.execPath,
+    subprocessArguments('__certificates', import.meta.url),
+    {
+      cwd: '/',
+      // The helper needs none of the daemon's environment variables.
+      env: {},
+      serialization: 'advanced',
+      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+      // Signals to the daemon's process group must not reach the helper.
+      detached: true,
+    },
+  );
   const started: Helper = { child, pending: new Map(), idleTimer: undefined };
   // The message comes from our own helper, so its shape is known.
   child.on('message', (reply) => settle(started, reply as Reply));

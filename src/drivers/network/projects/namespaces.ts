@@ -1,12 +1,11 @@
 /** Creates the network namespaces of a project and connects them. Nothing here changes the host's network. */
 
-import { execFile, spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { closeSync, constants, openSync, readFileSync } from 'node:fs';
-import { promisify } from 'node:util';
 import { MusterError } from '../../../lib/errors.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../../lib/subprocess.ts';
 import { type ProcessIdentity, readProcessStat } from '../../../lib/system/process-table.ts';
+import { describeFailure, runProgram, startProgram } from '../../../lib/system/programs.ts';
 import type { ExecHost } from '../../process/host-types.ts';
 import { makeEmptyNetwork, openEgress, openExitPipe } from '../isolated-network.ts';
 import {
@@ -186,7 +185,7 @@ async function startHolder(
   router?: { readonly exitPipe: number; readonly helper: readonly string[] },
 ): Promise<ProcessIdentity> {
   const holder = [programOf(host, 'sh'), '-c', holderScript, 'muster-network', recordPath];
-  const child = spawn(
+  const child = startProgram(
     program,
     [...prefix, ...holder, programOf(host, 'sleep'), ...(router?.helper ?? [])],
     {
@@ -217,17 +216,12 @@ async function runIn(
   input = '',
 ): Promise<void> {
   const [program, ...prefix] = enterCommand(host, pid);
-  const options = { env: {}, timeout: commandMsMax };
-  const running = promisify(execFile)(
-    program,
-    [...prefix, programOf(host, name), ...args],
-    options,
+  const options = { env: {}, timeoutMs: commandMsMax, input };
+  await runProgram(program, [...prefix, programOf(host, name), ...args], options).catch(
+    (error: unknown) => {
+      throw unavailable(describeFailure(error));
+    },
   );
-  running.child.stdin?.on('error', () => {}).end(input);
-  await running.catch((error: unknown) => {
-    const stderr = error instanceof Error && 'stderr' in error ? String(error.stderr).trim() : '';
-    throw unavailable(stderr || String(error));
-  });
 }
 
 function programOf({ programs }: NamespaceHost, name: keyof NamespaceHost['programs']): string {

@@ -46,7 +46,7 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
       const { attemptsDirectory } = deps;
       const host = {
         attemptsDirectory,
-        programs: await findPrograms(),
+        programs: findPrograms(),
         bootId: await readBootId(),
       };
       const started = new ProjectNetworks({ ...deps, host });

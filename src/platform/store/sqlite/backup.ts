@@ -1,14 +1,12 @@
 /** Online backups of the SQLite database, and their verification. */
-import { execFile } from 'node:child_process';
+
 import { closeSync, constants, existsSync, fsyncSync, openSync, renameSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
-import { promisify } from 'node:util';
 import { MusterError } from '../../../lib/errors.ts';
+import { runProgram } from '../../../lib/system/programs.ts';
 import { fromSqliteError } from './database.ts';
 import { bundledMigrations, checkMigrations } from './migrate.ts';
-
-const run = promisify(execFile);
 
 /**
  * Makes a consistent copy of a live database in a new file with mode 0600. Commits may continue,
@@ -44,8 +42,8 @@ export async function backupDatabase(source: string, path: string): Promise<void
  * copying, because closing the file in this process would release its exclusive POSIX lock.
  */
 async function copyFiles(source: string, target: string): Promise<void> {
-  await run('cp', [source, target]);
-  await run('cp', [`${source}-wal`, `${target}-wal`]);
+  await runProgram('cp', [source, target], { timeoutMs: null });
+  await runProgram('cp', [`${source}-wal`, `${target}-wal`], { timeoutMs: null });
 }
 
 /**
