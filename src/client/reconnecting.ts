@@ -1,5 +1,7 @@
 /** Reconnects streams and retries requests with exponential backoff and jitter. */
+
 import { setTimeout as delay } from 'node:timers/promises';
+import { backoffMs, withJitter } from '../lib/backoff.ts';
 import { MusterError } from '../lib/errors.ts';
 import { failoverMsMax } from '../platform/http/model/failover.ts';
 import { FailoverError } from './errors.ts';
@@ -53,8 +55,8 @@ export async function* reconnecting<Event>(
         throw error;
       options.onDisconnect?.(error);
     }
-    const pauseMs = Math.min(firstPauseMs * 2 ** failures++, longestPauseMs);
-    await delay(pauseMs * (0.5 + Math.random() / 2), undefined, signalOption(options));
+    const pauseMs = backoffMs({ firstMs: firstPauseMs, maxMs: longestPauseMs }, failures++);
+    await delay(withJitter(pauseMs, Math.random()), undefined, signalOption(options));
   }
 }
 

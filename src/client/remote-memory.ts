@@ -2,6 +2,7 @@
  * The remote memory API of the client: locates regions, pools connections to nodes and retries
  * requests.
  */
+import { backoffMs } from '../lib/backoff.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { MemoryAccessView, MemoryNodeView } from '../memory/api.ts';
 import {
@@ -494,6 +495,7 @@ export class CircuitBreaker {
   recordFailure(nowMs: number): void {
     this.#failures += 1;
     const more = this.#failures - failuresMax;
-    if (more >= 0) this.#openUntilMs = nowMs + Math.min(openMsMax, firstOpenMs * 2 ** more);
+    if (more >= 0)
+      this.#openUntilMs = nowMs + backoffMs({ firstMs: firstOpenMs, maxMs: openMsMax }, more);
   }
 }

@@ -1,6 +1,8 @@
 /** Schedules the automatic backups of a single controller, and holds the recovery key. */
+
 import type { Readable } from 'node:stream';
 import type { Call } from '../../accounts/controller/audit.ts';
+import { backoffMs } from '../../lib/backoff.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import { printable } from '../../lib/printable.ts';
@@ -286,7 +288,10 @@ export class Backups {
       this.#hasChanges = true;
       // Workers reconnect with new certificates after a rotation, which can fail the first attempts.
       const firstRetryMs = this.#predatesRotation() ? rotationRetryMs : this.#promptMs;
-      const retryMs = firstRetryMs * 2 ** Math.min(this.#failureCount++, 10);
+      const retryMs = backoffMs(
+        { firstMs: firstRetryMs, maxMs: 1024 * firstRetryMs },
+        this.#failureCount++,
+      );
       this.#dueMs = Math.min(this.#dueMs, clock.now() + retryMs);
     } finally {
       cancel();

@@ -4,11 +4,13 @@
  * Those users cannot create files in the data directory. Root therefore creates each control socket, gives
  * its file to the daemon's user, and lets the server inherit the listening descriptor.
  */
+
 import type { ChildProcess } from 'node:child_process';
 import { randomInt } from 'node:crypto';
 import { closeSync, readFileSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { lchown, lstat, mkdir, readdir, realpath, rm, stat, unlink } from 'node:fs/promises';
 import { join } from 'node:path';
+import { nextBackoffMs } from '../backoff.ts';
 import { MusterError, succeeds } from '../errors.ts';
 import { type Cgroups, readControl } from '../linux/cgroups.ts';
 import { readProcessLimits } from '../linux/process-limits.ts';
@@ -116,7 +118,10 @@ export class UnprivilegedServers implements ServerLauncher {
       const { atMs = -Infinity, delayMs = 0 } = this.#lastRestarts.get(kind) ?? {};
       if (nowMs < atMs + delayMs) continue;
       const wasStable = nowMs - atMs > 2 * restartMsMax;
-      const nextDelayMs = wasStable ? restartMsMin : Math.min(2 * delayMs, restartMsMax);
+      const nextDelayMs = nextBackoffMs(
+        { firstMs: restartMsMin, maxMs: restartMsMax },
+        wasStable ? 0 : delayMs,
+      );
       this.#lastRestarts.set(kind, { atMs: nowMs, delayMs: nextDelayMs });
       if (await succeeds(this.#start(kind, pids[0]))) await this.forgetCrashes([kind]);
     }

@@ -1,4 +1,5 @@
 /** A bounded queue that delivers records to a receiver in batches, and counts those that it drops. */
+import { backoffMs } from '../../lib/backoff.ts';
 import { errorText, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -93,7 +94,7 @@ export class ExportQueue<Item> {
 
   #schedule(): void {
     if (this.#isStopped || this.#sending || this.#cancelTimer || this.#entries.length === 0) return;
-    const delayMs = Math.min(retryDelayMsMax, batchDelayMs * 2 ** this.#failures);
+    const delayMs = backoffMs({ firstMs: batchDelayMs, maxMs: retryDelayMsMax }, this.#failures);
     this.#cancelTimer = this.#deps.clock.after(delayMs, () => void this.#flush());
   }
 

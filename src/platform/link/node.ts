@@ -8,6 +8,7 @@
  * Invariants: messages are sent only on the newest connection, and a started client that has no
  * connection is always dialling or has a retry scheduled.
  */
+import { backoffMs, withJitter } from '../../lib/backoff.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -472,10 +473,10 @@ export class LinkClient {
     const isUrgent = this.#deps.isOutbound?.() && this.#failures < outboundFastRetriesMax;
     const singleMaxMs = isUrgent ? outboundBackOffMaxMs : backOffMaxMs;
     const maxMs = this.#deps.hasSeveralControllers?.() ? failoverBackOffMaxMs : singleMaxMs;
-    const ceilingMs = Math.min(maxMs, backOffMinMs * 2 ** Math.min(this.#failures, 10));
+    const ceilingMs = backoffMs({ firstMs: backOffMinMs, maxMs }, this.#failures);
     // Randomise the delay, so that nodes do not all reconnect at the same time.
     const delayMs =
-      this.#spreadMs > 0 ? this.#spreadDelayMs() : ceilingMs / 2 + this.#randomPart(ceilingMs / 2);
+      this.#spreadMs > 0 ? this.#spreadDelayMs() : withJitter(ceilingMs, this.#randomPart(1));
     this.#failures += 1;
     this.#cancelTimer();
     this.#cancelTimer = this.#deps.clock.after(delayMs, () => void this.#dial());

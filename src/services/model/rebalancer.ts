@@ -9,6 +9,7 @@
  * Invariants: a move never lowers the number of ready replicas. It goes only to a node with at
  * least two replicas fewer, so each move improves the spread and replicas cannot oscillate.
  */
+import { nextBackoffMs } from '../../lib/backoff.ts';
 import type { GroupMember } from './service.ts';
 
 /** The nodes to which a replica could move. */
@@ -74,7 +75,10 @@ export class Rebalancer {
     if (members.every(isOnTrack)) return;
     this.#move = null;
     this.#notBeforeMs = nowMs + this.#backOffMs;
-    this.#backOffMs = Math.min(2 * this.#backOffMs, backOffMaxMs);
+    this.#backOffMs = nextBackoffMs(
+      { firstMs: backOffMinMs, maxMs: backOffMaxMs },
+      this.#backOffMs,
+    );
   }
 
   /** Starts a move if one is due. Returns the delay before checking again. */

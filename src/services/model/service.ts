@@ -11,6 +11,7 @@
 
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
+import { backoffMs } from '../../lib/backoff.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import {
   firstTcpPortName,
@@ -339,7 +340,7 @@ export function remainingMinReadyMs(
   const ranMs = startedAt === null ? 0 : wallMs - startedAt;
   // A negative run time means that the clock was set back. Do not wait for it to catch up.
   if ((reportsReadiness(spec) && !spec.health?.disable && !lacksCheck) || ranMs < 0) return 0;
-  return Math.max(0, Math.min(minReadyMsMax, minReadyMs * 2 ** Math.min(retries, 10)) - ranMs);
+  return Math.max(0, backoffMs({ firstMs: minReadyMs, maxMs: minReadyMsMax }, retries) - ranMs);
 }
 
 /** The desired and ready replica counts of a service. */

@@ -1,6 +1,7 @@
 /** Supervises the long-running `nvidia-smi` processes and keeps their latest output. */
 
 import type { ChildProcess } from 'node:child_process';
+import { nextBackoffMs } from '../../../lib/backoff.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { printable } from '../../../lib/printable.ts';
 import { startProgram, userEnvironment } from '../../../lib/system/programs.ts';
@@ -264,7 +265,7 @@ export class NvidiaSmi {
     }
     this.#cancelRestart?.();
     const delayMs = this.#restartMs;
-    this.#restartMs = Math.min(restartMsMax, Math.max(restartMsMin, 2 * delayMs));
+    this.#restartMs = nextBackoffMs({ firstMs: restartMsMin, maxMs: restartMsMax }, delayMs);
     this.#cancelRestart = this.#clock.after(delayMs, () => this.#launch());
   }
 

@@ -1,4 +1,5 @@
 /** Delivers notifications to one channel, with batching, rate limiting and retries. */
+import { backoffMs } from '../../../lib/backoff.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
@@ -176,8 +177,9 @@ export class ChannelSender<Item> {
       log.error('alert delivery failed; retries exhausted', { channel: channel.name });
       await recordDelivery(alerts, true);
     }
-    const delayMs = Math.min(longestRetryMs, firstRetryMs * 2 ** (this.#failures - 1));
-    this.#wakeAfter(Math.max(firstRetryMs, delayMs));
+    this.#wakeAfter(
+      backoffMs({ firstMs: firstRetryMs, maxMs: longestRetryMs }, this.#failures - 1),
+    );
   }
 
   #wakeAfter(delayMs: number): void {

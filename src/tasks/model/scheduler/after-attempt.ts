@@ -4,6 +4,7 @@
  */
 
 import { gossipLossMs, gossipSuspicionMs } from '../../../cluster/nodes/model/liveness.ts';
+import { backoffMs } from '../../../lib/backoff.ts';
 import { taskLimits } from '../../limits.ts';
 import type { TaskRecord } from '../records.ts';
 import type { AttemptState } from '../states.ts';
@@ -59,14 +60,14 @@ export function afterAttempt(
     // Requeue immediately after the first loss. After that, back off, so that a persistent fault
     // does not use up all attempts.
     if (end === 'lost' && losses === 0) return { ...next, state: 'queued' };
-    const delayMs = backOffMs(placementBackoffMs, losses - (end === 'lost' ? 1 : 0), timing);
+    const delayMs = taskBackOffMs(placementBackoffMs, losses - (end === 'lost' ? 1 : 0), timing);
     return { ...next, state: 'pending', delayMs };
   }
   const { max_retries: maxRetries = 0, retry_on: retryOn = ['failed', 'timeout'] } = spec;
   const isDone = record.outcome?.lacks_outputs === true;
   if (isDone || retries >= maxRetries || !retryOn.includes(end))
     return { ...unchanged, state: end };
-  const delayMs = backOffMs(spec.retry_delay_ms ?? retryDelayMs, retries, timing);
+  const delayMs = taskBackOffMs(spec.retry_delay_ms ?? retryDelayMs, retries, timing);
   return { ...unchanged, state: 'pending', retries: retries + 1, delayMs };
 }
 
@@ -104,8 +105,8 @@ function restartService(
 export function backOffMsMax({ retries, losses, spec }: TaskRecord, timing: Timing): number {
   if (spec.lifetime === 'service') return serviceBackOffMs(Math.max(retries, losses) - 1);
   return Math.max(
-    retries === 0 ? 0 : backOffMs(spec.retry_delay_ms ?? retryDelayMs, retries - 1, timing),
-    losses === 0 ? 0 : backOffMs(placementBackoffMs, losses - 1, timing),
+    retries === 0 ? 0 : taskBackOffMs(spec.retry_delay_ms ?? retryDelayMs, retries - 1, timing),
+    losses === 0 ? 0 : taskBackOffMs(placementBackoffMs, losses - 1, timing),
   );
 }
 
@@ -120,12 +121,12 @@ const retryDelayMs = 1000;
 const placementBackoffMs = 1000;
 
 export function serviceBackOffMs(timesBefore: number): number {
-  return Math.min(retryDelayMs * 2 ** timesBefore, serviceDelayMsMax);
+  return backoffMs({ firstMs: retryDelayMs, maxMs: serviceDelayMsMax }, timesBefore);
 }
 
 /** Exponential backoff, capped at `timing.retryDelayMaxMs`. */
-function backOffMs(firstMs: number, timesBefore: number, timing: Timing): number {
-  return Math.min(firstMs * 2 ** timesBefore, timing.retryDelayMaxMs);
+function taskBackOffMs(firstMs: number, timesBefore: number, timing: Timing): number {
+  return backoffMs({ firstMs, maxMs: timing.retryDelayMaxMs }, timesBefore);
 }
 
 type PlacedTask = Pick<ActiveTask, 'record' | 'demand'>;
