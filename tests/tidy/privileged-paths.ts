@@ -22,7 +22,6 @@ export const pathExemptions: Readonly<Record<string, string>> = {
   'src/drivers/portable/supervisor.ts':
     'runs only on Windows and macOS, with the same rights as a task',
   'src/drivers/process/host.ts': "creates the driver's own directory and checks its ancestors",
-  'src/drivers/process/programs.ts': 'searches system directories for executables',
   'src/drivers/process/check-mounts.ts':
     'inspects a path in a shared directory, asynchronously because the file system may hang',
   'src/drivers/mounts/mount-stage.ts':

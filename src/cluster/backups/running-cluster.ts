@@ -1,12 +1,12 @@
 /** Detects that a cluster is still running, before a backup of it replaces its controllers. */
+
 import { readFile } from 'node:fs/promises';
-import type { IncomingMessage } from 'node:http';
-import { request } from 'node:https';
 import { join } from 'node:path';
 import { DatabaseSync } from 'node:sqlite';
 import { membershipPath } from '../../lib/data-directory.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { addressText, splitHostPort } from '../../lib/ip-address.ts';
+import { sendRequest } from '../../lib/net/http-request.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { matches } from '../../lib/validate.ts';
 import { isNodeAt } from '../../platform/link/tls/connection.ts';
@@ -83,17 +83,16 @@ function readNodes(storePath: string): readonly NodeRecord[] {
 
 /** Requests a page that needs no credentials and that only the leader serves. Never rejects. */
 async function hasLeader(nodeId: string, to: Endpoint, caPem: string): Promise<boolean> {
-  const call = request({
+  const response = await sendRequest({
+    protocol: 'https:',
     ...to,
     path: '/api/v1/join/install.sh',
     agent: false,
-    signal: AbortSignal.timeout(probeMs),
+    timeoutMs: probeMs,
+    responseBytesMax: 1 << 20,
     ca: caPem,
     rejectUnauthorized: true,
     checkServerIdentity: checkNodeIdentity(nodeId),
-  });
-  const { promise, resolve } = Promise.withResolvers<boolean>();
-  call.on('response', ({ statusCode }: IncomingMessage) => resolve(statusCode === 200));
-  call.on('error', () => resolve(false)).end();
-  return await promise.finally(() => void call.destroy());
+  }).catch(() => null);
+  return response?.status === 200;
 }

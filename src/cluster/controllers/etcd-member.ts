@@ -98,7 +98,7 @@ export class EtcdMember {
   constructor(deps: EtcdMemberDeps) {
     this.#deps = deps;
     this.directory = join(deps.home, etcdDirectory);
-    this.client = new EtcdClient(join(this.directory, socketName('client')), deps.clock);
+    this.client = new EtcdClient(join(this.directory, socketName('client')));
   }
 
   /** Null if this controller has no etcd member. */

@@ -86,7 +86,7 @@ describe('replicas of one journal', { skip }, () => {
     const store = createSqliteStore({ path: join(home, `store-${stores.length}`) });
     stores.push(store);
     await store.open();
-    const client = new LossyClient(join(member.directory, 'client:0'), clock);
+    const client = new LossyClient(join(member.directory, 'client:0'));
     const journal = new EtcdJournal(client, clock);
     const replica = new JournalReplica(store, journal);
     replica.follow();

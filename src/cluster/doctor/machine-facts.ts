@@ -2,17 +2,16 @@
 
 import { constants } from 'node:fs';
 import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
-import { request } from 'node:https';
 import { connect } from 'node:net';
 import { arch, platform, release, tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { TLSSocket } from 'node:tls';
 import { findEngine } from '../../drivers/container/engine.ts';
 import { findMicrovmRequirements } from '../../drivers/microvm/requirements.ts';
 import { findOciRuntime } from '../../drivers/oci/support.ts';
-import { findPrograms as findDriverPrograms } from '../../drivers/process/programs.ts';
+import { findPrograms } from '../../drivers/process/programs.ts';
 import { succeeds, toMusterError } from '../../lib/errors.ts';
 import { KernelFiles } from '../../lib/linux/kernel-files.ts';
+import { sendRequest } from '../../lib/net/http-request.ts';
 import { portableSystem } from '../../lib/operating-system.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
@@ -114,7 +113,7 @@ async function tryEngine(
 }
 
 async function findMicrovmFacts(kernel: string | undefined): Promise<MachineFacts['microvm']> {
-  const found = await findMicrovmRequirements(await findDriverPrograms(), kernel);
+  const found = await findMicrovmRequirements(findPrograms(), kernel);
   return 'problem' in found
     ? found
     : { kernel: found.kernel, hasKvm: await isWritable('/dev/kvm') };
@@ -131,7 +130,7 @@ async function tryOciRuntime(home: string): Promise<string | null> {
   const parent = (await isDivided(home)) ? home : tmpdir();
   const directory = await makeIn(parent).catch(() => makeIn(tmpdir()));
   try {
-    const found = await findOciRuntime(await findDriverPrograms(), directory, probeUid);
+    const found = await findOciRuntime(findPrograms(), directory, probeUid);
     return typeof found === 'string' ? found : null;
   } finally {
     await rm(directory, { recursive: true, force: true });
@@ -332,36 +331,33 @@ async function probeHttps(
   clock: Clock,
   timeoutMs: number,
 ): Promise<ServerFacts> {
-  const { promise, resolve } = Promise.withResolvers<Omit<ServerFacts, 'port'>>();
-  const healthRequest = request({
-    host: to.host,
-    port: to.port,
-    path: '/health',
-    ca: caPem,
-    // Connect despite certificate errors, so that the probe can report them. The host name is not
-    // checked, because not every node certificate lists the node's address.
-    rejectUnauthorized: false,
-    checkServerIdentity: () => undefined,
-    agent: false,
-    timeout: timeoutMs,
-  });
-  healthRequest.once('response', (response) => {
-    const { socket, headers } = response;
+  try {
+    const { headers, certificateError } = await sendRequest({
+      protocol: 'https:',
+      host: to.host,
+      port: to.port,
+      path: '/health',
+      ca: caPem,
+      // Connect despite certificate errors, so that the probe can report them. The host name is not
+      // checked, because not every node certificate lists the node's address.
+      rejectUnauthorized: false,
+      checkServerIdentity: () => undefined,
+      agent: false,
+      timeoutMs,
+      responseBytesMax: 1 << 20,
+    });
     const date = Date.parse(headers.date ?? '');
     const clockAheadMs = Number.isNaN(date) ? null : date + halfSecondMs - clock.wallNow();
-    const error = socket instanceof TLSSocket ? socket.authorizationError : null;
     // The certificate of an untrusted node is deliberately not valid for servers.
-    const isFailure = error && String(error) !== 'INVALID_PURPOSE';
-    const problem = isFailure ? `certificate verification failed (${String(error)})` : null;
-    resolve({ problem, clockAheadMs });
-    response.destroy();
-  });
-  healthRequest.once('timeout', () => resolve({ problem: noResponse, clockAheadMs: null }));
-  healthRequest.once('error', (error) =>
-    resolve({ problem: toMusterError(error).message, clockAheadMs: null }),
-  );
-  healthRequest.end();
-  const facts = await promise;
-  healthRequest.destroy();
-  return { port: to.port, ...facts };
+    const isFailure = certificateError !== null && certificateError !== 'INVALID_PURPOSE';
+    const problem = isFailure ? `certificate verification failed (${certificateError})` : null;
+    return { port: to.port, problem, clockAheadMs };
+  } catch (error) {
+    const { code, message } = toMusterError(error);
+    return {
+      port: to.port,
+      problem: code === 'TIMEOUT' ? noResponse : message,
+      clockAheadMs: null,
+    };
+  }
 }

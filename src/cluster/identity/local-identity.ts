@@ -1,9 +1,8 @@
 /** Selects the daemon's identity at startup, and detects cloned controllers. */
-import type { IncomingMessage } from 'node:http';
-import { request } from 'node:https';
-import { json } from 'node:stream/consumers';
+
 import { MusterError } from '../../lib/errors.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
+import { sendRequest } from '../../lib/net/http-request.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Endpoint } from '../../lib/ports/network.ts';
 import { Type } from '../../lib/schema.ts';
@@ -113,21 +112,21 @@ export async function probeController(
   to: Endpoint,
   { keyPem, certificatePem, caPem }: TlsCredentials,
 ): Promise<{ readonly boot: string; readonly uptimeMs: number } | null> {
-  const call = request({
-    ...to,
-    path: '/internal/controller',
-    agent: false,
-    signal: AbortSignal.timeout(probeTimeoutMs),
-    key: keyPem,
-    cert: certificatePem,
-    ca: caPem,
-    rejectUnauthorized: true,
-    checkServerIdentity: checkNodeIdentity(nodeId),
-  });
   try {
-    const { promise, resolve, reject } = Promise.withResolvers<IncomingMessage>();
-    call.on('response', resolve).on('error', reject).end();
-    const response: unknown = await json(await promise);
+    const { body } = await sendRequest({
+      protocol: 'https:',
+      ...to,
+      path: '/internal/controller',
+      agent: false,
+      timeoutMs: probeTimeoutMs,
+      responseBytesMax: 64 << 10,
+      key: keyPem,
+      cert: certificatePem,
+      ca: caPem,
+      rejectUnauthorized: true,
+      checkServerIdentity: checkNodeIdentity(nodeId),
+    });
+    const response: unknown = JSON.parse(String(body));
     if (!matches(ControllerResponse, response)) return null;
     return { boot: response.data.boot, uptimeMs: response.data.uptime_ms };
   } catch {

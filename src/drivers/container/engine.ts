@@ -2,12 +2,11 @@
 
 import type { ChildProcess } from 'node:child_process';
 import { lstat, mkdir, readFile, readlink, rm, stat, symlink } from 'node:fs/promises';
-import { type IncomingMessage, request } from 'node:http';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pipeline, Readable } from 'node:stream';
-import { text as textOf } from 'node:stream/consumers';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { sendRequest } from '../../lib/net/http-request.ts';
 import {
   describeFailure,
   ProgramError,
@@ -255,15 +254,17 @@ export class Engine {
 
   /** Resolves with the response body, or with an empty string unless the status is 200. */
   async #requestSocket(socketPath: string, method: string, path: string): Promise<string> {
-    const responded = Promise.withResolvers<IncomingMessage>();
-    const signal = AbortSignal.timeout(socketTimeoutMs);
-    request({ socketPath, method, path, agent: false, signal }, responded.resolve)
-      .on('error', responded.reject)
-      .end();
+    const limits = { timeoutMs: socketTimeoutMs, responseBytesMax };
     try {
-      const response = await responded.promise;
-      const body = await textOf(response);
-      return response.statusCode === 200 ? body : '';
+      const { status, body } = await sendRequest({
+        protocol: 'http:',
+        socketPath,
+        method,
+        path,
+        agent: false,
+        ...limits,
+      });
+      return status === 200 ? String(body) : '';
     } catch (error) {
       throw engineError(this.program, error);
     }

@@ -147,6 +147,7 @@ export interface AsyncRunOptions extends RunOptions {
   readonly signal?: AbortSignal | undefined;
 }
 
+// oxlint-disable eslint/no-restricted-globals -- other programs are outside any simulation
 const defaults = { timeoutMs: 60_000, outputBytesMax: 1 << 20 };
 /** The time between SIGTERM and SIGKILL for a program that exceeded a limit. */
 const stopGraceMs = 2000;

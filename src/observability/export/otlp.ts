@@ -1,10 +1,11 @@
 /** Sends spans and logs by OTLP/HTTP. The OpenTelemetry packages encode the protobuf messages. */
-import { request as httpRequest, type IncomingMessage } from 'node:http';
-import { request as httpsRequest } from 'node:https';
+
+import { urlToHttpOptions } from 'node:url';
 import { ProtobufLogsSerializer, ProtobufTraceSerializer } from '@opentelemetry/otlp-transformer';
 import { type Resource, resourceFromAttributes } from '@opentelemetry/resources';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { LogLevel } from '../../lib/log-line.ts';
+import { sendRequest } from '../../lib/net/http-request.ts';
 import type { Span } from '../../lib/telemetry.ts';
 import { version } from '../../lib/version.ts';
 import type { Sink } from './export-queue.ts';
@@ -177,41 +178,36 @@ async function post(
   body: Uint8Array,
   closed: AbortSignal,
 ): Promise<Buffer> {
-  const response = await new Promise<IncomingMessage>((resolve, reject) => {
-    const send = new URL(url).protocol === 'https:' ? httpsRequest : httpRequest;
-    const options = {
-      method: 'POST',
-      headers: {
-        'user-agent': `muster/${version}`,
-        ...headers,
-        'content-type': 'application/x-protobuf',
-        'content-length': body.length,
-      },
-      ca,
-      rejectUnauthorized: true,
-      signal: AbortSignal.any([closed, AbortSignal.timeout(timeoutMs)]),
-    };
-    send(url, options, resolve)
-      .on('error', (cause) => {
-        const problem = cause.name === 'AbortError' ? 'the request timed out' : cause.message;
-        const details = `${url}: ${problem}`;
-        reject(
-          new MusterError('UNAVAILABLE', 'the OTLP receiver cannot be reached', { details, cause }),
-        );
-      })
-      .end(body);
+  const address = new URL(url);
+  const response = await sendRequest({
+    ...urlToHttpOptions(address),
+    protocol: address.protocol === 'https:' ? 'https:' : 'http:',
+    method: 'POST',
+    headers: {
+      'user-agent': `muster/${version}`,
+      ...headers,
+      'content-type': 'application/x-protobuf',
+      'content-length': body.length,
+    },
+    body,
+    ca,
+    rejectUnauthorized: true,
+    signal: closed,
+    timeoutMs,
+    responseBytesMax,
+  }).catch((cause: unknown) => {
+    const details = `${url}: ${cause instanceof Error ? cause.message : String(cause)}`;
+    // The receiver may have accepted the batch, so it must not be sent again.
+    if (toMusterError(cause).code === 'PAYLOAD_TOO_LARGE')
+      throw new MusterError('INVALID_ARGUMENT', 'the OTLP receiver sent an invalid response', {
+        details,
+      });
+    throw new MusterError('UNAVAILABLE', 'the OTLP receiver cannot be reached', { details, cause });
   });
-  const { statusCode: status = 0 } = response;
+  const { status } = response;
   if (status < 200 || status > 299) {
-    response.destroy();
     const code = retryableStatuses.includes(status) ? 'UNAVAILABLE' : 'INVALID_ARGUMENT';
     throw new MusterError(code, `the OTLP receiver returned HTTP ${status}`, { details: url });
   }
-  let received = Buffer.alloc(0);
-  // A response without an encoding yields buffers.
-  for await (const chunk of response as AsyncIterable<Buffer>) {
-    received = Buffer.concat([received, chunk]);
-    if (received.length > responseBytesMax) break;
-  }
-  return received;
+  return response.body;
 }

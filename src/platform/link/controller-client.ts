@@ -11,12 +11,14 @@ import { type Agent, request } from 'node:https';
 import type { LookupFunction } from 'node:net';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { urlToHttpOptions } from 'node:url';
 import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { imageHeaders } from '../../drivers/images/model/reference.ts';
 import type { SentImage } from '../../drivers/ports.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
 import { createAgent } from '../../lib/net/dial-tls.ts';
+import { HttpLimitError, sendRequest } from '../../lib/net/http-request.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel, ProxyChoice } from '../../lib/ports/network.ts';
@@ -409,21 +411,24 @@ export class HttpsJoinClient implements JoinClient {
     caPem: string | null,
     timeoutMs: number,
   ): Promise<{ statusCode: number; text: string }> {
-    const signal = AbortSignal.timeout(timeoutMs);
     try {
-      const call = request(`https://${this.address}${path}`, {
+      const response = await sendRequest({
+        ...urlToHttpOptions(new URL(`https://${this.address}${path}`)),
+        protocol: 'https:',
         method,
         agent: createAgent({ ...trustOf(caPem), lookup: lookUpIpv4First }, this.#proxy),
-        signal,
-        ...(body === undefined ? {} : { headers: { 'content-type': 'application/json' } }),
+        ...(body !== undefined && {
+          headers: { 'content-type': 'application/json' },
+          body: JSON.stringify(body),
+        }),
+        timeoutMs,
+        responseBytesMax: bodyLengthMax,
       });
-      const response = await new Promise<IncomingMessage>((resolve, reject) => {
-        call.on('response', resolve).on('error', reject);
-        call.end(body === undefined ? undefined : JSON.stringify(body));
-      });
-      return { statusCode: response.statusCode ?? 0, text: await textOf(response) };
+      return { statusCode: response.status, text: String(response.body) };
     } catch (error) {
-      if (signal.aborted)
+      const limit = error instanceof HttpLimitError && error.code;
+      if (limit === 'PAYLOAD_TOO_LARGE') throw responseTooLarge();
+      if (limit === 'TIMEOUT')
         throw new MusterError(
           'TIMEOUT',
           `the controller did not respond within ${timeoutMs / 1000} s`,
@@ -446,13 +451,16 @@ async function textOf(response: IncomingMessage): Promise<string> {
   // With an encoding set, the stream yields strings.
   for await (const chunk of response.setEncoding('utf8') as AsyncIterable<string>) {
     text += chunk;
-    if (text.length <= bodyLengthMax) continue;
-    throw new MusterError('UNAVAILABLE', 'the server at this address is not Muster', {
-      details: 'the response is too large',
-      suggestion: 'check the address and the port',
-    });
+    if (text.length > bodyLengthMax) throw responseTooLarge();
   }
   return text;
+}
+
+function responseTooLarge(): MusterError {
+  return new MusterError('UNAVAILABLE', 'the server at this address is not Muster', {
+    details: 'the response is too large',
+    suggestion: 'check the address and the port',
+  });
 }
 
 /**

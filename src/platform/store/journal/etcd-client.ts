@@ -1,8 +1,8 @@
 /** A client for etcd's JSON API on a Unix socket. It uses only calls that etcd 3.4 to 3.6 share. */
-import { Agent, type IncomingMessage, request } from 'node:http';
-import { json } from 'node:stream/consumers';
+
+import { Agent } from 'node:http';
 import { MusterError } from '../../../lib/errors.ts';
-import type { Clock } from '../../../lib/ports/clock.ts';
+import { sendRequest } from '../../../lib/net/http-request.ts';
 
 // In the JSON API, keys and values are base64, 64-bit integers are strings, and fields that have
 // their default value are omitted.
@@ -52,16 +52,17 @@ interface Responses {
   'maintenance/transfer-leadership': unknown;
 }
 
+/** Far above a page of the journal, which is the largest response. */
+const responseBytesMax = 1 << 30;
+
 export type EtcdResponse<Method extends keyof Responses> = Responses[Method];
 
 /** Calls one etcd member. */
 export class EtcdClient {
   readonly #socketPath: string;
-  readonly #clock: Clock;
   readonly #agent = new Agent({ keepAlive: true });
 
-  constructor(socketPath: string, clock: Clock) {
-    this.#clock = clock;
+  constructor(socketPath: string) {
     this.#socketPath = socketPath;
   }
 
@@ -71,32 +72,28 @@ export class EtcdClient {
     body: object,
     timeoutMs: number,
   ): Promise<Responses[Method]> {
-    const response = Promise.withResolvers<IncomingMessage>();
-    const call = request({
-      socketPath: this.#socketPath,
-      agent: this.#agent,
-      method: 'POST',
-      path: `/v3/${method}`,
-    });
-    const cancelTimer = this.#clock.after(timeoutMs, () => {
-      const error = new Error(`no response within ${timeoutMs} ms`);
-      response.reject(error);
-      call.destroy(error);
-    });
     try {
-      call.on('response', response.resolve).on('error', response.reject).end(JSON.stringify(body));
-      const incoming = await response.promise;
+      const response = await sendRequest({
+        protocol: 'http:',
+        socketPath: this.#socketPath,
+        agent: this.#agent,
+        method: 'POST',
+        path: `/v3/${method}`,
+        body: JSON.stringify(body),
+        timeoutMs,
+        responseBytesMax,
+      });
       // The member is a child process of this daemon, so its responses need no validation.
-      const result = (await json(incoming)) as Responses[Method] & { readonly error?: unknown };
-      if (incoming.statusCode === 200 && result.error === undefined) return result;
+      const result = JSON.parse(String(response.body)) as Responses[Method] & {
+        readonly error?: unknown;
+      };
+      if (response.status === 200 && result.error === undefined) return result;
       throw new Error(JSON.stringify(result.error ?? result));
     } catch (error) {
       throw new MusterError('UNAVAILABLE', 'a request to etcd failed', {
         details: `${method}: ${error instanceof Error ? error.message : String(error)}`,
         suggestion: 'check that a majority of the controllers is running: muster controllers list',
       });
-    } finally {
-      cancelTimer();
     }
   }
 
