@@ -18,6 +18,7 @@ import { createPostgresStore } from '../../src/platform/store/postgres/store.ts'
 import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
 import type { Queue } from '../../src/tasks/controller/queue.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
+import { admitted } from '../../src/tasks/testing/admitted.ts';
 import { createScheduler } from '../../src/tasks/testing/scheduler.ts';
 import { createThrowawayAuthority } from '../../tests/support/throwaway-authority.ts';
 import { replicateThroughEtcd } from './etcd-store.ts';
@@ -133,12 +134,13 @@ async function openWritable(setting: string, directory: string): Promise<Store> 
 /** Submits `count` tasks and returns the seconds until all have completed. */
 async function round(queue: Queue, count: number): Promise<number> {
   const spec: TaskSpec = { command: ['noop'], resources: { cpus: 1, memory_bytes: 2 ** 20 } };
-  const specs = Array.from({ length: batchSize }, () => spec);
+  const specs = Array.from({ length: batchSize }, () => admitted(spec));
   const startMs = performance.now();
   let submitted = 0;
   const client = async () => {
     while (submitted < count) {
       submitted += batchSize;
+      for (const one of specs) queue.checkSatisfiable(one, 'bench');
       const tasks = await queue.submit('bench', specs);
       const last = tasks.at(-1);
       if (last) await completed(queue, last.id);

@@ -57,7 +57,7 @@ export class Authoriser {
 }
 
 /** The error for an action that would reveal the caller's data to the owner of a resource. */
-function disclosure(resource: Owned, what: string, suggestion: string): MusterError {
+export function disclosure(resource: Owned, what: string, suggestion: string): MusterError {
   const message = `${what} belongs to ${resource.owner}, who would gain access to your data`;
   return new MusterError('CONFLICT', message, { suggestion });
 }

@@ -41,7 +41,16 @@ interface ServicesDeps {
     readonly files: FileOperations;
   } & Pick<
     ServiceOperationsDeps,
-    'access' | 'tasks' | 'identities' | 'gateways' | 'hosts' | 'acme'
+    | 'access'
+    | 'admission'
+    | 'granted'
+    | 'uploads'
+    | 'groups'
+    | 'schedules'
+    | 'identities'
+    | 'gateways'
+    | 'hosts'
+    | 'acme'
   >;
 }
 

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../daemon/testing/setup.ts';
 import { AuditedCommit } from '../platform/store/controller/collection.ts';
+import { admitted } from '../tasks/testing/admitted.ts';
 
 const { cluster, client } = await startCluster();
 const ann = await cluster.key('submitter');
@@ -65,7 +66,7 @@ test('a rollback cannot restore a link to a service that now belongs to another 
   const { services } = cluster;
   const shop = services.find('shop');
   assert.ok(shop);
-  const earlier = [{ generation: 1, spec: { ...shop.spec, ...linkedTo('cache') } }];
+  const earlier = [{ generation: 1, spec: admitted({ ...shop.spec, ...linkedTo('cache') }) }];
   for (const isProven of [true, false]) {
     const record = { ...shop, generation: 2, lastGeneration: 2, isProven, earlier };
     await services.save(record, new AuditedCommit([]));

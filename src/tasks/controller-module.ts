@@ -1,11 +1,10 @@
 /**
  * Controller modules for tasks. There are three, because other features are constructed between
- * them: job arrays need notifications, the queue needs job arrays, and the task API needs secrets,
- * which need the queue.
+ * them: job arrays need notifications, the queue needs job arrays, and the task API needs admission,
+ * which needs the queue.
  */
 
 import type { Authoriser } from '../access/controller.ts';
-import type { Grants } from '../accounts/controller/grants.ts';
 import type { Identities } from '../accounts/controller/identities.ts';
 import type { Users } from '../accounts/controller/users.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
@@ -18,9 +17,7 @@ import type { ClusterEvent } from '../observability/events/model/event-log.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import { CallerQuota } from '../platform/http/controller/caller-quota.ts';
 import type { Links } from '../platform/link/controller/links.ts';
-import type { Services } from '../services/controller/services.ts';
-import type { Secrets } from '../services/secrets/controller.ts';
-import type { Volumes } from '../services/volumes/controller.ts';
+import type { Admission } from './admission/admission.ts';
 import { files as fileEndpoints } from './api/files.ts';
 import { orphans as orphanEndpoints } from './api/orphans.ts';
 import { tasks as taskEndpoints } from './api/tasks.ts';
@@ -32,7 +29,7 @@ import { LiveTaskOperations } from './controller/live-tasks.ts';
 import { LogOperations, Logs } from './controller/logs/logs.ts';
 import { browserChannel, TaskNotifications } from './controller/notifications.ts';
 import { orphanOperations } from './controller/orphans.ts';
-import { Queue, type TaskObserver } from './controller/queue.ts';
+import { Queue, type TaskObserver, type VolumeTracker } from './controller/queue.ts';
 import type { Reconciler } from './controller/reconciler.ts';
 import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
 import { StdinSpool } from './controller/stdin-spool.ts';
@@ -79,7 +76,7 @@ interface QueueDeps {
   readonly observer: TaskObserver;
   /** Run in this order in every turn of the commit loop. */
   readonly reconcilers: readonly Reconciler[];
-  readonly volumes: Volumes;
+  readonly volumes: VolumeTracker;
   readonly users: Users;
   readonly ownerOf: OwnerOf;
   readonly onEvents: (events: readonly ClusterEvent[]) => void;
@@ -120,25 +117,19 @@ interface TasksDeps {
   readonly queue: Queue;
   readonly events: Events;
   readonly enrolment: Enrolment;
-  readonly accounts: {
-    readonly identities: Identities;
-    readonly grants: Grants;
-  };
+  readonly identities: Identities;
+  readonly admission: Admission;
   readonly taskCreators: {
-    readonly services: Services;
+    readonly services: { neededFiles(): readonly string[] };
     readonly groups: Groups;
     readonly schedules: Schedules;
   };
-  readonly secrets: Secrets;
-  readonly volumes: Volumes;
-  readonly notifications: TaskNotifications;
 }
 
 /** Serves tasks with their files, logs, images and standard input, and prunes their history. */
-export function tasksModule(context: Context, { accounts, taskCreators, ...deps }: TasksDeps) {
+export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDeps) {
   const { store, clock, log, node, blobs, fileRetention, stdinDirectory } = context;
-  const { nodeDirectory, links, queue, events, enrolment } = deps;
-  const { identities } = accounts;
+  const { nodeDirectory, links, queue, events, enrolment, identities } = deps;
 
   function neededFiles(): ReadonlySet<string> {
     const { services, groups, schedules } = taskCreators;
@@ -185,9 +176,7 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
   const tasks = new TaskOperations({
     ...deps,
     ...taskCreators,
-    grants: accounts.grants,
     checkpoints,
-    identities,
     store,
     clock,
     uploads,
@@ -249,5 +238,5 @@ export function tasksModule(context: Context, { accounts, taskCreators, ...deps 
         .add(taskEndpoints, tasks.endpoints)
         .add(orphanEndpoints, orphanOperations(queue)),
   };
-  return { ...module, operations, uploads, retention, logs, logQuota, neededFiles };
+  return { ...module, operations, uploads, checkpoints, retention, logs, logQuota, neededFiles };
 }

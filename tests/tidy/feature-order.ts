@@ -195,16 +195,6 @@ export const backEdges: readonly BackEdge[] = [
   },
   {
     from: 'tasks',
-    reason: 'A task spec refers to secrets, volumes and services, which are checked at submission.',
-    imports: [
-      'services/controller/services.ts',
-      'services/model/service.ts',
-      'services/secrets/controller.ts',
-      'services/volumes/controller.ts',
-    ],
-  },
-  {
-    from: 'tasks',
     reason: 'The queue records events, and task notifications use the alert channels.',
     imports: [
       'observability/alerts/controller/delivery.ts',

@@ -34,6 +34,7 @@ const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/\/model\/|\/(limits|link-messages)\.ts$|^src\/lib\/[^/]+$/, 'model'],
   [/\/ports(\/|\.ts$)/, 'ports'],
   [/\/controller(\/|(-module)?\.ts$)/, 'controller'],
+  [/^src\/(?!privileged\/).*\/admission(\/|\.ts$)/, 'controller'],
   [/\/node(\/|(-module)?\.ts$)|\/attempt-hook\.ts$/, 'node'],
   [/\/routes(\/|\.ts$)/, 'routes'],
   [/^src\/(platform\/http|gateway\/proxy|memory\/server)\//, 'routes'],

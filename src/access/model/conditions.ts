@@ -1,6 +1,6 @@
 /** The conditions from which the access rules are built, and the facts that they read. */
 
-import { hasRole, scopesAllow } from '../../accounts/model/roles.ts';
+import { type ApiRole, hasRole, scopesAllow } from '../../accounts/model/roles.ts';
 import type { Owned } from '../../lib/principals.ts';
 import type { Condition } from './decide.ts';
 
@@ -28,6 +28,9 @@ export const samePerson: Condition<Owned> = ({ actor }, resource, owners) =>
 export const ownerIsOperator: Condition<Owned> = (_, resource, owners) =>
   hasRole(owners.roleOfAnyOwner(resource.owner), 'operator');
 
+export const ownerIsAdmin: Condition<Owned> = (_, resource, owners) =>
+  hasRole(owners.roleOfAnyOwner(resource.owner), 'admin');
+
 export const ownerIsGone: Condition<Owned> = (_, resource, owners) =>
   owners.roleOfAnyOwner(resource.owner) === null;
 
@@ -37,6 +40,73 @@ export interface Grantable extends Owned {
 }
 
 export const granted: Condition<Grantable> = (_, { isGranted }) => isGranted;
+
+export interface ForWork {
+  /** The existing task, job array, schedule or service that a spec is for. Undefined for new work. */
+  readonly work: Owned | undefined;
+}
+
+/** A resource that a spec refers to. */
+export interface Use extends Grantable, ForWork {
+  /** The work already uses the resource, so its owner gains no new access. */
+  readonly isAlreadyUsed: boolean;
+}
+
+export const alreadyUsed: Condition<Use> = (_, { isAlreadyUsed }) => isAlreadyUsed;
+
+export const workOfOther: Condition<ForWork> = (principal, { work }, owners) =>
+  work !== undefined && !owner(principal, work, owners);
+
+export const workOfOperator: Condition<ForWork> = (principal, { work }, owners) =>
+  work !== undefined && ownerIsOperator(principal, work, owners);
+
+export const ownedByWorkOwner: Condition<Owned & ForWork> = (_, resource, owners) =>
+  resource.work !== undefined && owners.isSamePerson(resource.work.owner, resource.owner);
+
+export interface HostNetworkFacts {
+  /** Some node has the setting `worker.host_network = "everyone"`. */
+  readonly isOpenOnSomeNode: boolean;
+  /** The role with which the work is placed. */
+  readonly placementRole: ApiRole;
+}
+
+export const openOnSomeNode: Condition<HostNetworkFacts> = (_, facts) => facts.isOpenOnSomeNode;
+
+export const placedAsOperator: Condition<HostNetworkFacts> = (_, { placementRole }) =>
+  hasRole(placementRole, 'operator');
+
+export interface RoleCap {
+  /** A role that is lower than the role of the work's owner, or undefined if there is no such limit. */
+  readonly roleCap: ApiRole | undefined;
+}
+
+export const uncapped: Condition<RoleCap> = (_, { roleCap = 'admin' }) => roleCap === 'admin';
+
+export const cappedAtOperator: Condition<RoleCap> = (_, { roleCap }) => roleCap === 'operator';
+
+export interface InProject extends ForWork {
+  /** The project's oldest service, if it has one. */
+  readonly founder: Owned | undefined;
+}
+
+export interface ProjectNetwork extends InProject {
+  readonly members: readonly Owned[];
+}
+
+export const ownsFounder: Condition<InProject> = (principal, { founder }, owners) =>
+  founder !== undefined && owner(principal, founder, owners);
+
+export const ownsMember: Condition<ProjectNetwork> = (principal, { members }, owners) =>
+  members.some((member) => owner(principal, member, owners));
+
+export const workOwnerIsMember: Condition<ProjectNetwork> = (_, { work, members }) =>
+  members.some((member) => member.owner === work?.owner);
+
+export const namedLikeWorkOwner: Condition<Owned & ForWork> = (_, member) =>
+  member.owner === member.work?.owner;
+
+export const namedLikeFounder: Condition<Owned & InProject> = (_, member) =>
+  member.owner === member.founder?.owner;
 
 export interface GrantFacts extends Owned {
   /** The user or key that holds the grant. Undefined if there is no grant, or its holder was removed. */

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ApiRole } from '../../accounts/model/roles.ts';
 import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
+import { type Grantable, type Use } from './conditions.ts';
 import { allows, type Owners, type Rule, type Subject } from './decide.ts';
 import { type Action, type FactsOf, rules } from './rules.ts';
 
@@ -77,6 +78,22 @@ function withFacts<Facts>(all: readonly Case<Owned>[], more: Facts): Case<Owned 
   return all.map(([who, verdict, resource]) => [who, verdict, { ...resource, ...more }]);
 }
 
+const grantable: readonly Case<Grantable>[] = [
+  ...withFacts(ownerOrOperator, { isGranted: false }),
+  [ben, 'may', { ...of(anna), isGranted: true }],
+];
+
+const newUse = { isGranted: false, isAlreadyUsed: false, work: undefined };
+const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
+  ...resource,
+  ...newUse,
+  ...more,
+});
+
+/** A session that a sign-in link started has its own name, but belongs to the account. */
+const annasLink = { ...anna, id: 'session:user:anna/100', actor: 'session:user:anna' };
+const noProject = { work: undefined, founder: undefined };
+
 const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'task.manage': ownerOrOperator,
   'task.readSpec': ownerOrAdmin,
@@ -86,10 +103,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'schedule.manage': ownerOrOperator,
   'upload.exceedQuota': adminsOnly,
   'service.manage': ownerOrOperator,
-  'service.operate': [
-    ...withFacts(ownerOrOperator, { isGranted: false }),
-    [ben, 'may', { ...of(anna), isGranted: true }],
-  ],
+  'service.operate': grantable,
   'service.readSpec': ownerOrAdmin,
   'service.readAllVisits': operatorsOnly,
   'service.publishPrivilegedPort': operatorsOnly,
@@ -109,8 +123,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'grant.skipAcceptance': operatorsOnly,
   'data.entrust': [
     [anna, 'may', of(anna)],
-    // A session that a sign-in link started has its own name, but belongs to the account.
-    [{ ...anna, id: 'session:user:anna/100', actor: 'session:user:anna' }, 'may', of(anna)],
+    [annasLink, 'may', of(anna)],
     [anna, 'may', of(annasKey)],
     [anna, 'may', of(operator)],
     [anna, 'may', ofRemovedUser],
@@ -118,6 +131,88 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
     [admin, 'may not', of(ben)],
   ],
   'workload.usePrivileges': adminsOnly,
+  'checkpoint.resume': ownerOrOperator,
+  'secret.use': grantable,
+  'volume.mount': grantable,
+  'volume.storeServiceData': [
+    [anna, 'may', use(of(anna))],
+    [anna, 'may', use(of(operator))],
+    [admin, 'may not', use(of(ben))],
+    [admin, 'may not', use(of(ben), { work: of(anna) })],
+    [admin, 'may', use(of(ben), { work: of(ben) })],
+    [admin, 'may', use(of(ben), { work: of(anna), isAlreadyUsed: true })],
+    [anna, 'may', use(of(ben), { isGranted: true })],
+  ],
+  'service.link': [
+    ...withFacts(ownerOrOperator, newUse),
+    [ben, 'may', use(of(anna), { isGranted: true })],
+    [ben, 'may', use(of(anna), { work: of(annasKey) })],
+    [ben, 'may', use(of(anna), { work: of(operator) })],
+    [ben, 'may not', use(of(operator), { work: of(anna) })],
+    [anna, 'may not', use(of(annasKey), { work: of(anna) })],
+    [{ ...operator, role: 'submitter' }, 'may not', use(of(anna), { work: of(operator) })],
+  ],
+  'service.claimName': [
+    [anna, 'may', of(anna)],
+    [anna, 'may', of(annasKey)],
+    [anna, 'may not', ofFormerAnna],
+    [anna, 'may not', of(ben)],
+    [anna, 'may not', of(operator)],
+    [admin, 'may', of(operator)],
+    [admin, 'may not', of(ben)],
+  ],
+  'project.join': [
+    [anna, 'may', { work: undefined, founder: of(anna), members: [of(anna), of(ben)] }],
+    [anna, 'may not', { work: undefined, founder: of(anna), members: [of(ben)] }],
+    [ben, 'may not', { work: undefined, founder: of(anna), members: [of(anna), of(ben)] }],
+    [anna, 'may not', { work: of(ben), founder: of(anna), members: [of(anna), of(ben)] }],
+    [operator, 'may', { work: of(ben), founder: of(anna), members: [of(anna), of(ben)] }],
+    [operator, 'may not', { work: of(ben), founder: of(anna), members: [of(anna)] }],
+  ],
+  'project.shareNetwork': [
+    [anna, 'may', { ...of(anna), ...noProject }],
+    [anna, 'may not', { ...of(operator), ...noProject }],
+    [anna, 'may not', { ...of(ben), work: of(ben), founder: undefined }],
+    [anna, 'may not', { ...of(ben), work: undefined, founder: of(ben) }],
+    [operator, 'may', { ...of(admin), ...noProject }],
+    [operator, 'may not', { ...of(ben), ...noProject }],
+    [operator, 'may', { ...of(ben), work: undefined, founder: of(ben) }],
+    [operator, 'may', { ...of(ben), work: of(ben), founder: undefined }],
+    [operator, 'may not', { ...of(ben), work: of(anna), founder: of(ben) }],
+    [operator, 'may not', { ...of(operator), work: of(anna), founder: undefined }],
+  ],
+  'project.exposePrivileges': [
+    [admin, 'may', { ...of(anna), work: of(anna), roleCap: undefined }],
+    [admin, 'may', { ...of(admin), work: of(anna), roleCap: undefined }],
+    [admin, 'may not', { ...of(operator), work: of(admin), roleCap: undefined }],
+    [admin, 'may not', { ...of(admin), work: of(admin), roleCap: 'operator' }],
+  ],
+  'grant.ignoreRevocation': [
+    [operator, 'may', of(anna)],
+    [annasKey, 'may', of(anna)],
+    [anna, 'may not', ofFormerAnna],
+    [ben, 'may not', of(anna)],
+  ],
+  'workload.weakenIsolation': operatorsOnly,
+  'workload.useHostNetwork': [
+    [operator, 'may', { isOpenOnSomeNode: false, placementRole: 'operator' }],
+    [anna, 'may', { isOpenOnSomeNode: true, placementRole: 'submitter' }],
+    [anna, 'may not', { isOpenOnSomeNode: false, placementRole: 'submitter' }],
+    [anna, 'may not', { isOpenOnSomeNode: true, placementRole: 'operator' }],
+  ],
+  'workload.receive': [
+    [admin, 'may', use(of(anna))],
+    [admin, 'may', use(of(anna), { work: of(operator) })],
+    [admin, 'may', use(of(anna), { work: of(annasKey) })],
+    [admin, 'may not', use(of(anna), { work: of(ben) })],
+    [admin, 'may', use(of(anna), { work: of(ben), isGranted: true })],
+    [admin, 'may', use(of(anna), { work: of(ben), isAlreadyUsed: true })],
+  ],
+  'workload.enter': [
+    [anna, 'may', { roleCap: undefined }],
+    [operator, 'may', { roleCap: 'operator' }],
+    [anna, 'may not', { roleCap: 'submitter' }],
+  ],
   'region.readHandle': [
     [anna, 'may', { owner: anna.actor }],
     [ben, 'may not', { owner: anna.actor }],

@@ -4,6 +4,7 @@ import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { admitted } from '../../tasks/testing/admitted.ts';
 import { testControllerDeps } from '../testing/controller-deps.ts';
 import { openController } from './controller.ts';
 
@@ -15,7 +16,7 @@ test('opening and closing a controller 200 times leaks no file descriptors or me
     const controller = await openController(store, deps);
     const { queue } = controller.modules.scheduler;
     const [task] = await queue.submit('local', [
-      { command: ['true'], queue_if_unsatisfiable: true },
+      admitted({ command: ['true'], queue_if_unsatisfiable: true }),
     ]);
     await queue.cancel(task?.id ?? '', 'it was a test');
     await controller.close();

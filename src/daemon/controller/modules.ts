@@ -46,10 +46,12 @@ import { policyModule } from '../../policy/controller-module.ts';
 import { poolsModule } from '../../pools/controller-module.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
+import { GrantedAccess } from '../../services/grants/controller.ts';
 import { grantsModule } from '../../services/grants/controller-module.ts';
 import { type SecretsAdapters, secretsModule } from '../../services/secrets/controller-module.ts';
 import { volumesModule, volumeTransfersModule } from '../../services/volumes/controller-module.ts';
 import { sleepModule } from '../../sleep/controller-module.ts';
+import type { Admission } from '../../tasks/admission/admission.ts';
 import { arraysModule } from '../../tasks/arrays/controller-module.ts';
 import {
   notificationsModule,
@@ -63,6 +65,7 @@ import { schedulesModule } from '../../tasks/schedules/controller-module.ts';
 import { terminalsModule } from '../../tasks/terminals/controller-module.ts';
 import { usageModule } from '../../tasks/usage/controller-module.ts';
 import { type WebAdapters, webModule } from '../../web/controller-module.ts';
+import { createAdmission } from './admission.ts';
 
 /** The adapters that the modules need from the machine. */
 export type ControllerAdapters = AccountsAdapters &
@@ -155,7 +158,14 @@ export function createControllerModules(
   const ownerOf = (owner: string) => ({ account: accountOf(owner), role: workloadRoleOf(owner) });
   const notifier = notificationsModule(context, { events });
   const { notifications } = notifier;
-  const scheduling = () => ({ queue, access, tasks: tasks.operations.tasks });
+  const scheduling = () => ({
+    queue,
+    access,
+    admission,
+    granted,
+    tasks: tasks.operations.tasks,
+    uploads: tasks.uploads,
+  });
   const volumes = volumesModule(context, {
     accountOf,
     later: () => taskCreators,
@@ -167,6 +177,8 @@ export function createControllerModules(
     onRoutesChanged: () => gateway.onServicesChanged(),
     later: () => ({
       ...scheduling(),
+      groups: arrays.groups,
+      schedules: schedules.schedules,
       gateways: gateway.gateways,
       hosts: gateway.hosts,
       acme: gateway.acme,
@@ -202,18 +214,27 @@ export function createControllerModules(
   const { queue } = scheduler;
   const { dispatcher } = queue;
   const secrets = secretsModule(context, { taskCreators, dispatcher, access });
+  const resources = { ...taskCreators, secrets: secrets.secrets, volumes: volumes.volumes };
+  const granted: GrantedAccess = new GrantedAccess({
+    ...resources,
+    access,
+    identities,
+    grants: accounts.grants,
+  });
+  const admission: Admission = createAdmission({
+    ...{ ...resources, access, identities, granted, queue, notifications },
+    checkpoints: { find: (id) => tasks.checkpoints.find(id) },
+  });
   const tasks = tasksModule(context, {
     access,
+    admission,
     nodeDirectory,
     links,
     queue,
     events,
     enrolment,
-    accounts,
+    identities,
     taskCreators,
-    notifications,
-    secrets: secrets.secrets,
-    volumes: volumes.volumes,
   });
   const receipts = receiptsModule(context, {
     access,

@@ -6,6 +6,7 @@ import type { LineConnection, LineHandlers, LineListener } from '../../lib/ports
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { LinkEnvelope } from '../../platform/link/model/line-codec.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { admitted } from '../../tasks/testing/admitted.ts';
 import { testControllerDeps } from '../testing/controller-deps.ts';
 import { registration } from '../testing/worker.ts';
 import { openController } from './controller.ts';
@@ -103,7 +104,7 @@ test('a restarted controller keeps its tasks and leaks no timers or listeners', 
       ]);
       // The first link is now a replaced one, which is closed by a timer.
       listener.register(membership.node.id);
-      const tasks = await queue.submit('local', [{ command: ['true'] }]);
+      const tasks = await queue.submit('local', [admitted({ command: ['true'] })]);
       taskIds.push(...tasks.map(({ id }) => id));
       assert.notDeepEqual(pendingTimers(), []);
     } finally {

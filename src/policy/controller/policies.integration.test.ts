@@ -203,10 +203,11 @@ test('a stored policy that cannot be compiled rejects all work until it is remov
   const restarted = await testCluster({ store });
   const http = new TestClient(restarted.apiServer);
   t.after(() => http.close().then(() => restarted.stop()));
-  const submit = () => restarted.queue.submit('local', [{ command: ['true'] }]);
-  await assert.rejects(submit(), { details: /cannot load the policy.*unknown field task.future/ });
-  await http.call('DELETE', '/api/v1/policies/p', { key: await restarted.key('admin') });
-  await submit();
+  const key = await restarted.key('admin');
+  const submit = () => http.call('POST', '/api/v1/tasks', { key, json: { command: ['true'] } });
+  assert.match((await submit()).text, /cannot load the policy.*unknown field task.future/);
+  await http.call('DELETE', '/api/v1/policies/p', { key });
+  assert.equal((await submit()).status, 201);
 });
 
 test('a rule about a user also covers the user’s sign-in links, but not a key with that name', async () => {

@@ -12,6 +12,7 @@ import { TestWorker } from '../../daemon/testing/worker.ts';
 import { toHex } from '../../lib/bytes.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
+import { admitted } from '../../tasks/testing/admitted.ts';
 import { providersModule } from '../node/providers.ts';
 import { testOffer } from '../testing/offer.ts';
 import { Pools, type PoolsDeps } from './pools.ts';
@@ -81,7 +82,7 @@ async function setUp(t: TestContext, ownerMax: number) {
   };
   await queue.submit(
     'local',
-    Array.from({ length: 20 }, () => spec),
+    Array.from({ length: 20 }, () => admitted(spec)),
   );
   const add = (pools: Pools, nodeId = member.nodeId) =>
     pools.save(

@@ -18,9 +18,15 @@ import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
-import { servicesUse } from '../../tasks/controller/spec-references.ts';
+import {
+  type Admission,
+  type AdmissionRequest,
+  type OptionalStage,
+  placementStages,
+} from '../../tasks/admission/admission.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
-import type { TaskOperations } from '../../tasks/controller/tasks.ts';
+import type { Uploads } from '../../tasks/controller/uploads.ts';
+import { type AdmittedSpec, derivedSpec } from '../../tasks/model/admitted-spec.ts';
 import { publicPortNames } from '../../tasks/model/port-spec.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
@@ -32,7 +38,7 @@ import {
   volumeNamesOf,
 } from '../compose/controller/conflicts.ts';
 import { type ComposeProject, inProject, isSameProject } from '../compose/model/project.ts';
-import { withoutRevokedVersions } from '../grants/controller.ts';
+import { type GrantedAccess, withoutRevokedVersions } from '../grants/controller.ts';
 import { inheritImageVolumes } from '../model/image-volumes.ts';
 import {
   checkPublishAddresses,
@@ -63,6 +69,7 @@ import {
 } from './gateway-settings.ts';
 import { checkProjectAddress } from './project-routes.ts';
 import { desiredReplicaCount, membersOf, type Services } from './services.ts';
+import { servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
 
 /**
  * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
@@ -84,14 +91,16 @@ export interface ProjectBatch {
   otherServices(): readonly ServiceRecord[];
 }
 
-export interface ServiceOperationsDeps {
+export interface ServiceOperationsDeps extends TaskCreators {
   readonly access: Authoriser;
   readonly gateways: Gateways;
   readonly hosts: ServiceHosts;
   readonly acme: Pick<AcmeCertificates, 'problemOf'>;
   readonly services: Services;
   readonly volumes: Pick<Volumes, 'find' | 'findUsed' | 'assign'>;
-  readonly tasks: TaskOperations;
+  readonly admission: Admission;
+  readonly granted: GrantedAccess;
+  readonly uploads: Pick<Uploads, 'sizesOf'>;
   readonly identities: Pick<Identities, 'hasUser'>;
   readonly clock: Clock;
   imageByDigest: ImageByDigest;
@@ -99,7 +108,6 @@ export interface ServiceOperationsDeps {
   readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
   readonly queue: {
     readonly dispatcher: DispatcherView;
-    checkSatisfiable(spec: TaskSpec, owner: string): void;
     checkPolicies(spec: TaskSpec, owner: string): void;
     policyWarnings(specs: readonly TaskSpec[], owner: string): Pick<ServiceView, 'policy_warnings'>;
   };
@@ -149,10 +157,10 @@ export class ServiceOperations {
       const service = this.#findAuthorised(caller, id);
       // The request type is read-only, so a deep copy is safe to treat as mutable.
       const merged = mergedSpec(service.spec, structuredClone(change as Partial<TaskSpec>));
-      const spec = await this.#checked(caller, service.name, merged, service);
+      const spec = await this.#admit(caller, service.name, merged, service);
       // Keep the pinned digest unless the change specifies an image.
       const image = await this.#imageFor(caller, spec, change.image, service);
-      const next = this.#withSpec(this.#findAuthorised(caller, id), spec, image);
+      const next = this.#withSpec(caller, this.#findAuthorised(caller, id), spec, image);
       return await this.#save(
         this.#withStorageChecked(withGatewaySettings(next, settings), settings),
         { caller, commit },
@@ -184,10 +192,10 @@ export class ServiceOperations {
       }
       const { spec, image = null } = versionOf(known, version);
       // Validate the old version again, because its input files or secrets may have been deleted.
-      await this.#checked(caller, known.name, spec, known);
+      await this.#admit(caller, known.name, spec, known);
       const next = withNewVersion(
         this.#findAuthorised(caller, id),
-        inheritImageVolumes(spec, known),
+        derivedSpec(spec, inheritImageVolumes(spec, known)),
         image,
       );
       return await this.#save(this.#withStorageChecked(next, consent), { caller, commit });
@@ -226,19 +234,19 @@ export class ServiceOperations {
     };
     // The request type is a read-only TaskSpec, so a deep copy is safe to treat as mutable.
     const own = structuredClone(requested as TaskSpec);
-    const spec = await this.#checked(caller, name, own, find(), batch);
+    const spec = await this.#admit(caller, name, own, find(), batch);
     const image = batch?.isPlanOnly ? null : await this.#deps.imageByDigest(spec.image);
     return (): { readonly service: ServiceRecord; readonly related: readonly Step[] } => {
       const known = find();
       // Check the references again, because a secret may have changed owner during the registry
       // request.
       this.#checkReferences(caller, spec, known, batch);
-      if (!known) this.#deps.tasks.checkLinksToNewService(caller, name);
+      if (!known) this.#checkLinksToName(caller, name);
       const next = known
-        ? this.#withSpec(known, spec, image)
-        : this.#newRecord(name, caller.principal.actor, { spec, image, isEach: isEach ?? false });
+        ? this.#withSpec(caller, known, spec, image)
+        : this.#newRecord(caller, name, { spec, image, isEach: isEach ?? false });
       const routed = {
-        ...withGatewaySettings(withoutRevokedVersions(this.#deps.tasks, next), request),
+        ...withGatewaySettings(withoutRevokedVersions(this.#deps.granted, next), request),
         isAsleep: false,
       };
       const { member: _, ...service } = this.#withStorageChecked(
@@ -268,7 +276,7 @@ export class ServiceOperations {
     name,
     spec,
     gateway,
-  }: Pick<ServiceRecord, 'name' | 'spec' | 'gateway'>): string | null {
+  }: Pick<ServiceRecord, 'name' | 'gateway'> & { readonly spec: TaskSpec }): string | null {
     if (publicPortNames(spec).length === 0) return null;
     return this.#deps.hosts.expectedUrlOf({ name, domains: gateway?.domains ?? [] });
   }
@@ -283,22 +291,25 @@ export class ServiceOperations {
   }
 
   /**
-   * Validates and authorises a spec, and returns it as a service spec.
+   * Admits a spec as the spec of a service. `#withSpec` and `#newRecord` run the placement stages, once
+   * it is known whether the spec makes a new version.
    * @param known The existing service, if any.
    */
-  async #checked(
+  async #admit(
     caller: AuthenticatedCaller,
     name: string,
     requested: TaskSpec,
     known: ServiceRecord | undefined,
     batch?: ProjectBatch,
-  ): Promise<TaskSpec> {
+  ): Promise<AdmittedSpec> {
     const named = inheritImageVolumes({ ...requested, name, lifetime: 'service' }, known);
+    const skipped: OptionalStage[] = [...placementStages];
     // An unchanged spec must not become a new version, whichever key or node sends it.
-    const isUnchanged = isDeepStrictEqual(named, known?.spec);
-    const spec = isUnchanged ? named : this.#deps.tasks.restricted(caller, named, known);
-    if (!batch?.isPlanOnly) await this.#deps.tasks.check(spec);
-    this.#checkReferences(caller, spec, known, batch);
+    if (isDeepStrictEqual(named, known?.spec)) skipped.push('defaults');
+    if (batch?.isPlanOnly) skipped.push('validation');
+    const fileSizes = await this.#deps.uploads.sizesOf(batch?.isPlanOnly ? [] : [named]);
+    const request = { ...this.#requestFor(caller, known, batch), fileSizes };
+    const spec = this.#deps.admission.admit(named, request, skipped);
     const alreadyPublished =
       known === undefined ? [] : publishedPortsOf(known.spec).map(publishedPortKey);
     const privileged = publishedPortsOf(spec).find(
@@ -340,25 +351,49 @@ export class ServiceOperations {
     service: ServiceRecord | undefined,
     batch?: ProjectBatch,
   ): void {
-    const known = service && this.#deps.services.find(service.name);
-    const existing = Object.entries(spec.secrets ?? {}).filter(
-      ([name]) => !batch?.isNewSecret(name),
-    );
-    const checked = { ...spec, secrets: Object.fromEntries(existing) };
-    this.#deps.tasks.checkSpecAccess(caller, checked, service, (kind, name) => {
-      return known !== undefined && servicesUse[kind](known, name);
-    });
+    this.#deps.admission.check(['access'], spec, this.#requestFor(caller, service, batch));
+  }
+
+  #requestFor(
+    caller: AuthenticatedCaller,
+    service: ServiceRecord | undefined,
+    batch: ProjectBatch | undefined,
+  ): AdmissionRequest {
+    const stored = service && this.#deps.services.find(service.name);
+    return {
+      caller,
+      work: service,
+      alreadyUses: (field, name) => stored !== undefined && servicesUse[field](stored, name),
+      creates: (field, name) => field === 'secrets' && batch?.isNewSecret(name) === true,
+    };
+  }
+
+  /** Links are resolved by name, so a new service would receive the connections of all links to its name. */
+  #checkLinksToName(caller: AuthenticatedCaller, name: string): void {
+    const { access, queue } = this.#deps;
+    for (const user of specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'links', name)) {
+      if (access.may(caller, 'service.claimName', user)) continue;
+      throw new MusterError('CONFLICT', `the service name ${name} is reserved by a link`, {
+        details: `${user.id}, which belongs to ${user.owner}, links to ${name}`,
+        suggestion: `choose another name, or have ${user.id} or its link removed first`,
+      });
+    }
   }
 
   /**
    * Returns the service with a new version, or unchanged if the spec and image are the same. Throws
    * UNSATISFIABLE if no node can run the spec.
    */
-  #withSpec(service: ServiceRecord, spec: TaskSpec, resolvedImage: string | null): ServiceRecord {
+  #withSpec(
+    caller: AuthenticatedCaller,
+    service: ServiceRecord,
+    spec: AdmittedSpec,
+    resolvedImage: string | null,
+  ): ServiceRecord {
     const known = (spec.image === service.spec.image && service.image) || null;
     const image = resolvedImage ?? known;
     if (image === known && isDeepStrictEqual(service.spec, spec)) return service;
-    this.#deps.queue.checkSatisfiable(spec, service.owner);
+    this.#deps.admission.check(placementStages, spec, { caller, work: service });
     return withNewVersion(service, spec, image);
   }
 
@@ -381,11 +416,10 @@ export class ServiceOperations {
    * the spec as it is: a new spec would run the grantee's code as the owner.
    */
   #findOperable(caller: AuthenticatedCaller, name: string): ServiceRecord {
-    const isGranted = this.#deps.tasks.isGranted(caller, {
-      kind: 'service',
-      name,
-      access: 'write',
-    });
+    const isGranted = this.#deps.granted.isGranted(
+      { kind: 'service', name, access: 'write' },
+      { caller },
+    );
     const service = this.#find(name);
     this.#deps.access.require(caller, 'service.operate', { ...service, isGranted });
     return service;
@@ -405,11 +439,12 @@ export class ServiceOperations {
   }
 
   #newRecord(
+    caller: AuthenticatedCaller,
     name: string,
-    owner: string,
     version: Pick<ServiceRecord, 'spec' | 'image' | 'isEach'>,
   ): ServiceRecord {
-    const { services, queue, nodeDirectory, clock } = this.#deps;
+    const { admission, services, nodeDirectory, clock } = this.#deps;
+    const owner = caller.principal.actor;
     checkOwnerQuota('services', services.all, owner, gatewayLimits.servicesMax);
     if (nodeDirectory.list().some((node) => node.name === name)) throw namedLikeNode(name);
     const why =
@@ -420,7 +455,7 @@ export class ServiceOperations {
     const { hosts } = this.#deps;
     if (hosts.isConsoleName(name))
       throw reservedName(name, `the console has the host name ${hosts.consoleHost} (console.url)`);
-    queue.checkSatisfiable(version.spec, owner);
+    admission.check(placementStages, version.spec, { caller });
     const about = { id: services.newId(), name, owner, createdAt: clock.wallNow(), replicas: 1 };
     const state = { isStopped: false, isProven: false, earlier: [], failure: null };
     return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };
@@ -446,7 +481,7 @@ export class ServiceOperations {
   ): Promise<ServiceView> {
     checkVolumeProjects(this.#deps, service, service.project);
     this.#checkRecord(caller, service);
-    const awake = { ...withoutRevokedVersions(this.#deps.tasks, service), isAsleep: false };
+    const awake = { ...withoutRevokedVersions(this.#deps.granted, service), isAsleep: false };
     await this.#deps.services.save(awake, commit);
     return this.#view(awake);
   }
@@ -456,7 +491,8 @@ export class ServiceOperations {
     rejectEachNodeVolumes(service);
     checkDataNotSplit(service, this.#deps.services.find(service.name));
     if (!service.isStopped && service.replicas > 0) {
-      for (const spec of replicaSpecs(service)) this.#deps.tasks.checkStart(caller, service, spec);
+      for (const spec of replicaSpecs(service))
+        this.#deps.admission.check(['restart'], spec, { caller, work: service });
     }
     if (service.spec.volumes !== undefined && !service.isStopped) {
       const isGrantee = !this.#deps.access.may(caller, 'service.manage', service);
@@ -481,7 +517,7 @@ export class ServiceOperations {
       this.#deps.hosts.consoleHost,
     );
     checkSignInHolds(service, stored, (spec) =>
-      this.#deps.queue.checkSatisfiable(spec, service.owner),
+      this.#deps.admission.check(placementStages, spec, { caller, work: service }),
     );
     // Check the policies now. Otherwise a restart could stop a replica whose replacement they do not
     // allow to start.

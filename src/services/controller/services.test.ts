@@ -9,6 +9,7 @@ import { noChangedGroups } from '../../tasks/controller/reconciler.ts';
 import { newTask } from '../../tasks/model/records.ts';
 import { QueueSlotBudget, queueCapacityFor } from '../../tasks/model/scheduler/active-tasks.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { admitted } from '../../tasks/testing/admitted.ts';
 import { TestCluster } from '../../tasks/testing/cluster.ts';
 import type { ServiceRecord } from '../model/service.ts';
 import { membersOf, Services } from './services.ts';
@@ -36,7 +37,7 @@ class ServiceCluster {
       name: 'web',
       owner: 'local',
       createdAt: 0,
-      spec: { command: ['web'], lifetime: 'service', ...spec },
+      spec: admitted({ command: ['web'], lifetime: 'service', ...spec }),
       generation: 1,
       lastGeneration: 1,
       replicas,

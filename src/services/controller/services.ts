@@ -29,6 +29,7 @@ import type {
   ReconcileResult,
   Reconciler,
 } from '../../tasks/controller/reconciler.ts';
+import { derivedSpec } from '../../tasks/model/admitted-spec.ts';
 import { describeExit } from '../../tasks/model/outcome.ts';
 import { place } from '../../tasks/model/placement/place.ts';
 import { freeMemory } from '../../tasks/model/placement/rules.ts';
@@ -496,7 +497,7 @@ export class Services implements Reconciler {
             ...specForReplicaNumber(spec, Number(home ?? 1)),
             ...(dataNode && { requirements: pinned(spec, dataNode.nodeId) }),
           };
-      out.start.push({ owner, spec: wanted, group, request });
+      out.start.push({ owner, spec: derivedSpec(service.spec, wanted), group, request });
     }
     const reason =
       shape.replicas > 0

@@ -15,9 +15,9 @@ import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerModule } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
-import { listedUsersMax, specUsers } from '../../tasks/controller/spec-references.ts';
+import { listedUsersMax, specUsers } from '../controller/spec-references.ts';
 import { grants as endpoints, type GrantView } from './api.ts';
-import { stopRevokedWork, type Workloads } from './controller.ts';
+import { specFields, stopRevokedWork, type Workloads } from './controller.ts';
 
 interface GrantsDeps extends Workloads {
   readonly access: Authoriser;
@@ -34,12 +34,10 @@ export function grantsModule(deps: GrantsDeps): ControllerModule {
   };
 }
 
-const specFields = { service: 'links', volume: 'volumes', secret: 'secrets' } as const;
-
 function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
-  const { grants, tasks, queue } = deps;
+  const { grants, granted, queue } = deps;
   const exists = ({ resource }: GrantRecord) =>
-    isSameResource(resource, tasks.resourceOf(resource.kind, resource.name));
+    isSameResource(resource, granted.resourceOf(resource.kind, resource.name));
 
   /**
    * Whether a grant can be deleted. A revoked grant is kept while the grantee's work refers to the
@@ -54,7 +52,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
   }
 
   function find(kind: GrantKind, name: string): Resource {
-    const resource = tasks.resourceOf(kind, name);
+    const resource = granted.resourceOf(kind, name);
     if (resource !== undefined) return resource;
     throw new MusterError('NOT_FOUND', `there is no such ${kind}`, {
       details: `no ${kind} is named ${JSON.stringify(name)}`,

@@ -1,30 +1,114 @@
-/** Stops the work whose owner has lost a grant. */
+/** Applies grants to the references in specs, and stops the work whose owner has lost a grant. */
 
-import { toMusterError } from '../../lib/errors.ts';
+import type { Authoriser } from '../../access/controller.ts';
+import type { Use } from '../../access/model/conditions.ts';
+import type { Grants } from '../../accounts/controller/grants.ts';
+import type { Identities } from '../../accounts/controller/identities.ts';
+import { type GrantKind, type Resource } from '../../accounts/model/grants.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import type { Owned } from '../../lib/principals.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
+import { type AdmissionRequest, workOf } from '../../tasks/admission/admission.ts';
 import type { Groups } from '../../tasks/arrays/controller/arrays.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import type { TaskOperations } from '../../tasks/controller/tasks.ts';
+import { placementRole } from '../../tasks/model/placement/demand.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { Schedules } from '../../tasks/schedules/controller.ts';
 import type { Services } from '../controller/services.ts';
+import { type Reference, referencesOf } from '../controller/spec-references.ts';
 import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
+import type { Secrets } from '../secrets/controller.ts';
+import type { Volumes } from '../volumes/controller.ts';
+
+interface GrantedAccessDeps {
+  readonly access: Authoriser;
+  readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
+  readonly services: Pick<Services, 'find'>;
+  readonly volumes: Pick<Volumes, 'find'>;
+  readonly secrets: Pick<Secrets, 'find'>;
+}
+
+/** The field of a spec that refers to each kind of resource. */
+export const specFields = { service: 'links', volume: 'volumes', secret: 'secrets' } as const;
+
+/** Looks up the access that grants give to work. */
+export class GrantedAccess {
+  readonly #deps: GrantedAccessDeps;
+
+  constructor(deps: GrantedAccessDeps) {
+    this.#deps = deps;
+  }
+
+  /** Returns the service, volume or secret that has a name now. */
+  resourceOf(kind: GrantKind, name: string): Resource | undefined {
+    const found = this.#deps[`${kind}s`].find(name);
+    return found && { kind, name, owner: found.owner, createdAt: found.createdAt };
+  }
+
+  /**
+   * Whether a grant gives work this access. Only a grant to the work's owner counts, so that a grantee
+   * cannot pass a resource on, and revoking the grant finds all work that relies on it.
+   */
+  isGranted({ kind, name, access }: Reference, request: AdmissionRequest): boolean {
+    const resource = this.resourceOf(kind, name);
+    return resource !== undefined && this.#deps.grants.allows(resource, workOf(request), access);
+  }
+
+  /** Returns the facts that the access rules read about a reference to `target`. */
+  useOf(target: Owned, reference: Reference, request: AdmissionRequest): Use {
+    return {
+      ...target,
+      work: request.work,
+      isGranted: this.isGranted(reference, request),
+      isAlreadyUsed: request.alreadyUses?.(specFields[reference.kind], reference.name) ?? false,
+    };
+  }
+
+  /** The error for a caller who may not use another owner's secret or volume. */
+  refusal(
+    caller: AuthenticatedCaller,
+    target: Owned,
+    { kind, name, access }: Reference,
+  ): MusterError {
+    const isReadable =
+      access === 'write' && this.isGranted({ kind, name, access: 'read' }, { caller });
+    return new MusterError(
+      'PERMISSION_DENIED',
+      `using the ${kind} ${name} requires a grant or the operator role`,
+      {
+        details: `the ${kind} belongs to ${target.owner}, and ${caller.principal.actor} has no accepted grant for ${access} access`,
+        suggestion: isReadable
+          ? `mount the whole volume read-only with --volume ${name}:PATH:ro, or get a grant with --write`
+          : `choose another name, get a grant from the owner, or accept a pending grant with: muster ${kind}s accept ${name}`,
+      },
+    );
+  }
+
+  /** Returns a reference in the spec for which the grant to the work's owner was revoked or reduced. */
+  revokedReference(work: Owned, spec: TaskSpec): Reference | undefined {
+    const { access, grants, identities } = this.#deps;
+    return referencesOf(spec).find((reference) => {
+      const resource = this.resourceOf(reference.kind, reference.name);
+      if (!resource || !grants.hasWithdrawn(resource, work.owner, reference.access)) return false;
+      const role = placementRole(spec, identities.roleOfAnyOwner(work.owner) ?? 'submitter');
+      return !access.may(access.ownerOf(work, role), 'grant.ignoreRevocation', resource);
+    });
+  }
+}
 
 export interface Workloads {
   readonly services: Services;
   readonly groups: Groups;
   readonly schedules: Schedules;
   readonly queue: Pick<Queue, 'dispatcher' | 'cancel'>;
-  readonly tasks: TaskOperations;
+  readonly granted: GrantedAccess;
 }
 
-function isRevoked(
-  tasks: TaskOperations,
-  { owner, replicas }: ServiceRecord,
-  spec: TaskSpec,
-): boolean {
-  return replicaSpecs({ spec, replicas }).some(
-    (one) => tasks.revokedReference(owner, one) !== undefined,
+function isRevoked(granted: GrantedAccess, service: ServiceRecord, spec: TaskSpec): boolean {
+  return replicaSpecs({ spec, replicas: service.replicas }).some(
+    (one) => granted.revokedReference(service, one) !== undefined,
   );
 }
 
@@ -33,11 +117,11 @@ function isRevoked(
  * checks no access. An older version must not take its place: the names that it uses are not reserved.
  */
 export function withoutRevokedVersions(
-  tasks: TaskOperations,
+  granted: GrantedAccess,
   service: ServiceRecord,
 ): ServiceRecord {
   const [previous] = service.earlier;
-  return previous && isRevoked(tasks, service, previous.spec)
+  return previous && isRevoked(granted, service, previous.spec)
     ? { ...service, earlier: [] }
     : service;
 }
@@ -47,19 +131,19 @@ export function withoutRevokedVersions(
  * on a revoked grant. Resolves with their names or ids. It is idempotent.
  */
 export async function stopRevokedWork(
-  { services, groups, schedules, queue, tasks }: Workloads,
+  { services, groups, schedules, queue, granted }: Workloads,
   owners: ReadonlySet<string>,
 ): Promise<string[]> {
-  const reasonFor = ({ owner, spec }: { readonly owner: string; readonly spec: TaskSpec }) => {
-    const revoked = owners.has(owner) ? tasks.revokedReference(owner, spec) : undefined;
+  const reasonFor = (work: Owned & { readonly spec: TaskSpec }) => {
+    const revoked = owners.has(work.owner) ? granted.revokedReference(work, work.spec) : undefined;
     return revoked && `the grant on the ${revoked.kind} ${revoked.name} was revoked`;
   };
   const stopped: string[] = [];
   // Each save changes memory at once. Awaiting one in a loop would make the remaining records stale.
   const saves: Promise<unknown>[] = [];
   for (const service of services.all.filter(({ owner }) => owners.has(owner))) {
-    const next = withoutRevokedVersions(tasks, service);
-    const stops = !service.isStopped && isRevoked(tasks, service, service.spec);
+    const next = withoutRevokedVersions(granted, service);
+    const stops = !service.isStopped && isRevoked(granted, service, service.spec);
     if (stops) stopped.push(service.name);
     if (stops || next !== service)
       saves.push(services.save({ ...next, isStopped: service.isStopped || stops }, commitWith()));

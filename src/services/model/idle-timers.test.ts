@@ -2,11 +2,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
+import { admitted } from '../../tasks/testing/admitted.ts';
 import { IdleTimers } from './idle-timers.ts';
 import type { ServiceRecord } from './service.ts';
 
 const service: ServiceRecord = {
-  ...{ id: 'id', name: 'llm', owner: 'local', createdAt: 0, replicas: 1, spec: { command: [] } },
+  ...{
+    id: 'id',
+    name: 'llm',
+    owner: 'local',
+    createdAt: 0,
+    replicas: 1,
+    spec: admitted({ command: [] }),
+  },
   ...{ generation: 1, lastGeneration: 1, earlier: [], failure: null },
   isStopped: false,
   isProven: true,

@@ -1,5 +1,6 @@
 /** The volumes that a service gets for the `VOLUME` paths of its image, like Docker's anonymous volumes. */
 import { findViolation } from '../../lib/validate.ts';
+import { derivedSpec } from '../../tasks/model/admitted-spec.ts';
 import { checkSpec } from '../../tasks/model/check-spec.ts';
 import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
 import { TaskSpec } from '../../tasks/model/spec.ts';
@@ -34,7 +35,11 @@ export function addImageVolumes(
   if (findViolation(TaskSpec, spec) || checkSpec(spec)) return undefined;
   const used = mountedVolumesOf(spec, ...service.earlier.map((version) => version.spec));
   const names = [...(service.imageVolumes ?? []), ...added.map(({ name }) => name)];
-  return { ...service, spec, imageVolumes: names.filter((name) => used.includes(name)) };
+  return {
+    ...service,
+    spec: derivedSpec(service.spec, spec),
+    imageVolumes: names.filter((name) => used.includes(name)),
+  };
 }
 
 /** Carries the image volumes of a service over to a new spec, unless it mounts something in their place. */

@@ -4,6 +4,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
 import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
+import { admitted } from '../../tasks/testing/admitted.ts';
 import {
   earlierVersions,
   type GroupMember,
@@ -20,7 +21,7 @@ import {
 
 const version = (volumes: Record<string, string>) => ({
   generation: 1,
-  spec: { command: ['db'], volumes },
+  spec: admitted({ command: ['db'], volumes }),
 });
 
 const service: ServiceRecord = {
@@ -56,7 +57,7 @@ test('usesVolume matches the volumes of all replicas and no others', () => {
 });
 
 test('the history holds each stable version once and omits failed versions', () => {
-  const run = (name: string) => ({ command: [name] });
+  const run = (name: string) => admitted({ command: [name] });
   const proven = (it: ServiceRecord): ServiceRecord => ({ ...it, isProven: true });
   const known = (it: ServiceRecord) => earlierVersions(it).map(({ spec }) => spec.command[0]);
   const first: ServiceRecord = { ...service, spec: run('a'), earlier: [] };
@@ -74,7 +75,7 @@ test('the history holds each stable version once and omits failed versions', () 
   for (let at = 0; at < 30; at++) many = proven(withNewVersion(many, run(`v${at}`), null));
   assert.deepEqual([known(many).length, known(many)[0]], [10, 'v28']);
   // The whole history is limited to the maximum size of one spec.
-  const long = (letter: string) => ({ command: [letter, 'x'.repeat(300_000)] });
+  const long = (letter: string) => admitted({ command: [letter, 'x'.repeat(300_000)] });
   for (const letter of ['l', 'm', 'n']) many = proven(withNewVersion(many, long(letter), null));
   assert.deepEqual(known(many), ['m']);
 });

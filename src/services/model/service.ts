@@ -13,6 +13,7 @@ import { gatewayLimits } from '../../gateway/limits.ts';
 import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
 import { backoffMs } from '../../lib/backoff.ts';
 import { taskLimits } from '../../tasks/limits.ts';
+import type { AdmittedSpec } from '../../tasks/model/admitted-spec.ts';
 import {
   firstTcpPortName,
   hasRestrictedPort,
@@ -34,7 +35,7 @@ import { serviceLimits } from '../limits.ts';
 /** One version of a service's configuration. */
 export interface ServiceVersion {
   readonly generation: number;
-  readonly spec: TaskSpec;
+  readonly spec: AdmittedSpec;
   /** Run one replica on each matching node instead of a fixed number. */
   readonly isEach?: boolean;
   /**
@@ -173,7 +174,10 @@ export function specForReplicaNumber(spec: TaskSpec, number: number): TaskSpec {
 export function replicaSpecs({
   spec,
   replicas,
-}: Pick<ServiceRecord, 'spec' | 'replicas'>): TaskSpec[] {
+}: {
+  readonly spec: TaskSpec;
+  readonly replicas: number;
+}): TaskSpec[] {
   const length = spec.volumes === undefined ? 1 : Math.max(1, replicas);
   return Array.from({ length }, (_, at) => specForReplicaNumber(spec, at + 1));
 }
@@ -249,7 +253,7 @@ export function usesLink({ spec, earlier, isProven }: ServiceRecord, name: strin
  */
 export function withNewVersion(
   service: ServiceRecord,
-  spec: TaskSpec,
+  spec: AdmittedSpec,
   image: string | null,
 ): ServiceRecord {
   const generation = service.lastGeneration + 1;

@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { admitted } from '../../tasks/testing/admitted.ts';
 import { addImageVolumes, inheritImageVolumes } from './image-volumes.ts';
 import type { ServiceRecord } from './service.ts';
 import { checkDataNotSplit, checkStorageKept } from './storage-changes.ts';
@@ -17,7 +18,7 @@ const serviceOf = (fields: Partial<TaskSpec>, replicas = 1): ServiceRecord => ({
   name: 'db',
   owner: 'local',
   createdAt: 0,
-  spec: specOf(fields),
+  spec: admitted(specOf(fields)),
   generation: 1,
   lastGeneration: 1,
   replicas,

@@ -11,13 +11,9 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import {
-  listedUserIds,
-  type SpecUsersDeps,
-  specUsers,
-} from '../../tasks/controller/spec-references.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
+import { listedUserIds, type SpecUsersDeps, specUsers } from '../controller/spec-references.ts';
 import { serviceLimits } from '../limits.ts';
 
 /** A stored secret. Times are wall-clock milliseconds since 1970. */

@@ -10,18 +10,19 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
+import type { Admission } from '../../tasks/admission/admission.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
+import type { TaskOperations } from '../../tasks/controller/tasks.ts';
+import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
+import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { Services } from '../controller/services.ts';
 import {
   listedUserIds,
   listedUsersMax,
   specUsers,
   type TaskCreators,
-} from '../../tasks/controller/spec-references.ts';
-import type { TaskOperations } from '../../tasks/controller/tasks.ts';
-import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
-import type { Services } from '../controller/services.ts';
+} from '../controller/spec-references.ts';
 import type { Secrets } from '../secrets/controller.ts';
 import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
 import { VolumeBackups } from './controller/backups.ts';
@@ -53,6 +54,7 @@ interface TransfersModuleDeps extends TaskCreators {
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged'>;
+  readonly admission: Admission;
   readonly tasks: TaskOperations;
   readonly logs: Logs;
   readonly secrets: Secrets;

@@ -9,7 +9,10 @@ import { GroupOperations, type GroupOperationsDeps } from './controller/operatio
 
 interface ArraysDeps {
   readonly notifications: TaskNotifications;
-  later(): { readonly queue: Queue } & Pick<GroupOperationsDeps, 'tasks' | 'access'>;
+  later(): { readonly queue: Queue } & Pick<
+    GroupOperationsDeps,
+    'tasks' | 'access' | 'admission' | 'uploads'
+  >;
 }
 
 export function arraysModule(

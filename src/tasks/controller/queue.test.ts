@@ -12,13 +12,15 @@ import type { DataOf, OutgoingMessage } from '../../platform/link/model/messages
 import { createMemoryStore, type MemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { taskLimits } from '../limits.ts';
 import { checkQueueCapacity, queueCapacityFor } from '../model/scheduler/active-tasks.ts';
+import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal } from '../model/states.ts';
+import { admitted } from '../testing/admitted.ts';
 import { registration as testRegistration } from '../testing/cluster.ts';
 import { createScheduler } from '../testing/scheduler.ts';
 import type { Queue } from './queue.ts';
 
 const nodeId = 'a'.repeat(32);
-const spec = { command: ['true'] };
+const spec = admitted({ command: ['true'] });
 
 const registration = {
   ...testRegistration({ cpus: 2, memoryBytes: 2 ** 31, tags: ['fast'] }),
@@ -120,10 +122,8 @@ function ended(id: string): Promise<void> {
   });
 }
 
-async function submitOne(
-  requested: Parameters<Queue['submit']>[1][number] = spec,
-): Promise<string> {
-  const [task] = await queue.submit('ada', [requested]);
+async function submitOne(requested: TaskSpec = spec): Promise<string> {
+  const [task] = await queue.submit('ada', [admitted(requested)]);
   assert.ok(task);
   return task.id;
 }
@@ -213,16 +213,20 @@ test('a full disk does not end leases, and results wait until they are stored', 
   assert.equal((await store.task(id))?.state, 'completed');
 });
 
-test('an unsatisfiable task is rejected with a reason for each node', async () => {
+test('an unsatisfiable task is rejected with a reason for each node', () => {
   const node = new FakeNode();
   assert.deepEqual(node.sent, []);
-  await assert.rejects(queue.submit('ada', [{ ...spec, resources: { cpus: 64 } }]), (error) => {
-    assert.ok(error instanceof MusterError);
-    assert.equal(error.code, 'UNSATISFIABLE');
-    assert.match(error.details ?? '', /nas: size – needs 64 CPUs/);
-    return true;
-  });
-  await submitOne({ ...spec, resources: { cpus: 64 }, queue_if_unsatisfiable: true });
+  const large = { ...spec, resources: { cpus: 64 } };
+  assert.throws(
+    () => queue.checkSatisfiable(large, 'ada'),
+    (error) => {
+      assert.ok(error instanceof MusterError);
+      assert.equal(error.code, 'UNSATISFIABLE');
+      assert.match(error.details ?? '', /nas: size – needs 64 CPUs/);
+      return true;
+    },
+  );
+  queue.checkSatisfiable({ ...large, queue_if_unsatisfiable: true }, 'ada');
 });
 
 test('one owner cannot fill the whole queue', async () => {
@@ -231,7 +235,7 @@ test('one owner cannot fill the whole queue', async () => {
   await startQueue({
     memoryBytes,
   });
-  const waiting = { ...spec, queue_if_unsatisfiable: true };
+  const waiting = admitted({ ...spec, queue_if_unsatisfiable: true });
   const all = Array.from({ length: queueCapacityFor(memoryBytes).perOwner }, () => waiting);
   const [first] = await queue.submit('greedy', all);
   await assert.rejects(queue.submit('greedy', [waiting]), { code: 'RESOURCE_EXHAUSTED' });
@@ -256,15 +260,16 @@ test('a large spec counts as several tasks against the queue limit', () => {
   assert.deepEqual(queueCapacityFor(2 ** 30), { total: 65_536, perOwner: 58_982 });
 });
 
-test('an unknown node name or selector is rejected with a suggestion', async () => {
+test('an unknown node name or selector is rejected with a suggestion', () => {
   const node = new FakeNode();
   assert.deepEqual(node.sent, []);
-  const assertRejected = async (requested: string, message: string, suggestion: RegExp) => {
-    const submitted = queue.submit('ada', [{ ...spec, requirements: { node: requested } }]);
-    await assert.rejects(submitted, { code: 'UNSATISFIABLE', message, suggestion });
+  const assertRejected = (requested: string, message: string, suggestion: RegExp) => {
+    const check = () =>
+      queue.checkSatisfiable({ ...spec, requirements: { node: requested } }, 'ada');
+    assert.throws(check, { code: 'UNSATISFIABLE', message, suggestion });
   };
-  await assertRejected('nsa', 'no node is named nsa', /^did you mean nas\?$/);
-  await assertRejected('rack=7', 'no node matches rack=7', /^select by name, .*vram, or a label/);
+  assertRejected('nsa', 'no node is named nsa', /^did you mean nas\?$/);
+  assertRejected('rack=7', 'no node matches rack=7', /^select by name, .*vram, or a label/);
 });
 
 test('a task is queued with an explanation when the cluster is full', async () => {
@@ -393,9 +398,9 @@ test('an unexpected error aborts one turn, and the queue keeps working', async (
     },
     failed: (error) => failures.push(error),
   });
-  await queue.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
+  await queue.submit('o', [admitted({ ...spec, queue_if_unsatisfiable: true })]);
   await until('the error is reported', () => failures.length > 0);
   isBroken = false;
-  const [task] = await queue.submit('o', [{ ...spec, queue_if_unsatisfiable: true }]);
+  const [task] = await queue.submit('o', [admitted({ ...spec, queue_if_unsatisfiable: true })]);
   assert.ok(task && (await queue.task(task.id)));
 });

@@ -28,6 +28,7 @@ import {
   type Turn,
 } from '../../platform/store/controller/commit-loop.ts';
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
+import type { AdmittedSpec } from '../model/admitted-spec.ts';
 import { originOf } from '../model/origin.ts';
 import { priorityOf } from '../model/placement/demand.ts';
 import type { ElasticCapacity } from '../model/placement/elastic-capacity.ts';
@@ -98,7 +99,7 @@ export interface TaskObserver {
 }
 
 /** Records which node holds each volume. */
-interface VolumeTracker {
+export interface VolumeTracker {
   readonly locations: ConstructorParameters<typeof Dispatcher>[1];
   /** Returns the store changes that record the volumes and caches that these tasks have created. */
   stepsForPlacedTasks(tasks: readonly TaskRecord[]): readonly Step[];
@@ -238,20 +239,19 @@ export class Queue implements NodeTracker {
   }
 
   /**
-   * Submits the tasks atomically and resolves once they are durable. Rejects with PERMISSION_DENIED
-   * (policy), UNSATISFIABLE, RESOURCE_EXHAUSTED (too many active tasks) or STORAGE_FULL.
+   * Submits the tasks atomically and resolves once they are durable. Rejects with RESOURCE_EXHAUSTED
+   * (too many active tasks) or STORAGE_FULL.
    * @param options `ids` are unused ids for the tasks. They are generated if omitted.
    */
   async submit(
     owner: string,
-    specs: readonly TaskSpec[],
+    specs: readonly AdmittedSpec[],
     {
       ids,
       request,
     }: { readonly ids?: readonly string[]; readonly request?: RequestContext | undefined } = {},
   ): Promise<readonly TaskRecord[]> {
     checkQueueCapacity(this.dispatcher, this.#capacity, owner, specs);
-    for (const spec of specs) this.checkSatisfiable(spec, owner);
     const given = ids ?? specs.map(() => this.#newId(this.#clock.wallNow()));
     const tasks = resolveDependencyNames(specs, given).map((spec, at) =>
       this.#newTask({ owner, spec, request }, given[at]),
@@ -261,7 +261,7 @@ export class Queue implements NodeTracker {
   }
 
   #newTask(
-    { request, ...of }: Pick<NewMember, 'owner' | 'spec'> & Partial<NewMember>,
+    { request, ...of }: Pick<TaskRecord, 'owner' | 'spec'> & Partial<Omit<NewMember, 'spec'>>,
     id?: string,
   ): TaskRecord {
     const createdAt = this.#clock.wallNow();
@@ -498,12 +498,12 @@ export class Queue implements NodeTracker {
   }
 
   /**
-   * Like `checkSatisfiable`, but throws only if a policy is involved. Use it when work that was accepted
-   * earlier is started again.
+   * Like `checkAdmitRules` and `checkSatisfiable`, but throws only if a policy is involved.
+   * Use it when work that was accepted earlier is started again.
    */
   checkPolicies(spec: TaskSpec, owner: string): void {
     if (!this.dispatcher.hasPolicy) return;
-    this.#checkAdmitted(spec, owner);
+    this.checkAdmitRules(spec, owner);
     if (spec.queue_if_unsatisfiable) return;
     const refusal = this.dispatcher.explainUnsatisfiable(spec, owner);
     const isByPolicy = refusal?.nodes.some(({ rules }) =>
@@ -512,7 +512,8 @@ export class Queue implements NodeTracker {
     if (refusal && isByPolicy) throw impossibleTask(refusal, spec.requirements?.node);
   }
 
-  #checkAdmitted(spec: TaskSpec, owner: string): void {
+  /** Throws PERMISSION_DENIED if an enforced `admit` rule rejects a task with this spec. */
+  checkAdmitRules(spec: TaskSpec, owner: string): void {
     const rejection = this.#policyFor(spec, owner)?.rejection;
     if (rejection) throw new PolicyRejection(rejection);
   }
@@ -532,12 +533,8 @@ export class Queue implements NodeTracker {
     return this.dispatcher.hasPolicy ? this.dispatcher.demandFor(spec, owner).policy : null;
   }
 
-  /**
-   * Throws PERMISSION_DENIED if an enforced `admit` rule rejects a task with this spec, or UNSATISFIABLE
-   * if no node could ever run it.
-   */
+  /** Throws UNSATISFIABLE if a task with this spec exceeds its account's quota, or no node could ever run it. */
   checkSatisfiable(spec: TaskSpec, owner: string): void {
-    this.#checkAdmitted(spec, owner);
     if (spec.queue_if_unsatisfiable) return;
     const quota = this.dispatcher.exceededQuota(spec, owner);
     if (quota !== null) {

@@ -2,18 +2,18 @@
 
 import type { RequestContext } from '../../lib/request-context.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
+import type { AdmittedSpec } from '../model/admitted-spec.ts';
 import type { GroupKind, TaskGroup } from '../model/records.ts';
 import type { QueueSlotBudget } from '../model/scheduler/active-tasks.ts';
 import type { Batch } from '../model/scheduler/outbox.ts';
 import type { DispatcherView } from '../model/scheduler/view.ts';
-import type { TaskSpec } from '../model/spec.ts';
 import type { TaskState } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
 
 /** A task that a reconciler creates. */
 export interface NewMember {
   readonly owner: string;
-  readonly spec: TaskSpec;
+  readonly spec: AdmittedSpec;
   readonly group: TaskGroup;
   readonly request?: RequestContext | undefined;
 }

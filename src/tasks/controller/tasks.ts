@@ -1,18 +1,12 @@
-/**
- * Handlers for the task endpoints, the ownership checks on task specs, and idempotent submission.
- */
+/** Handlers for the task endpoints, and idempotent submission. */
 
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
-import type { Grants } from '../../accounts/controller/grants.ts';
 import { type Identities } from '../../accounts/controller/identities.ts';
-import type { Access, GrantKind, Resource } from '../../accounts/model/grants.ts';
-import { type ApiRole, hasRole } from '../../accounts/model/roles.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
-import { type IsolationLevel, isSandboxed } from '../../drivers/model/isolation.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
 import { sortRows } from '../../lib/list-query.ts';
@@ -23,27 +17,27 @@ import type { Events } from '../../observability/events/controller.ts';
 import { taskEvent } from '../../observability/events/model/event-log.ts';
 import {
   type AuthenticatedCaller,
-  requireRole,
   requireStillAuthorised,
 } from '../../platform/http/api/caller.ts';
 import { type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import { checkOwnerQuota } from '../../platform/store/controller/collection.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../platform/store/ports.ts';
-import { noSuchSecret, type Secrets } from '../../services/secrets/controller.ts';
-import type { Volumes } from '../../services/volumes/controller.ts';
+import {
+  type Admission,
+  type AdmissionRequest,
+  type OptionalStage,
+  ownerOf,
+  placementStages,
+} from '../admission/admission.ts';
+import { checkFields, roleCapOf } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { Groups } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
-import { taskLimits } from '../limits.ts';
-import { checkSpec } from '../model/check-spec.ts';
-import { withImpliedNetwork } from '../model/multi-node.ts';
-import { placementRole } from '../model/placement/demand.ts';
-import { hostNetworkSuggestion } from '../model/placement/explanation.ts';
+import type { AdmittedSpec } from '../model/admitted-spec.ts';
 import { roleRefusal } from '../model/placement/node-policy.ts';
 import type { TaskRecord } from '../model/records.ts';
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
-import type { FileRef, TaskSpec, VolumeMount } from '../model/spec.ts';
+import type { TaskSpec } from '../model/spec.ts';
 import {
   activeStates,
   endedStates,
@@ -52,21 +46,10 @@ import {
   taskStates,
   taskTransitions,
 } from '../model/states.ts';
-import { blobsOf, mountedVolumesOf, volumesOf } from '../model/storage-spec.ts';
+import type { Schedules } from '../schedules/controller.ts';
 import { findTask } from './find-task.ts';
-import type { TaskNotifications } from './notifications.ts';
-import { adminReason, checkPrivilegedAccess, checkPrivilegedNetwork } from './privileged-access.ts';
-import { checkProjectAccess } from './project-access.ts';
 import type { Queue } from './queue.ts';
 import { filesOf, type Retention } from './retention.ts';
-import {
-  type Reference,
-  referencesOf,
-  type servicesUse,
-  specUsers,
-  type TaskCreators,
-  volumeAccessNeeded,
-} from './spec-references.ts';
 import {
   estimateView,
   type NodeNames,
@@ -76,29 +59,22 @@ import {
 } from './task-views.ts';
 import type { Uploads } from './uploads.ts';
 
-type FileSizes = Map<string, number | undefined>;
-
-export interface TaskOperationsDeps extends TaskCreators {
+export interface TaskOperationsDeps {
+  readonly admission: Admission;
   readonly access: Authoriser;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Queue;
   readonly enrolment: Pick<Enrolment, 'node' | 'listNodes'>;
-  readonly identities: Pick<
-    Identities,
-    'roleOfOwner' | 'isSamePerson' | 'heldSince' | 'roleOfAnyOwner'
-  >;
-  readonly grants: Pick<Grants, 'allows' | 'hasWithdrawn'>;
+  readonly identities: Pick<Identities, 'roleOfOwner' | 'roleOfAnyOwner' | 'heldSince'>;
   readonly store: Store;
-  readonly uploads: Pick<Uploads, 'stat' | 'submitted'>;
+  readonly uploads: Pick<Uploads, 'sizesOf' | 'submitted'>;
   readonly clock: Clock;
   readonly events: Events;
   readonly retention: Retention;
-  readonly checkpoints: Pick<Checkpoints, 'find' | 'isResumable' | 'view' | 'remove'>;
-  readonly secrets: Pick<Secrets, 'find'>;
-  readonly volumes: Pick<Volumes, 'find' | 'all'>;
-  readonly groups: Pick<Groups, 'all' | 'find' | 'unfinished'>;
-  readonly notifications: Pick<TaskNotifications, 'checkChannels'>;
+  readonly checkpoints: Pick<Checkpoints, 'isResumable' | 'view' | 'remove'>;
+  readonly groups: Pick<Groups, 'all' | 'find'>;
+  readonly schedules: Pick<Schedules, 'find' | 'progressOf'>;
 }
 
 /** Validates, authorises and executes task requests. */
@@ -116,16 +92,15 @@ export class TaskOperations {
    * @param key An idempotency key; see `SubmitOnce`.
    */
   async submit(caller: AuthenticatedCaller, spec: TaskSpec, key?: string): Promise<TaskView> {
-    await this.check(spec);
-    const [task] = await this.#submit(caller, [spec], key);
+    const [task] = await this.#submit([spec], { caller }, key);
     if (task === undefined) throw new Error('the queue returned no task for a submission');
     return { ...this.view(task), ...this.policyWarnings(caller, [spec]) };
   }
 
   /** Returns the `policy_warnings` field for specs that the caller has submitted. */
   policyWarnings(caller: AuthenticatedCaller, specs: readonly TaskSpec[]) {
-    const restricted = specs.map((spec) => this.restricted(caller, spec));
-    return this.#deps.queue.policyWarnings(restricted, caller.principal.actor);
+    const stored = specs.map((spec) => this.#deps.admission.withDefaults(spec, { caller }));
+    return this.#deps.queue.policyWarnings(stored, caller.principal.actor);
   }
 
   /** Submits the tasks atomically, and returns their ids in the order of the specs. */
@@ -134,37 +109,41 @@ export class TaskOperations {
     specs: readonly TaskSpec[],
     key?: string,
   ): Promise<readonly string[]> {
-    const sizes: FileSizes = new Map();
-    for (const [index, spec] of specs.entries()) await this.check(spec, `tasks/${index}/`, sizes);
-    const tasks = await this.#submit(caller, specs, key);
+    const tasks = await this.#submit(specs, { caller }, key, (index) => `tasks/${index}/`);
     return tasks.map((task) => task.id);
   }
 
-  /** @param holder The owner of the new tasks, if that is not the caller. */
+  /** @param whereOf Returns the position of a spec in the request, for errors. */
   async #submit(
-    caller: AuthenticatedCaller,
     requested: readonly TaskSpec[],
+    request: AdmissionRequest,
     key: string | undefined,
-    holder?: Owned,
+    whereOf: (index: number) => string = () => '',
   ) {
-    const resolved = await this.resolveDependencies(caller, requested);
-    const specs = resolved.map((spec) => this.restricted(caller, spec, holder));
-    requireStillAuthorised(caller);
-    for (const spec of specs) this.checkSpecAccess(caller, spec, holder);
-    const { actor } = caller.principal;
-    const { owner, createdAt: since } = holder ?? {
-      owner: actor,
-      createdAt: this.#deps.identities.heldSince(actor) ?? 0,
+    const { admission, identities, queue, uploads } = this.#deps;
+    const { caller, work } = request;
+    const specs = await this.resolveDependencies(caller, requested);
+    const fileSizes = await uploads.sizesOf(specs);
+    const admit: AdmitAll = (skipped) => {
+      requireStillAuthorised(caller);
+      return specs.map((spec, index) =>
+        admission.admit(spec, { ...request, fileSizes, where: whereOf(index) }, skipped),
+      );
     };
+    const owner = ownerOf(request);
     const tasks = await (key === undefined
-      ? this.#deps.queue.submit(owner, specs, { request: caller.request })
-      : this.#once.submit(owner, key, specs, { since, request: caller.request }));
-    const files = specs.flatMap((spec) => blobsOf(spec).map(({ sha256 }) => sha256));
-    this.#deps.uploads.submitted(actor, new Set(files));
+      ? queue.submit(owner, admit([]), { request: caller.request })
+      : this.#once.submit(key, work?.createdAt ?? identities.heldSince(owner) ?? 0, {
+          owner,
+          count: specs.length,
+          admit,
+          request: caller.request,
+        }));
+    uploads.submitted(caller.principal.actor, new Set(fileSizes.keys()));
     const guarded = tasks.filter(
       ({ spec, state }) => (spec.secrets ?? spec.links ?? spec.volumes) && !isTerminal(state),
     );
-    if (guarded.length > 0) await this.#recheckReferences(caller, guarded, holder);
+    if (guarded.length > 0) await this.#recheckReferences(guarded, request);
     return tasks;
   }
 
@@ -202,17 +181,16 @@ export class TaskOperations {
   }
 
   /**
-   * Repeats the ownership checks after the commit, and cancels the tasks if a check fails. A secret
+   * Repeats the access checks after the commit, and cancels the tasks if a check fails. A secret
    * may have been removed during the commit, and the tasks must not receive a secret that another
    * user later creates with the same name.
    */
   async #recheckReferences(
-    caller: AuthenticatedCaller,
     active: readonly TaskRecord[],
-    holder: Owned | undefined,
+    request: AdmissionRequest,
   ): Promise<void> {
     try {
-      for (const { spec } of active) this.checkSpecAccess(caller, spec, holder);
+      for (const { spec } of active) this.#deps.admission.check(['access'], spec, request);
     } catch (error) {
       const reason =
         'a secret, volume or linked service changed while the task was being submitted';
@@ -233,12 +211,11 @@ export class TaskOperations {
     },
     show: async ({ id }, { caller }) => await this.#detail(caller, await this.find(id, caller)),
     plan: (request, { caller }) => {
+      const { admission, queue, clock } = this.#deps;
       // The request type is a read-only TaskSpec, and planning does not modify it.
-      const spec = this.restricted(caller, withImpliedNetwork(request as TaskSpec));
-      const specError = checkSpec(spec);
-      if (specError !== undefined) throw specError;
-      this.#deps.queue.checkSatisfiable(spec, caller.principal.actor);
-      const { queue, clock } = this.#deps;
+      const spec = admission.withDefaults(request as TaskSpec, { caller });
+      checkFields(spec, { caller });
+      admission.check(placementStages, spec, { caller });
       const plan = queue.dispatcher.plan(clock.wallNow(), spec, caller.principal.actor);
       const estimate = queue.dispatcher.estimate(
         spec,
@@ -349,9 +326,9 @@ export class TaskOperations {
       });
     }
     if (this.#deps.access.owns(caller, task)) return await this.submit(caller, spec, key);
-    await this.check(spec);
-    this.checkStart(caller, task, spec);
-    const [retried = task] = await this.#submit(caller, [spec], key, task);
+    const request = { caller, work: task };
+    this.#deps.admission.check(['restart'], spec, request);
+    const [retried = task] = await this.#submit([spec], request, key);
     return this.view(retried);
   }
 
@@ -364,33 +341,6 @@ export class TaskOperations {
         return { ...spec, checkpoint: { ...checkpoint, resume_from: source } };
     }
     return { ...spec, checkpoint };
-  }
-
-  /** Throws unless the task has ended with a checkpoint, and the owner of the new work may read that. */
-  #checkResume(caller: AuthenticatedCaller, sourceId: string, holder: Owned | undefined): void {
-    const { checkpoints, queue, identities } = this.#deps;
-    const source = checkpoints.find(sourceId);
-    if (source === undefined) {
-      throw new MusterError('NOT_FOUND', `task ${sourceId} has no checkpoint to resume from`, {
-        suggestion: 'give the full id of a task that saved a checkpoint, or remove --resume',
-      });
-    }
-    if (!this.#deps.access.owns(caller, source)) requireRole(caller, 'operator');
-    if (holder && !identities.isSamePerson(holder.owner, source.owner))
-      this.#deps.access.requireEntrust(
-        caller,
-        holder,
-        'the task',
-        'remove the checkpoint to resume from',
-      );
-    if (queue.dispatcher.task(sourceId) === undefined) return;
-    throw new MusterError(
-      'CONFLICT',
-      `task ${sourceId} has not ended, so its checkpoint may still change`,
-      {
-        suggestion: `wait for it, or stop it: muster tasks cancel ${sourceId}`,
-      },
-    );
   }
 
   view(task: TaskRecord): TaskView {
@@ -419,64 +369,6 @@ export class TaskOperations {
     return task;
   }
 
-  /** Like `checkElement`, for a spec that is not part of a job array. */
-  async check(spec: TaskSpec, where = '', sizes: FileSizes = new Map()): Promise<void> {
-    await this.checkElement(spec, where, sizes);
-    if (spec.nodes === undefined) return;
-    throw new MusterError('INVALID_ARGUMENT', `the field ${where}nodes is not valid`, {
-      details: 'a multi-node job cannot be a single task, part of a batch, or on a schedule',
-      suggestion: 'submit it with muster run --nodes, or to POST /api/v1/groups',
-    });
-  }
-
-  /**
-   * Rejects if the spec is invalid or refers to an input file that has not been uploaded.
-   * @param sizes A cache of uploaded file sizes, shared by the tasks of one batch.
-   */
-  async checkElement(spec: TaskSpec, where: string, sizes: FileSizes): Promise<void> {
-    const specError = checkSpec(spec, where);
-    if (specError !== undefined) throw specError;
-    this.#deps.notifications.checkChannels(spec);
-    for (const input of blobsOf(spec)) await this.#checkInput(input, where, sizes);
-  }
-
-  /**
-   * Returns the spec to store for a caller's request. Every new spec must pass through this function.
-   * @param holder The existing work that the spec is for. Default: new work of the caller.
-   */
-  restricted(caller: AuthenticatedCaller, spec: TaskSpec, holder?: Owned): TaskSpec {
-    const roleMax = this.#roleBelowOwner(caller, spec, holder);
-    // A read grant must not let the node write to the volume. The node would copy the image's files
-    // into an empty volume even for a read-only mount.
-    const mustNotFill = ({ name, read_only: isReadOnly, no_copy: noCopy }: VolumeMount) =>
-      isReadOnly &&
-      !noCopy &&
-      this.isGranted(caller, { kind: 'volume', name, access: 'read' }, holder);
-    const mounts = volumesOf(spec);
-    const volumes =
-      mounts.some(mustNotFill) &&
-      mounts.map((mount) => (mustNotFill(mount) ? { ...mount, no_copy: true } : mount));
-    if (!roleMax && !volumes) return spec;
-    return { ...spec, ...(roleMax && { role_max: roleMax }), ...(volumes && { volumes }) };
-  }
-
-  /**
-   * Returns the caller's role if the caller owns the work, but the work would be placed with a higher role.
-   * This happens when a key or a mapped node has a lower role than its user.
-   */
-  #roleBelowOwner(
-    caller: AuthenticatedCaller,
-    spec: TaskSpec,
-    holder: Owned | undefined,
-  ): ApiRole | undefined {
-    const { actor, uncappedRole } = caller.principal;
-    const role = uncappedRole ?? caller.principal.role;
-    if (role === null || role === 'admin' || (holder && !this.#deps.access.owns(caller, holder)))
-      return undefined;
-    const ownerRole = this.#deps.identities.roleOfAnyOwner(holder?.owner ?? actor);
-    return ownerRole && !hasRole(role, placementRole(spec, ownerRole)) ? role : undefined;
-  }
-
   /**
    * Call this before a caller runs a command in a workload or sends it input. A submitter's key or node may
    * do so only if it could have started that workload on that node itself. Throws PERMISSION_DENIED.
@@ -486,10 +378,12 @@ export class TaskOperations {
     work: Owned & Pick<TaskRecord, 'spec' | 'nodeId'>,
   ): void {
     const { spec, nodeId } = work;
-    this.checkPrivilegedAccess(caller, spec);
-    const role = this.#roleBelowOwner(caller, spec, work);
-    if (role === undefined || hasRole(role, 'operator')) return;
-    this.checkSpecAccess(caller, spec, work);
+    const { access, admission } = this.#deps;
+    admission.check(['command'], spec, { caller, work });
+    const roleCap = roleCapOf(this.#deps, spec, { caller, work });
+    if (access.may(caller, 'workload.enter', { roleCap })) return;
+    admission.check(['access'], spec, { caller, work });
+    const role = roleCap ?? 'submitter';
     const node = this.#deps.queue.dispatcher.node(nodeId ?? '');
     if (node !== undefined && roleRefusal(node.policy, role) === null) return;
     const { actor, credential = actor } = caller.principal;
@@ -499,309 +393,6 @@ export class TaskOperations {
     throw new MusterError('PERMISSION_DENIED', 'the workload was started with a higher role', {
       details: `${credential} has the role ${role}, and the workload ${place}`,
       suggestion: `use a key or session that has the full role of ${work.owner}`,
-    });
-  }
-
-  /**
-   * Throws if the spec uses a secret, volume, link or isolation level that the caller may not use.
-   * If the task or service belongs to someone else, that owner must have access too, because their
-   * program can reveal whatever it receives.
-   * @param holder The existing task or service that the spec is for, if its owner may differ from
-   *   the caller.
-   * @param has Returns true if `holder` already uses the named resource. Its owner then gains no
-   *   new access, so the owner's access is not checked.
-   */
-  checkSpecAccess(
-    caller: AuthenticatedCaller,
-    spec: TaskSpec,
-    holder?: Owned,
-    has: (kind: keyof typeof servicesUse, name: string) => boolean = () => false,
-  ): void {
-    const {
-      secrets = {},
-      volumes = {},
-      links = {},
-      lifetime,
-      isolation,
-      host_network: isHost,
-    } = spec;
-    this.checkPrivilegedAccess(caller, spec);
-    checkIsolationRole(caller, isolation);
-    const resumedId = spec.checkpoint?.resume_from;
-    if (resumedId !== undefined) this.#checkResume(caller, resumedId, holder);
-    if (isHost) this.#checkHostNetwork(caller, spec, holder);
-    const { queue, identities } = this.#deps;
-    const belongsToHolder = (thing: Owned) =>
-      holder !== undefined && identities.isSamePerson(holder.owner, thing.owner);
-    for (const name of Object.keys(secrets)) {
-      const secret = this.#deps.secrets.find(name);
-      if (secret === undefined) throw noSuchSecret(name);
-      if (this.isGranted(caller, { kind: 'secret', name, access: 'read' }, holder)) continue;
-      this.#requireOwnerOrOperator(caller, secret, 'secret', name, 'read');
-      if (holder && !belongsToHolder(secret) && !has('secrets', name))
-        this.#deps.access.requireEntrust(
-          caller,
-          holder,
-          'the task or service',
-          `remove the secret ${name} from the spec`,
-        );
-    }
-    for (const name of mountedVolumesOf({ volumes })) {
-      const access = volumeAccessNeeded(spec, name);
-      if (this.isGranted(caller, { kind: 'volume', name, access }, holder)) continue;
-      // A volume that does not exist yet is reserved by the first task or service that refers to
-      // it.
-      const users = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
-      const first = this.#deps.volumes.find(name) ?? [...users.take(1)][0];
-      if (first === undefined) {
-        const { owner } = holder ?? { owner: caller.principal.actor };
-        checkOwnerQuota('volumes', this.#deps.volumes.all, owner, taskLimits.volumesMax);
-      }
-      if (first) this.#requireOwnerOrOperator(caller, first, 'volume', name, access);
-      // An operator's retry must not give a task a volume that its owner may no longer use.
-      if (first && holder && lifetime !== 'service' && !belongsToHolder(first))
-        this.#deps.access.requireEntrust(
-          caller,
-          holder,
-          'the task',
-          `grant the volume ${name} to its owner`,
-        );
-      // Do not store a service's data in another user's volume, whose owner could mount it and read
-      // it.
-      if (first && lifetime === 'service' && !belongsToHolder(first) && !has('volumes', name))
-        this.#deps.access.requireEntrust(
-          caller,
-          first,
-          `the volume ${name}`,
-          'choose another name',
-        );
-    }
-    if (spec.project_network) {
-      this.#checkProjectAccess(caller, spec.project_network.project, holder);
-      const { owner } = holder ?? { owner: caller.principal.actor };
-      const isTrusted = (other: string) =>
-        identities.isSamePerson(owner, other) ||
-        this.#deps.identities.roleOfAnyOwner(other) === 'admin';
-      checkPrivilegedNetwork(this.#specUsers, spec, isTrusted);
-    }
-    this.#checkLinks(caller, { links }, holder);
-    for (const name of Object.keys(links)) {
-      const target = this.#linkTarget(name);
-      if (!holder || !target || belongsToHolder(target) || has('links', name)) continue;
-      if (this.#deps.access.may(caller, 'data.entrust', holder)) continue;
-      if (this.isGranted(caller, { kind: 'service', name, access: 'read' }, holder)) continue;
-      throw new MusterError('CONFLICT', `${holder.owner} may not link to the service ${name}`, {
-        details: `the service belongs to ${target.owner}`,
-        suggestion: 'remove the link, or run this work under your own account',
-      });
-    }
-  }
-
-  /**
-   * Throws PERMISSION_DENIED if a non-operator requests the host network and no node allows that
-   * for everyone.
-   *
-   * It also throws if a non-operator requests the host network for work that is placed with the
-   * operator role, because that work can run on nodes that reserve the host network for operators.
-   */
-  #checkHostNetwork(
-    { principal: { actor, role } }: AuthenticatedCaller,
-    spec: TaskSpec,
-    holder?: Owned,
-  ): void {
-    if (hasRole(role, 'operator')) return;
-    const { queue, identities } = this.#deps;
-    const isAllowedSomewhere = [...queue.dispatcher.nodes()].some(
-      ({ policy }) => policy.host_network === 'everyone',
-    );
-    const holderRole = identities.roleOfOwner(holder?.owner ?? actor) ?? 'submitter';
-    if (isAllowedSomewhere && !hasRole(placementRole(spec, holderRole), 'operator')) return;
-    const isJob = spec.nodes !== undefined;
-    throw new MusterError('PERMISSION_DENIED', 'the host network requires the operator role', {
-      details: `${isJob ? '--nodes implies --host-network, and ' : ''}${actor} has the role ${role}`,
-      suggestion: isJob
-        ? hostNetworkSuggestion('each node', true)
-        : 'use --network for outbound access, or ask the owner of a node to set worker.host_network = "everyone"',
-    });
-  }
-
-  #requireOwnerOrOperator(
-    caller: AuthenticatedCaller,
-    thing: Owned,
-    kind: GrantKind,
-    name: string,
-    access: Access,
-  ): void {
-    const { actor, role } = caller.principal;
-    if (this.#deps.access.owns(caller, thing) || hasRole(role, 'operator')) return;
-    const isReadable = access === 'write' && this.isGranted(caller, { kind, name, access: 'read' });
-    throw new MusterError(
-      'PERMISSION_DENIED',
-      `using the ${kind} ${name} requires a grant or the operator role`,
-      {
-        details: `the ${kind} belongs to ${thing.owner}, and ${actor} has no accepted grant for ${access} access`,
-        suggestion: isReadable
-          ? `mount the whole volume read-only with --volume ${name}:PATH:ro, or get a grant with --write`
-          : `choose another name, get a grant from the owner, or accept a pending grant with: muster ${kind}s accept ${name}`,
-      },
-    );
-  }
-
-  /** Returns the service, volume or secret that has a name now. */
-  resourceOf(kind: GrantKind, name: string): Resource | undefined {
-    const { services, volumes, secrets } = this.#deps;
-    const found =
-      kind === 'service'
-        ? services.all.find((service) => service.name === name)
-        : (kind === 'volume' ? volumes : secrets).find(name);
-    return found && { kind, name, owner: found.owner, createdAt: found.createdAt };
-  }
-
-  /**
-   * Whether a grant gives work this access. Only a grant to the work's owner counts, so that a grantee
-   * cannot pass a resource on, and revoking the grant finds all work that relies on it.
-   * @param holder The existing work. Default: new work of the caller.
-   */
-  isGranted(
-    caller: AuthenticatedCaller,
-    { kind, name, access }: Reference,
-    holder?: Owned,
-  ): boolean {
-    const resource = this.resourceOf(kind, name);
-    const work = holder ?? { owner: caller.principal.actor, createdAt: Number.POSITIVE_INFINITY };
-    return resource !== undefined && this.#deps.grants.allows(resource, work, access);
-  }
-
-  /** Returns a reference in the spec for which the owner's grant was revoked or reduced. */
-  revokedReference(owner: string, spec: TaskSpec): Reference | undefined {
-    const { grants, identities } = this.#deps;
-    return referencesOf(spec).find(({ kind, name, access }) => {
-      const resource = this.resourceOf(kind, name);
-      if (resource === undefined || !grants.hasWithdrawn(resource, owner, access)) return false;
-      // If the grantee has the same name as the resource's owner, it is a newer account that reuses the
-      // name, and not the owner.
-      if (owner !== resource.owner && identities.isSamePerson(owner, resource.owner)) return false;
-      return !hasRole(
-        placementRole(spec, this.#deps.identities.roleOfAnyOwner(owner) ?? 'submitter'),
-        'operator',
-      );
-    });
-  }
-
-  /**
-   * Call this before stored work starts again, because access may have changed since it was stored. Throws
-   * PERMISSION_DENIED. Not even an operator can start work whose grant was revoked.
-   */
-  checkStart(caller: AuthenticatedCaller, work: Owned, spec: TaskSpec): void {
-    this.checkPrivilegedAccess(caller, spec);
-    const revoked = this.revokedReference(work.owner, spec);
-    if (revoked !== undefined) {
-      const { kind, name, access } = revoked;
-      throw new MusterError(
-        'PERMISSION_DENIED',
-        `${work.owner} no longer has ${access} access to the ${kind} ${name}`,
-        {
-          suggestion: `remove the ${kind} from this work, or have its owner run \`muster ${kind}s grant\` again`,
-        },
-      );
-    }
-    this.#checkLinks(caller, spec, work);
-  }
-
-  /** Throws PERMISSION_DENIED if a non-operator neither owns a linked service nor has a grant on it. */
-  #checkLinks(
-    caller: AuthenticatedCaller,
-    { links = {} }: Pick<TaskSpec, 'links'>,
-    holder: Owned | undefined,
-  ): void {
-    if (hasRole(caller.principal.role, 'operator')) return;
-    for (const name of Object.keys(links)) {
-      const target = this.#linkTarget(name);
-      if (target === undefined || this.#deps.access.owns(caller, target)) continue;
-      if (this.isGranted(caller, { kind: 'service', name, access: 'read' }, holder)) continue;
-      // If the caller starts another account's service through a grant, check the link against the
-      // rights of that service's owner.
-      if (holder && !this.#deps.access.owns(caller, holder)) {
-        if (this.#deps.identities.isSamePerson(holder.owner, target.owner)) continue;
-        if (hasRole(this.#deps.identities.roleOfAnyOwner(holder.owner), 'operator')) continue;
-      }
-      throw new MusterError('PERMISSION_DENIED', `you may not link to the service ${name}`, {
-        details: `the name belongs to ${target.owner}; a link requires the same owner, a grant or the operator role`,
-        suggestion: 'link to a service of your own, or ask an operator to run this work',
-      });
-    }
-  }
-
-  /**
-   * Call this before a caller starts a workload. The role is that of the
-   * caller's session or API key, so owning the workload is not enough. Throws PERMISSION_DENIED.
-   */
-  checkPrivilegedAccess(caller: AuthenticatedCaller, spec: TaskSpec): void {
-    checkPrivilegedAccess(this.#specUsers, caller, spec);
-  }
-
-  /** Whether `checkPrivilegedAccess` admits only admins. */
-  needsAdmin(spec: TaskSpec): boolean {
-    return adminReason(this.#specUsers, spec) !== undefined;
-  }
-
-  get #specUsers() {
-    return { ...this.#deps, tasks: this.#deps.queue.dispatcher };
-  }
-
-  #checkProjectAccess(caller: AuthenticatedCaller, project: string, holder?: Owned): void {
-    const access = {
-      isOperator: hasRole(caller.principal.role, 'operator'),
-      owns: (thing: Owned) => this.#deps.access.owns(caller, thing),
-      trusts: (thing: Owned) => this.#deps.access.may(caller, 'data.entrust', thing),
-    };
-    checkProjectAccess(this.#specUsers, project, access, holder);
-  }
-
-  /**
-   * Links are resolved by name, so a new service would receive the connections of all existing links
-   * to its name. Throws CONFLICT if such a link belongs to another user, unless both are operators.
-   */
-  checkLinksToNewService(caller: AuthenticatedCaller, name: string): void {
-    const { actor, role } = caller.principal;
-    for (const user of this.#linkUsers(name)) {
-      if (this.#deps.access.owns(caller, user)) continue;
-      // If the owner has the caller's name but `isOwner` is false, the link belongs to a removed
-      // account or key of that name, which does not count as the same person.
-      if (user.owner !== actor && this.#deps.identities.isSamePerson(actor, user.owner)) continue;
-      if (hasRole(role, 'operator') && this.#deps.access.may(caller, 'data.entrust', user))
-        continue;
-      throw new MusterError('CONFLICT', `the service name ${name} is reserved by a link`, {
-        details: `${user.id}, which belongs to ${user.owner}, links to ${name}`,
-        suggestion: `choose another name, or have ${user.id} or its link removed first`,
-      });
-    }
-  }
-
-  /**
-   * Returns the resource whose owner controls a service name. This is the service itself if it
-   * exists. Otherwise it is the first task, service, job array or schedule that links to the name.
-   */
-  #linkTarget(name: string): Owned | undefined {
-    const service = this.#deps.services.all.find((each) => each.name === name);
-    return service ?? [...this.#linkUsers(name).take(1)][0];
-  }
-
-  #linkUsers(name: string) {
-    return specUsers(this.#specUsers, 'links', name);
-  }
-
-  async #checkInput(input: FileRef, where: string, sizes: FileSizes): Promise<void> {
-    const { path, sha256, size_bytes } = input;
-    if (!sizes.has(sha256)) sizes.set(sha256, await this.#deps.uploads.stat(sha256));
-    const sizeBytes = sizes.get(sha256);
-    if (sizeBytes === size_bytes) return;
-    throw new MusterError('INVALID_ARGUMENT', 'an input file of the task has not been uploaded', {
-      details:
-        sizeBytes === undefined
-          ? `${where}inputs ${JSON.stringify(path)}: no file with the hash ${sha256} was uploaded`
-          : `${where}inputs ${JSON.stringify(path)}: the file has ${sizeBytes} bytes, but the spec declares ${size_bytes}`,
-      suggestion: 'upload the file first with PUT /api/v1/blobs/{sha256}',
     });
   }
 
@@ -843,27 +434,6 @@ export class TaskOperations {
     const named = nodes.find(({ name, state }) => name === nameOrId && state === 'active');
     return named?.id ?? nameOrId;
   }
-}
-
-/**
- * Throws PERMISSION_DENIED if a non-operator requests less isolation than `sandbox`. Such a task
- * runs as an ordinary host process, so only trusted users may submit it.
- */
-function checkIsolationRole(
-  { principal }: AuthenticatedCaller,
-  isolation: IsolationLevel | undefined,
-) {
-  if (isolation === undefined || isSandboxed(isolation)) return;
-  if (hasRole(principal.role, 'operator')) return;
-  throw new MusterError(
-    'PERMISSION_DENIED',
-    `only operators can run tasks with isolation ${isolation}`,
-    {
-      details: `${principal.actor} has the role ${principal.role}; at this level a task shares the host's network`,
-      suggestion:
-        'use --isolation sandbox, or ask an admin to run `muster users role` or `muster nodes local-role`',
-    },
-  );
 }
 
 /**
@@ -927,6 +497,17 @@ function timeOf(text: string): number {
   });
 }
 
+/** Admits all specs of a submission. */
+type AdmitAll = (skipped: readonly OptionalStage[]) => readonly AdmittedSpec[];
+
+interface Submission {
+  readonly owner: string;
+  /** The number of specs. */
+  readonly count: number;
+  readonly admit: AdmitAll;
+  readonly request: RequestContext | undefined;
+}
+
 /**
  * Idempotent submission: repeating a request with the same key queues its tasks only once. Task ids
  * are derived from the owner and the key, so no separate record of keys is needed.
@@ -946,40 +527,32 @@ class SubmitOnce {
 
   /**
    * Like `Queue.submit`. Rejects with CONFLICT if the key was already used for different tasks.
-   * @param options `since` is when the owner got its name, to distinguish it from earlier holders.
+   * @param since When the owner got its name, to distinguish it from earlier holders.
    */
-  async submit(
-    owner: string,
-    key: string,
-    specs: readonly TaskSpec[],
-    { since, request }: { readonly since: number; readonly request: RequestContext | undefined },
-  ): Promise<readonly TaskRecord[]> {
+  async submit(key: string, since: number, submission: Submission): Promise<readonly TaskRecord[]> {
     const hash = createHash('sha256')
-      .update(JSON.stringify([owner, key, since]))
+      .update(JSON.stringify([submission.owner, key, since]))
       .digest();
     // Derive one more id than there are specs. If a task with that id exists, the key was used
     // before for a larger submission.
-    const ids = derivedTaskIds(hash, specs.length + 1);
+    const ids = derivedTaskIds(hash, submission.count + 1);
     const [first = ''] = ids;
     for (;;) {
       const other = this.#inFlight.get(first);
       if (other === undefined) break;
       await other.catch(() => undefined);
     }
-    const submitted = this.#submit(owner, ids, specs, request);
+    const submitted = this.#submit(ids, submission);
     this.#inFlight.set(first, submitted);
     return await submitted.finally(() => this.#inFlight.delete(first));
   }
 
-  async #submit(
-    owner: string,
-    idsAndNext: readonly string[],
-    specs: readonly TaskSpec[],
-    request: RequestContext | undefined,
-  ) {
+  async #submit(idsAndNext: readonly string[], { owner, admit, request }: Submission) {
     const ids = idsAndNext.slice(0, -1);
     const found = await this.#store.tasksOf(idsAndNext);
-    if (found.length === 0) return await this.#queue.submit(owner, specs, { ids, request });
+    if (found.length === 0) return await this.#queue.submit(owner, admit([]), { ids, request });
+    // A repeated request succeeds even if its tasks could no longer be placed.
+    const specs = admit(placementStages);
     const tasks = new Map(found.map((task) => [task.id, task]));
     const known = ids.map((id) => tasks.get(id)).filter((task) => task !== undefined);
     const isSame = isDeepStrictEqual(

@@ -7,6 +7,8 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
 import { taskLimits } from '../limits.ts';
+import type { TaskSpec } from '../model/spec.ts';
+import { blobsOf } from '../model/storage-spec.ts';
 import type { BlobStored, Blobs } from '../ports/blobs.ts';
 
 /** Overhead charged per file, because even a small file occupies a disk block. */
@@ -87,6 +89,23 @@ export class Uploads {
     const share = this.#shares.get(sha256);
     if (share !== undefined) this.#touch(sha256, share);
     return await this.#deps.blobs.stat(sha256);
+  }
+
+  /**
+   * Returns the sizes of the files that the specs refer to, by hash, for admission. The result ends before
+   * the first missing file, which is enough to reject the request.
+   * @param sizes Known sizes, to which the new ones are added.
+   */
+  async sizesOf(
+    specs: readonly TaskSpec[],
+    sizes = new Map<string, number>(),
+  ): Promise<ReadonlyMap<string, number>> {
+    for (const { sha256 } of specs.values().flatMap(blobsOf)) {
+      const sizeBytes = sizes.get(sha256) ?? (await this.stat(sha256));
+      if (sizeBytes === undefined) break;
+      sizes.set(sha256, sizeBytes);
+    }
+    return sizes;
   }
 
   /** Like `Blobs.put`, but also rejects with STORAGE_FULL if the sender exceeds its quota. */

@@ -5,6 +5,7 @@ import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import type { ExplanationView } from '../api/tasks.ts';
 import { taskLimits } from '../limits.ts';
+import { admitted } from '../testing/admitted.ts';
 import type { GraphView, UsageSampleView } from './api.ts';
 
 const { cluster, client } = await startCluster();
@@ -71,7 +72,7 @@ test('a large graph is truncated', async () => {
 test('the graph finds the waiting tasks of other owners without scanning the queue', async (t) => {
   const root = await submit('shared', parked);
   await cluster.queue.submit('local', [
-    { name: 'theirs', command: ['true'], after: { [root]: 'ok' } },
+    admitted({ name: 'theirs', command: ['true'], after: { [root]: 'ok' } }),
   ]);
   const { dispatcher } = cluster.queue;
   dispatcher.activeTasks = () => [];

@@ -6,6 +6,7 @@ import type { NodeView } from '../../cluster/nodes/api.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import type { ExplanationView, PlanView, TaskView } from '../api/tasks.ts';
+import { admitted } from '../testing/admitted.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('admin');
@@ -390,7 +391,9 @@ test('only the owner and admins see environment variable values', async () => {
 });
 
 test('a key without an account does not own the tasks of a user named null', async () => {
-  const [task] = await cluster.queue.submit('user:null', [{ command: ['true'], ...parked }]);
+  const [task] = await cluster.queue.submit('user:null', [
+    admitted({ command: ['true'], ...parked }),
+  ]);
   const guest = await cluster.key('submitter');
   const path = `/api/v1/tasks/${task?.id}/cancel`;
   assert.equal((await client.call('POST', path, { key: guest })).status, 403);

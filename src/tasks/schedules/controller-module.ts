@@ -9,8 +9,10 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { type AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch } from '../../platform/store/controller/collection.ts';
+import type { Admission } from '../admission/admission.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
+import type { Uploads } from '../controller/uploads.ts';
 import { taskLimits } from '../limits.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
@@ -18,7 +20,15 @@ import { Schedules } from './controller.ts';
 import { nextRun, type ScheduleProgress, type ScheduleRecord } from './model/schedule.ts';
 
 interface SchedulesDeps {
-  later(): { readonly queue: Queue; readonly tasks: TaskOperations; readonly access: Authoriser };
+  later(): SubmissionDeps;
+}
+
+interface SubmissionDeps {
+  readonly access: Authoriser;
+  readonly admission: Admission;
+  readonly queue: Pick<Queue, 'checkPolicies' | 'checkCapacity' | 'flush' | 'wake'>;
+  readonly tasks: Pick<TaskOperations, 'policyWarnings'>;
+  readonly uploads: Pick<Uploads, 'sizesOf'>;
 }
 
 export function schedulesModule({ store, clock }: ControllerContext, { later }: SchedulesDeps) {
@@ -32,14 +42,10 @@ export function schedulesModule({ store, clock }: ControllerContext, { later }: 
 }
 
 /** Returns the handlers of the schedule endpoints. */
-export function scheduleOperations(deps: {
-  readonly access: Authoriser;
-  readonly schedules: Schedules;
-  readonly tasks: TaskOperations;
-  readonly clock: Clock;
-  readonly queue: Pick<Queue, 'checkPolicies' | 'checkSatisfiable' | 'checkCapacity' | 'flush'>;
-}): Operations<typeof scheduleEndpoints, Call> {
-  const { schedules, tasks, access, clock, queue } = deps;
+export function scheduleOperations(
+  deps: SubmissionDeps & { readonly schedules: Schedules; readonly clock: Clock },
+): Operations<typeof scheduleEndpoints, Call> {
+  const { schedules, tasks, access, admission, uploads, clock, queue } = deps;
   const view = (schedule: ScheduleRecord) =>
     viewOf(schedule, schedules.progressOf(schedule), clock.wallNow());
   const findForUpdate = (caller: AuthenticatedCaller, id: string): ScheduleRecord => {
@@ -51,10 +57,13 @@ export function scheduleOperations(deps: {
     access.require(caller, 'schedule.manage', schedule);
     return schedule;
   };
+  const checkRestart = (caller: AuthenticatedCaller, schedule: ScheduleRecord) => {
+    admission.check(['restart'], schedule.spec, { caller, work: schedule });
+    queue.checkPolicies(schedule.spec, schedule.owner);
+  };
   const pause = async (id: string, isPaused: boolean, { caller, commit }: Call) => {
     const schedule = findForUpdate(caller, id);
-    if (!isPaused) tasks.checkStart(caller, schedule, schedule.spec);
-    if (!isPaused) queue.checkPolicies(schedule.spec, schedule.owner);
+    if (!isPaused) checkRestart(caller, schedule);
     return view(await schedules.save({ ...schedule, isPaused }, commit));
   };
   return {
@@ -66,14 +75,13 @@ export function scheduleOperations(deps: {
       const { cron, zone = 'UTC', overlap = 'skip', missed = 'run' } = request;
       // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to
       // cast.
-      const spec = tasks.restricted(caller, structuredClone(request.spec as TaskSpec));
+      const requested = structuredClone(request.spec as TaskSpec);
       const createdAt = clock.wallNow();
       if (nextRun({ cron, zone }, createdAt) === null) throw neverDue(cron);
-      const once = (['after', 'start_at', 'stdin'] as const).find((field) => spec[field]);
+      const once = (['after', 'start_at', 'stdin'] as const).find((field) => requested[field]);
       if (once !== undefined) throw onlyOnce(once);
-      await tasks.check(spec);
-      tasks.checkSpecAccess(caller, spec);
-      queue.checkSatisfiable(spec, caller.principal.actor);
+      const fileSizes = await uploads.sizesOf([requested]);
+      const spec = admission.admit(requested, { caller, fileSizes });
       checkOwnerQuota('schedules', schedules.all, caller.principal.actor, taskLimits.schedulesMax);
       const state = { overlap, missed, isPaused: false };
       const definition = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };
@@ -84,8 +92,7 @@ export function scheduleOperations(deps: {
     resume: ({ id }, call) => pause(id, false, call),
     run: async ({ id }, { caller, commit }) => {
       const schedule = findForUpdate(caller, id);
-      tasks.checkStart(caller, schedule, schedule.spec);
-      queue.checkPolicies(schedule.spec, schedule.owner);
+      checkRestart(caller, schedule);
       queue.checkCapacity(schedule.owner, schedule.spec);
       await schedules.runNow(schedule, commit);
       // Wait until the scheduler has created the task, so that the response contains its id.

@@ -236,7 +236,7 @@ export class Deployment {
       nodes: nodes.filter(({ online }) => online),
       demandFor: (spec) =>
         queue.dispatcher.demandFor(
-          this.#deps.tasks.restricted(this.#caller, spec),
+          this.#deps.admission.withDefaults(spec, { caller: this.#caller }),
           this.#caller.principal.actor,
         ),
       currentNodeId: known?.nodeId ?? null,

@@ -2,8 +2,8 @@
 
 import type { Authoriser } from '../../../access/controller.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import type { Admission } from '../../../tasks/admission/admission.ts';
 import type { FileOperations } from '../../../tasks/controller/files.ts';
-import type { TaskOperations } from '../../../tasks/controller/tasks.ts';
 import type { DispatcherView } from '../../../tasks/model/scheduler/view.ts';
 import type { ServiceOperations } from '../../controller/operations.ts';
 import type { Services } from '../../controller/services.ts';
@@ -17,7 +17,7 @@ export interface ProjectDeps {
   readonly operations: ServiceOperations;
   readonly secrets: Secrets;
   readonly volumes: Pick<Volumes, 'find' | 'findUsed' | 'markSuperseded'>;
-  readonly tasks: TaskOperations;
+  readonly admission: Admission;
   readonly files: Pick<FileOperations, 'storeBlob'>;
   readonly queue: { readonly dispatcher: DispatcherView };
 }

@@ -1,6 +1,7 @@
 /** Tests the order in which the services of a project start, stop and roll back. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { admitted } from '../../../tasks/testing/admitted.ts';
 import type { GroupMember, ServiceRecord } from '../../model/service.ts';
 import { coordinate, mayRollBack, unmetDependency } from './coordination.ts';
 import type { Dependency } from './project.ts';
@@ -13,7 +14,7 @@ const service = (fields: Partial<ServiceRecord> = {}): ServiceRecord => ({
     owner: 'local',
     createdAt: 0,
     replicas: 1,
-    spec: { command: [] },
+    spec: admitted({ command: [] }),
     member,
   },
   ...{
@@ -99,7 +100,7 @@ test('only a writer to a shared file system waits for its replica on a silent no
   const silent = [replica({ isStopping: true, isUnreachable: true })];
   const spec = { command: [], mounts: [{ source: 'nas/db', target: '/db', writable: true }] };
   assert.equal(coordinate(service(), silent, [], calm).mayStart, true);
-  assert.equal(coordinate(service({ spec }), silent, [], calm).mayStart, false);
+  assert.equal(coordinate(service({ spec: admitted(spec) }), silent, [], calm).mayStart, false);
 });
 
 test('a service stops after its dependants', () => {
@@ -116,7 +117,7 @@ test('a service with data is never rolled back automatically', () => {
   assert.equal(mayRollBack(service(), broken), true);
   assert.equal(mayRollBack(service(), [replica({ isReady: false, failures: 1 })]), false);
   assert.equal(
-    mayRollBack(service({ spec: { command: [], volumes: { data: '/data' } } }), broken),
+    mayRollBack(service({ spec: admitted({ command: [], volumes: { data: '/data' } }) }), broken),
     false,
   );
 });

@@ -15,6 +15,7 @@ import {
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import { nextRun } from '../../../tasks/schedules/model/schedule.ts';
+import { adminReason } from '../../compose/admission.ts';
 import { serviceLimits } from '../../limits.ts';
 import { usesVolume } from '../../model/service.ts';
 import type { Secrets } from '../../secrets/controller.ts';
@@ -382,7 +383,8 @@ export class VolumeBackups {
         'UNAVAILABLE',
         `${service.name} has no running replica for the pre-backup command`,
       );
-    if (!preCommand.isByAdmin && this.#deps.tasks.needsAdmin(replica.spec)) {
+    const privileges = adminReason({ ...this.#deps, tasks: queue.dispatcher }, replica.spec);
+    if (!preCommand.isByAdmin && privileges !== undefined) {
       throw new MusterError('PERMISSION_DENIED', `${service.name} has become privileged`, {
         details: 'an admin must set the pre-backup command again',
       });

@@ -18,10 +18,11 @@ import { isoTime } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
+import type { Admission } from '../../../tasks/admission/admission.ts';
 import type { Queue } from '../../../tasks/controller/queue.ts';
-import { specUsers, type TaskCreators } from '../../../tasks/controller/spec-references.ts';
 import type { TaskOperations } from '../../../tasks/controller/tasks.ts';
 import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
+import { specUsers, type TaskCreators } from '../../controller/spec-references.ts';
 import { serviceLimits } from '../../limits.ts';
 import type { VolumeOperationView } from '../api.ts';
 import type { VolumeRecord, Volumes } from '../controller.ts';
@@ -36,6 +37,7 @@ export interface TransferDeps extends TaskCreators {
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Pick<Queue, 'dispatcher' | 'cancel' | 'volumesChanged'>;
+  readonly admission: Admission;
   readonly tasks: TaskOperations;
   readonly clock: Clock;
   readonly log: Log;
@@ -266,8 +268,8 @@ export class VolumeTransfers {
     options: ReplaceOptions,
     defaultNodeId?: string,
   ): VolumeRecord {
-    const { volumes, nodeDirectory, queue, tasks, clock } = this.#deps;
-    tasks.checkSpecAccess(caller, { command: [], volumes: [{ name, target: '/data' }] });
+    const { volumes, nodeDirectory, queue, admission, clock } = this.#deps;
+    admission.check(['access'], { command: [], volumes: [{ name, target: '/data' }] }, { caller });
     const known = volumes.find(name);
     // A grant allows mounting a volume, but not replacing it.
     if (known) this.authorised(caller, name);

@@ -23,6 +23,7 @@ import { newTask, type TaskRecord } from '../../model/records.ts';
 import { QueueSlotBudget, queueCapacityFor } from '../../model/scheduler/active-tasks.ts';
 import { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import { Schedules } from '../../schedules/controller.ts';
+import { admitted } from '../../testing/admitted.ts';
 import { registration as testRegistration } from '../../testing/cluster.ts';
 import { createScheduler } from '../../testing/scheduler.ts';
 import type { GroupRecord } from '../model/array.ts';
@@ -117,7 +118,7 @@ async function openGroups(store: MemoryStore, node: FakeNode) {
 const baseArray: Omit<GroupRecord, 'id'> = {
   owner: 'local',
   createdAt: 1,
-  spec: { command: ['true'] },
+  spec: admitted({ command: ['true'] }),
   count: 400,
   first: 1,
   step: 1,
@@ -192,7 +193,8 @@ test('array dependencies resolve for early and late submissions and after a cont
   const node = new FakeNode(new Set([7]));
   let { groups, queue } = await openGroups(store, node);
   const first = await groups.add({ ...baseArray, count: 10 }, commitWith());
-  const after = (end: 'ok' | 'failed') => ({ command: ['true'], after: { [first.id]: end } });
+  const after = (end: 'ok' | 'failed') =>
+    admitted({ command: ['true'], after: { [first.id]: end } });
   const second = { ...baseArray, count: 2000, spec: after('failed') };
   const early = await groups.add(second, commitWith());
   const stateOf = (group: GroupRecord) => {
@@ -217,7 +219,7 @@ test('a schedule runs once to catch up on several missed days', async () => {
   const store = await newStore();
   let { schedules, queue } = await openGroups(store, new FakeNode());
   const daily = { cron: '@daily', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
-  const spec = { name: 'nightly', command: ['true'] };
+  const spec = admitted({ name: 'nightly', command: ['true'] });
   const common = { owner: 'local', createdAt: clock.wallNow(), spec };
   const schedule = await schedules.add({ ...common, ...daily, isPaused: false }, commitWith());
   const isDue = async () => schedules.progressOf(schedule).nextAt !== null;
@@ -241,7 +243,11 @@ test('a schedule runs once to catch up on several missed days', async () => {
 test('a manual run starts immediately and does not move the next scheduled run', async () => {
   const { schedules, queue } = await openGroups(await newStore(), new FakeNode());
   const yearly = { cron: '@yearly', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
-  const common = { owner: 'local', createdAt: clock.wallNow(), spec: { command: ['true'] } };
+  const common = {
+    owner: 'local',
+    createdAt: clock.wallNow(),
+    spec: admitted({ command: ['true'] }),
+  };
   const schedule = await schedules.add({ ...common, ...yearly, isPaused: false }, commitWith());
   await until(
     'the next run time is set',
@@ -263,7 +269,12 @@ test('the next run time is computed once, not on every tick', async () => {
   const store = await newStore();
   const schedules = new Schedules(store, clock, () => {});
   await schedules.start();
-  const common = { owner: 'local', createdAt: 1, spec: { command: ['true'] }, isPaused: false };
+  const common = {
+    owner: 'local',
+    createdAt: 1,
+    spec: admitted({ command: ['true'] }),
+    isPaused: false,
+  };
   const defaults = { ...common, zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
   const rare = await schedules.add({ ...defaults, cron: '0 0 29 2 *' }, commitWith());
   await schedules.add({ ...defaults, cron: '* * * * *' }, commitWith());
@@ -284,7 +295,7 @@ test('the next run time is computed once, not on every tick', async () => {
 test('schedules, arrays and services respect the queue limit of their owner', async () => {
   const store = await newStore();
   const owner = 'local';
-  const common = { owner, createdAt: 1, spec: { command: ['true'] } };
+  const common = { owner, createdAt: 1, spec: admitted({ command: ['true'] }) };
   const schedules = new Schedules(store, clock, () => {});
   const groups = new Groups(store, () => {});
   const services = new Services({

@@ -11,6 +11,7 @@ import type { Store } from '../../../platform/store/ports.ts';
 import type { TaskNotifications } from '../../controller/notifications.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../../controller/reconciler.ts';
 import { taskLimits } from '../../limits.ts';
+import { derivedSpec } from '../../model/admitted-spec.ts';
 import type { QueueSlotBudget } from '../../model/scheduler/active-tasks.ts';
 import type { Batch } from '../../model/scheduler/outbox.ts';
 import type { DispatcherView } from '../../model/scheduler/view.ts';
@@ -219,7 +220,7 @@ export class Groups implements Reconciler {
     const started = turn.start({ placed, waiting: members.length - placed }, count, grant);
     for (const position of started) {
       const index = indexOf(group, position);
-      const spec = turn.specOf(position);
+      const spec = derivedSpec(group.spec, turn.specOf(position));
       out.start.push({
         owner,
         spec,

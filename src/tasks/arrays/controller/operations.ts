@@ -15,11 +15,12 @@ import { type Input, type Operations, pageOf } from '../../../platform/http/api/
 import { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import { type Admission, placementStages } from '../../admission/admission.ts';
 import { waitMsMax } from '../../api/tasks.ts';
 import type { Queue } from '../../controller/queue.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
+import type { Uploads } from '../../controller/uploads.ts';
 import { taskLimits } from '../../limits.ts';
-import { withImpliedNetwork } from '../../model/multi-node.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { DispatcherView } from '../../model/scheduler/view.ts';
 import type { TaskSpec } from '../../model/spec.ts';
@@ -31,6 +32,7 @@ import {
   resultsMax,
 } from '../api.ts';
 import {
+  type ArrayTemplate,
   elementSpec,
   type GroupProgress,
   type GroupRecord,
@@ -50,12 +52,14 @@ const validationBatchSize = 500;
 
 export interface GroupOperationsDeps {
   readonly access: Authoriser;
+  readonly admission: Admission;
+  readonly uploads: Pick<Uploads, 'sizesOf'>;
   readonly groups: Groups;
   readonly tasks: TaskOperations;
   readonly store: Store;
   readonly clock: Clock;
   readonly blobs: Pick<Blobs, 'get'>;
-  readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'checkSatisfiable' | 'watch'> & {
+  readonly queue: Pick<Queue, 'checkCapacity' | 'checkPolicies' | 'watch'> & {
     readonly dispatcher: DispatcherView;
   };
 }
@@ -147,7 +151,7 @@ export class GroupOperations {
       const { failed, cancelled, next, endedAt } = this.#deps.groups.progressOf(group);
       const isLeft = endedAt !== null && next < group.count;
       if (failed + cancelled === 0 && !isLeft) throw nothingFailed(group);
-      this.#deps.tasks.checkSpecAccess(caller, group.spec, group);
+      this.#deps.admission.check(['access'], group.spec, { caller, work: group });
       this.#deps.queue.checkPolicies(group.spec, group.owner);
       const retried = { ...group, cancelReason: null, repeats: group.repeats + 1 };
       await this.#deps.groups.save(retried, commit);
@@ -176,14 +180,14 @@ export class GroupOperations {
     caller: AuthenticatedCaller,
     submission: Submission,
   ): Promise<Omit<GroupRecord, 'id'>> {
-    const { tasks, queue, clock } = this.#deps;
+    const { admission, tasks, queue, clock } = this.#deps;
     // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
     const requested = structuredClone(submission.spec as TaskSpec);
-    const own = tasks.restricted(caller, withImpliedNetwork(requested));
+    const own = admission.withDefaults(requested, { caller });
     const [spec = own] = await tasks.resolveDependencies(caller, [own]);
     rejectUnsupportedSpec(spec);
     checkItems(submission);
-    const elements = this.#elementsOf(submission, spec, caller.principal.actor);
+    const elements = this.#elementsOf(submission, spec, caller);
     const group = {
       owner: caller.principal.actor,
       createdAt: clock.wallNow(),
@@ -196,18 +200,21 @@ export class GroupOperations {
       repeats: 0,
       key: submission.idempotency_key ?? null,
     };
-    await this.#check({ ...group, id: '' });
-    tasks.checkSpecAccess(caller, spec);
-    if (submission.each_node) queue.checkPolicies(spec, group.owner);
-    else queue.checkSatisfiable(spec, group.owner);
-    if (spec.nodes !== undefined) queue.checkCapacity(group.owner, spec, spec.nodes);
-    return group;
+    await this.#check(caller, group);
+    // The elements were validated instead of the template. With `each_node`, they already have their nodes.
+    const skipped = submission.each_node
+      ? (['validation', 'quota'] as const)
+      : (['validation'] as const);
+    const admitted = admission.admit(spec, { caller }, skipped);
+    if (submission.each_node) queue.checkPolicies(admitted, group.owner);
+    if (spec.nodes !== undefined) queue.checkCapacity(group.owner, admitted, spec.nodes);
+    return { ...group, spec: admitted };
   }
 
   #elementsOf(
     { array, items, each_node: isEach, max_running: maxRunning, fail_fast: failFast }: Submission,
     spec: TaskSpec,
-    owner: string,
+    caller: AuthenticatedCaller,
   ): Pick<GroupRecord, 'count' | 'first' | 'step' | 'indexes' | 'items' | 'listBytes'> {
     if (spec.nodes !== undefined) {
       if (array ?? items ?? (isEach || maxRunning || failFast)) {
@@ -231,9 +238,11 @@ export class GroupOperations {
       const listBytes = JSON.stringify(own).length;
       return { count: own.length, first: 1, step: 1, items: own, listBytes };
     }
-    const nodes = this.#deps.queue.dispatcher.nodesFor(spec, owner).map(({ id }) => ({ node: id }));
+    const nodes = this.#deps.queue.dispatcher
+      .nodesFor(spec, caller.principal.actor)
+      .map(({ id }) => ({ node: id }));
     if (nodes.length === 0) {
-      this.#deps.queue.checkSatisfiable(spec, owner);
+      this.#deps.admission.check(placementStages, spec, { caller });
       throw new MusterError('UNSATISFIABLE', 'no online node matches the requirements', {
         suggestion: 'see: muster nodes list',
       });
@@ -245,7 +254,7 @@ export class GroupOperations {
    * Validates the element specs, which can be invalid after substitution even if the template is
    * valid.
    */
-  async #check(group: GroupRecord): Promise<void> {
+  async #check(caller: AuthenticatedCaller, group: ArrayTemplate): Promise<void> {
     const { spec, items } = group;
     const hasPerElementFiles =
       spec.outputs?.some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
@@ -261,8 +270,8 @@ export class GroupOperations {
         `after substitution, the command and outputs exceed ${taskLimits.specBytesMax} bytes`,
       );
     }
-    const sizes = new Map<string, number | undefined>();
-    await this.#checkElement(group, longest, sizes);
+    const sizes = new Map<string, number>();
+    await this.#checkElement(caller, group, longest, sizes);
     if (!hasPerElementFiles) return;
     const { inputs = [], outputs = [] } = spec;
     const filesPerElement = inputs.length + outputs.length * width;
@@ -277,14 +286,15 @@ export class GroupOperations {
     const files = { ...group, isShell: false, spec: { command: ['true'], inputs, outputs } };
     for (const position of lengths.keys()) {
       if (position % validationBatchSize === 0) await new Promise(setImmediate);
-      await this.#checkElement(files, position, sizes);
+      await this.#checkElement(caller, files, position, sizes);
     }
   }
 
   async #checkElement(
-    group: GroupRecord,
+    caller: AuthenticatedCaller,
+    group: ArrayTemplate,
     position: number,
-    sizes: Map<string, number | undefined>,
+    sizes: Map<string, number>,
   ): Promise<void> {
     const own = elementSpec(group, position);
     const where = group.items === null ? '' : `items/${position}/`;
@@ -295,7 +305,8 @@ export class GroupOperations {
         `${where}${JSON.stringify(escapingPath.slice(0, 80))} is outside the working directory`,
       );
     }
-    await this.#deps.tasks.checkElement(own, where, sizes);
+    const fileSizes = await this.#deps.uploads.sizesOf([own], sizes);
+    this.#deps.admission.check(['validation'], own, { caller, fileSizes, where, isElement: true });
   }
 
   async #results(

@@ -3,6 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import type { TaskState } from '../../model/states.ts';
+import { admitted } from '../../testing/admitted.ts';
 import {
   type ElementMarks,
   elementsPerBlock,
@@ -17,7 +18,7 @@ function group(changes: Partial<GroupRecord> = {}): GroupRecord {
     id: 'g1',
     owner: 'local',
     createdAt: 0,
-    spec: { command: ['true'] },
+    spec: admitted({ command: ['true'] }),
     count: 10,
     first: 0,
     step: 1,

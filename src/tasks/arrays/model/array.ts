@@ -8,6 +8,7 @@
  * done + failed + cancelled + live`.
  */
 import type { RequestContext } from '../../../lib/request-context.ts';
+import type { AdmittedSpec } from '../../model/admitted-spec.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import { type GroupItem, specOf } from './template.ts';
@@ -21,7 +22,7 @@ export interface GroupRecord {
   readonly owner: string;
   readonly createdAt: number;
   /** Template for the spec of every element, before its item is substituted. */
-  readonly spec: TaskSpec;
+  readonly spec: AdmittedSpec;
   readonly count: number;
   /** `MUSTER_INDEX` of the first element. Each later element adds `step`. */
   readonly first: number;
@@ -129,7 +130,7 @@ function awaitsDependencies({ spec }: GroupRecord, { isOpen }: GroupProgress): b
 }
 
 /** Returns the index (`MUSTER_INDEX`) of the element at a position. */
-export function indexOf({ first, step, indexes }: GroupRecord, position: number): number {
+export function indexOf({ first, step, indexes }: ArrayTemplate, position: number): number {
   return indexes?.[position] ?? first + position * step;
 }
 
@@ -145,8 +146,13 @@ export function positionOfIndex({ first, step, indexes }: GroupRecord, index: nu
   return low;
 }
 
+/** The fields of a job array that determine the specs of its elements. */
+export interface ArrayTemplate extends Omit<GroupRecord, 'id' | 'spec'> {
+  readonly spec: TaskSpec;
+}
+
 /** Returns the task spec of the element at a position. */
-export function elementSpec(group: GroupRecord, position: number): TaskSpec {
+export function elementSpec(group: ArrayTemplate, position: number): TaskSpec {
   return specOf(group.spec, group.items?.[position], indexOf(group, position), group.isShell);
 }
 

@@ -1,6 +1,7 @@
 /** Tests of schedule due times, missed runs and overlap policies. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { admitted } from '../../testing/admitted.ts';
 import { dueRun, neverRun, nextRun, type ScheduleRecord } from './schedule.ts';
 
 const berlin = { cron: '30 2 * * *', zone: 'Europe/Berlin' };
@@ -10,7 +11,7 @@ function daily(changes: Partial<ScheduleRecord> = {}): ScheduleRecord {
     id: 's1',
     owner: 'local',
     createdAt: 0,
-    spec: { command: ['true'] },
+    spec: admitted({ command: ['true'] }),
     ...berlin,
     overlap: 'skip',
     missed: 'run',

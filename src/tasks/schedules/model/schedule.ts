@@ -4,7 +4,7 @@
  */
 import { Cron } from 'croner';
 import { MusterError } from '../../../lib/errors.ts';
-import type { TaskSpec } from '../../model/spec.ts';
+import type { AdmittedSpec } from '../../model/admitted-spec.ts';
 import type { TaskState } from '../../model/states.ts';
 
 /**
@@ -23,7 +23,7 @@ export interface ScheduleRecord {
   readonly id: string;
   readonly owner: string;
   readonly createdAt: number;
-  readonly spec: TaskSpec;
+  readonly spec: AdmittedSpec;
   /**
    * A five-field cron expression (minute, hour, day, month, weekday), or a macro such as `@daily`.
    */

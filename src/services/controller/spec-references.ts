@@ -1,13 +1,14 @@
 /** Finds the services, job arrays, schedules and tasks that reference a secret, volume or link. */
 
 import type { Access, GrantKind } from '../../accounts/model/grants.ts';
-import type { Services } from '../../services/controller/services.ts';
-import { usesLink, usesSecret, usesVolume } from '../../services/model/service.ts';
-import type { Groups } from '../arrays/controller/arrays.ts';
-import type { DispatcherView } from '../model/scheduler/view.ts';
-import type { TaskSpec, VolumeMount } from '../model/spec.ts';
-import { mountedVolumesOf, volumesOf } from '../model/storage-spec.ts';
-import type { Schedules } from '../schedules/controller.ts';
+import type { Owned } from '../../lib/principals.ts';
+import type { Groups } from '../../tasks/arrays/controller/arrays.ts';
+import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
+import type { TaskSpec, VolumeMount } from '../../tasks/model/spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
+import type { Schedules } from '../../tasks/schedules/controller.ts';
+import { usesLink, usesSecret, usesVolume } from '../model/service.ts';
+import type { Services } from './services.ts';
 
 /** Maximum number of references listed in a response. */
 export const listedUsersMax = 10;
@@ -16,7 +17,7 @@ export const listedUsersMax = 10;
 export interface TaskCreators {
   readonly services: Pick<Services, 'all'>;
   readonly groups: Pick<Groups, 'unfinished'>;
-  readonly schedules: Pick<Schedules, 'all' | 'find' | 'progressOf'>;
+  readonly schedules: Pick<Schedules, 'all'>;
 }
 
 export interface SpecUsersDeps extends TaskCreators {
@@ -29,11 +30,9 @@ export interface SpecUsersDeps extends TaskCreators {
  */
 export const servicesUse = { secrets: usesSecret, volumes: usesVolume, links: usesLink } as const;
 
-interface SpecUser {
+interface SpecUser extends Owned {
   /** The name of a service, or the id of anything else. */
   readonly id: string;
-  readonly owner: string;
-  readonly createdAt: number;
 }
 
 /**

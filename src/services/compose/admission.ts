@@ -1,0 +1,107 @@
+/** The admission steps for project networks, and for the privileged workloads that can be in them. */
+import type { Authoriser } from '../../access/controller.ts';
+import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
+import { MusterError } from '../../lib/errors.ts';
+import type { Owned } from '../../lib/principals.ts';
+import { type CheckStep, workOf } from '../../tasks/admission/admission.ts';
+import type { TaskSpec } from '../../tasks/model/spec.ts';
+import type { SpecUsersDeps } from '../controller/spec-references.ts';
+
+interface NetworkStepDeps extends SpecUsersDeps {
+  readonly access: Authoriser;
+}
+
+export function checkProjectNetwork(deps: NetworkStepDeps): CheckStep {
+  const { access, services } = deps;
+  return (spec, { caller, work }) => {
+    const project = spec.project_network?.project;
+    if (project === undefined) return;
+    const members = [...membersOf(deps, project)];
+    const [founder] = services.all
+      .filter((service) => service.project?.name === project)
+      .toSorted((a, b) => a.createdAt - b.createdAt);
+    if (access.may(caller, 'project.join', { work, founder, members })) return;
+    const intruder = [...(founder ? [founder] : []), ...members].find(
+      (member) => !access.may(caller, 'project.shareNetwork', { ...member, work, founder }),
+    );
+    if (intruder === undefined) return;
+    // A higher role would not help a caller who can already manage the other user's work.
+    const code = access.may(caller, 'project.manage', intruder) ? 'CONFLICT' : 'PERMISSION_DENIED';
+    throw new MusterError(code, `you may not join the network of the project ${project}`, {
+      details: `the network is used by ${intruder.owner}`,
+      suggestion: 'choose another project name',
+    });
+  };
+}
+
+/** Restricts privileged workloads, and the other members of their project networks. */
+export function checkPrivileges(deps: NetworkStepDeps): CheckStep {
+  return (spec, { caller }) => {
+    if (deps.access.may(caller, 'workload.usePrivileges')) return;
+    const reason = adminReason(deps, spec);
+    if (reason === undefined) return;
+    const { actor, role } = caller.principal;
+    throw new MusterError('PERMISSION_DENIED', 'a privileged workload requires the admin role', {
+      details: `${actor} has the role ${role}, and ${reason}`,
+      suggestion: 'ask an admin to do this, or remove those settings',
+    });
+  };
+}
+
+/** Keeps a privileged workload out of a network in which another user is already waiting. */
+export function checkPrivilegedNetwork(deps: NetworkStepDeps): CheckStep {
+  return (spec, request) => {
+    const project = spec.project_network?.project;
+    if (project === undefined || runningPrivileges(spec).length === 0) return;
+    const intruder = membersOf(deps, project).find((member) => {
+      const facts = { ...member, work: workOf(request), roleCap: member.spec.role_max };
+      return !deps.access.may(request.caller, 'project.exposePrivileges', facts);
+    });
+    if (intruder === undefined) return;
+    throw new MusterError(
+      'CONFLICT',
+      `a privileged workload cannot join the network of ${project}`,
+      {
+        details: `the network is used by ${intruder.owner}, who is not an admin or used a lower role`,
+        suggestion: 'remove that user’s work from the project, or choose another project name',
+      },
+    );
+  };
+}
+
+/** An image build has ended before its service joins the network. */
+function runningPrivileges(spec: TaskSpec): readonly string[] {
+  return privilegedReasons({ ...spec, build: undefined });
+}
+
+/**
+ * Describes why only admins may control the workload, or returns undefined. A privileged container trusts
+ * its project's network: a proxy for the Docker socket, for example, gives root to every member.
+ */
+export function adminReason(deps: SpecUsersDeps, spec: TaskSpec): string | undefined {
+  const own = privilegedReasons(spec);
+  if (own.length > 0) return `the workload uses: ${own.join(', ')}`;
+  const project = spec.project_network?.project;
+  for (const member of project === undefined ? [] : membersOf(deps, project)) {
+    const reasons = runningPrivileges(member.spec);
+    if (reasons.length > 0)
+      return `a member of the network of the project ${project} uses: ${reasons.join(', ')}`;
+  }
+  return undefined;
+}
+
+/** Yields everything that is in the network, or can start a task in it without another check. */
+function* membersOf(
+  { services, groups, schedules, tasks }: SpecUsersDeps,
+  project: string,
+): Generator<Owned & { readonly spec: TaskSpec }> {
+  const joins = (spec: TaskSpec) => spec.project_network?.project === project;
+  for (const service of services.all) {
+    if (joins(service.spec)) yield service;
+    const rollback = service.isProven ? undefined : service.earlier[0]?.spec;
+    if (rollback && joins(rollback)) yield { ...service, spec: rollback };
+  }
+  for (const creator of [...groups.unfinished(), ...schedules.all])
+    if (joins(creator.spec)) yield creator;
+  for (const task of tasks.activeTasks()) if (joins(task.spec)) yield task;
+}
