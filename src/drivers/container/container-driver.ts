@@ -57,6 +57,7 @@ import { EngineHost, type EngineHostDeps, type EngineStatus } from './engine-hos
 import { throwImageNotFound } from './engine-images.ts';
 import { assertContainerOptions } from './launch-options.ts';
 import leaseGuard from './lease-guard.sh' with { type: 'text' };
+import { engineTraits } from './model/traits.ts';
 import { startNetworkContainer } from './network-container.ts';
 
 /** Limit on the size of `container.json`. */
@@ -283,7 +284,7 @@ export class ContainerDriver implements Driver {
       await directories.close(volumeNames, directory);
       throw error;
     }
-    const secretsFolder = secrets && (await writeSecrets(launch, undefined));
+    const secretsFolder = secrets && (await writeSecrets(launch, 'image', undefined));
     let writable: readonly string[];
     try {
       const mounter = { kind: 'engine', seesStage: this.#seesStage } as const;
@@ -705,7 +706,7 @@ async function commandBesideWithRetry(pid: number, clock: Clock): Promise<readon
 function capabilitiesOf({ isUsable, problem }: EngineStatus): DriverCapabilities {
   return {
     driver: 'container',
-    isolationLevels: isUsable ? ['container'] : [],
+    isolationLevels: isUsable ? engineTraits.levels : [],
     ownUid: true,
     limits: 'cgroup-v1',
     notes: problem === undefined ? [] : [`container: ${problem}`],

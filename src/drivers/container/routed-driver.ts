@@ -3,6 +3,7 @@
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { type IsolationLevel, levelNumber } from '../model/isolation.ts';
+import { runtimeFor } from '../model/runtimes.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverEvents, Launch } from '../ports.ts';
 import { runnerDirectory } from '../process/runner.ts';
 import type { ContainerDriver } from './container-driver.ts';
@@ -12,7 +13,7 @@ import type { ContainerDriver } from './container-driver.ts';
  * exec driver.
  */
 export function routedDriver(exec: Driver, container: ContainerDriver): Driver {
-  const driverForLevel = (level: IsolationLevel) => (level === 'container' ? container : exec);
+  const driverForLevel = (level: IsolationLevel) => (runtimeFor(level).isEngine ? container : exec);
   const driverOf = (key: AttemptKey) => (container.has(key) ? container : exec);
   /** The directories of the launches in progress. */
   const launching = new Set<string>();

@@ -15,6 +15,7 @@ import type { Launch } from '../ports.ts';
 import { driverDirectoryName } from '../process/host.ts';
 import type { ExecHost } from '../process/host-types.ts';
 import { statDevice } from '../process/prepare-directory.ts';
+import type { Place } from '../process/runtime.ts';
 import {
   type DriverUnderTest,
   explain,
@@ -24,7 +25,7 @@ import {
 import buildScript from './build.sh' with { type: 'text' };
 import initScript from './guest-init.sh' with { type: 'text' };
 import type { MicrovmMode } from './model/microvm.ts';
-import { type MicrovmPlace, type PreparedMicrovm, prepareMicrovm } from './prepare-microvm.ts';
+import { type PreparedMicrovm, prepareMicrovm } from './prepare-microvm.ts';
 import type { MicrovmRequirements } from './requirements.ts';
 
 /** The guest's kernel modules, in the order of loading. A kernel may lack one or have it built in. */
@@ -108,7 +109,7 @@ export class Microvms {
   }
 
   /** Prepares the launch of a microVM. A launch without an image is a test boot. */
-  async prepare(place: MicrovmPlace, launch: Launch): Promise<PreparedMicrovm> {
+  async prepare(place: Place, launch: Launch): Promise<PreparedMicrovm> {
     const image =
       launch.image === undefined
         ? undefined
@@ -189,7 +190,7 @@ export class Microvms {
     const cancel = this.#deps.clock.after(timeoutMs, () => deadline.abort());
     const abort = AbortSignal.any([this.#stopping.signal, deadline.signal]);
     const settings = { ...options, abort, timeoutMs: 2 * timeoutMs };
-    const probe = await runProbe(this.#deps, level, command, false, settings);
+    const probe = await runProbe(this.#deps, level, command, settings);
     cancel();
     if (deadline.signal.aborted)
       throw new MusterError('TIMEOUT', `${what} timed out after ${timeoutMs / 1000} s`);

@@ -1,4 +1,5 @@
 /** Turns the launch of a microVM into the command and the mounts of a sandbox that runs QEMU. */
+
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -13,21 +14,15 @@ import { driverLimits } from '../limits.ts';
 import { type BindMount, prepareBindMounts, seedVolumes } from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName } from '../process/attempt.ts';
+import type { Place } from '../process/runtime.ts';
 import { secretFiles } from '../process/secret-files.ts';
-import { isCache, type VolumeDirectories } from '../process/volumes.ts';
+import { isCache } from '../process/volumes.ts';
 import { sandboxUid } from '../sandbox/system-view.ts';
 import { type Guest, renderLauncherSettings, renderTaskSettings } from './guest-settings.ts';
 import launcherScript from './launcher.sh' with { type: 'text' };
 import { microvmContainerSettings } from './model/microvm.ts';
 import { resultFile } from './result.ts';
 import sessionScript from './session.sh' with { type: 'text' };
-
-export interface MicrovmPlace {
-  readonly volumes: VolumeDirectories;
-  readonly runner: { readonly pid: number };
-  readonly uid: number | undefined;
-  readonly secretsFolder: string | undefined;
-}
 
 export interface PreparedMicrovm {
   /** What the sandbox runs. It has none of the task's variables, which could change QEMU's behaviour. */
@@ -46,7 +41,7 @@ const noImage = { config: {}, accounts: { users: [], groups: [] }, root: undefin
 /** @param image Undefined for a test boot, which runs no command. */
 export async function prepareMicrovm(
   machine: Pick<Guest, 'qemu' | 'busybox' | 'usesKvm'> & { readonly bootDirectory: string },
-  { volumes, runner, uid, secretsFolder }: MicrovmPlace,
+  { volumes, runner, uid, secretsFolder }: Place,
   launch: Launch,
   image: ContainerImage | undefined,
 ): Promise<PreparedMicrovm> {

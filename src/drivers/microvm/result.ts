@@ -1,24 +1,17 @@
 /** Reads what the launcher of a microVM recorded about the end of its guest. */
+
 import type { Directory } from '../../lib/linux/directory.ts';
+import type { GuestResult } from '../process/runtime.ts';
 
 /** Written by launcher.sh. The path is relative to the attempt directory. */
 export const resultFile = 'tmp/microvm-result';
 const resultBytesMax = 1000;
 
-export interface MicrovmResult {
-  /** Why the guest ended without an exit status, such as a kernel panic. */
-  readonly failure: string | undefined;
-  /** Why the guest could not start the command. */
-  readonly startError: string | undefined;
-  readonly oomKills: number;
-  readonly forksRefused: number;
-}
-
 /**
  * Reads the result of a microVM. The guest controls the values, so they are reduced to short printable
  * text and small numbers.
  */
-export async function readMicrovmResult(attempt: Directory): Promise<MicrovmResult> {
+export async function readMicrovmResult(attempt: Directory): Promise<GuestResult> {
   const lines = String((await attempt.read(resultFile, resultBytesMax))?.bytes ?? '').split('\n');
   const text = (name: string) =>
     lines

@@ -3,7 +3,6 @@
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
-import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import {
   attemptVariable,
@@ -29,8 +28,8 @@ import { attemptName } from '../process/attempt.ts';
 import type { ExecHost, OciPrograms } from '../process/host-types.ts';
 import { terminalPlaceholder } from '../process/launch-script.ts';
 import { giveWorkTo } from '../process/prepare-directory.ts';
-import { type Runner, shellQuote } from '../process/runner.ts';
-import type { VolumeDirectories } from '../process/volumes.ts';
+import { shellQuote } from '../process/runner.ts';
+import type { Place } from '../process/runtime.ts';
 import { prepareMounts } from './container-mounts.ts';
 import { hostCapabilities, hostDevices, networkFilesOf } from './host-files.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
@@ -59,16 +58,9 @@ const initPath = '/dev/init';
 /** The directory with the FIFOs of privileged-launcher.sh. */
 const launcherDirectory = 'launcher';
 
-export interface ContainerRequest {
+export interface ContainerRequest extends Place {
   readonly host: ExecHost;
   readonly launch: Launch & { readonly image: string };
-  readonly volumes: VolumeDirectories;
-  readonly runner: Runner;
-  readonly uid: number | undefined;
-  readonly group: AttemptGroup | undefined;
-  /** The attempt directory as the runner sees it. */
-  readonly visibleDirectory: string;
-  readonly secretsFolder: string | undefined;
 }
 
 export interface PreparedContainer {
@@ -82,16 +74,6 @@ export interface PreparedContainer {
   readonly launcher?: ProcessIdentity;
   /** Dispose of it if the launch fails. Otherwise it ends with the attempt. */
   readonly holder: Holder;
-}
-
-/** Adds the threads and memory of `runc run` and one `runc exec`, which share the attempt's cgroup. */
-export function withRuntimeOverhead(launch: Launch): Launch {
-  const { pids = driverLimits.processesDefault, memoryBytes } = launch;
-  return {
-    ...launch,
-    pids: pids + 32,
-    ...(memoryBytes !== undefined && { memoryBytes: memoryBytes + (24 << 20) }),
-  };
 }
 
 export function missingFeature(feature: OciFeature): MusterError {

@@ -11,9 +11,7 @@ import {
   processUid,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
-import { isSandboxed } from '../model/isolation.ts';
 import { isInContainerOf } from '../oci/namespaces.ts';
-import { containerProcesses, firstProcess } from '../oci/running-container.ts';
 import type { AttemptKey } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';
@@ -122,21 +120,22 @@ export async function ownerOf(
   return shared.find(({ name }) => name === marker)?.facts.key;
 }
 
-/** Returns the command's processes, excluding the supervisor and the lease guard. */
-export async function commandProcesses(host: ExecHost, attempt: Attempt) {
+/** Returns the processes in the attempt's sandbox, excluding those of bwrap. */
+export async function sandboxProcesses(host: ExecHost, attempt: Attempt) {
+  const supervisor = supervisorPid(attempt, host.bootId);
+  if (supervisor === undefined) return [];
+  const table = (await scanProcesses()).table.filter(({ isZombie }) => !isZombie);
+  const inside = new Set(insideSandbox(table, supervisor, attempt));
+  return table.filter(({ pid }) => inside.has(pid));
+}
+
+/** Returns the processes of an attempt without a sandbox, excluding the supervisor and the lease guard. */
+export async function hostProcesses(host: ExecHost, attempt: Attempt) {
   const supervisor = supervisorPid(attempt, host.bootId);
   if (supervisor === undefined) return [];
   const scan = await scanProcesses();
   const table = scan.table.filter(({ isZombie }) => !isZombie);
-  const { record, uid } = attempt.facts;
-  if (record.container) {
-    const first = await firstProcess(host, attempt);
-    return first ? containerProcesses(table, first.pid) : [];
-  }
-  if (isSandboxed(record.isolationLevel)) {
-    const inside = new Set(insideSandbox(table, supervisor, attempt));
-    return table.filter(({ pid }) => inside.has(pid));
-  }
+  const { uid } = attempt.facts;
   const all =
     uid === undefined
       ? await sharedUidProcesses(attempt, supervisor, scan)

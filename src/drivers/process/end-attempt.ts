@@ -11,6 +11,7 @@ import type { ExecHost } from './host-types.ts';
 import type { OutputPipes } from './output-pipes.ts';
 import { closeDirectory } from './prepare-directory.ts';
 import type { RunnerPool } from './runner-pool.ts';
+import type { Runtime } from './runtime.ts';
 import { removeSecrets } from './secret-files.ts';
 import { exitReport, settleAttempt } from './settle-attempt.ts';
 import type { SharedUidSweep } from './shared-uid-sweep.ts';
@@ -37,6 +38,7 @@ export interface AttemptEndingDeps {
  */
 export async function endAttempt(
   deps: AttemptEndingDeps,
+  runtime: Runtime,
   attempt: Attempt,
   end: FoundEnd,
 ): Promise<DriverExit> {
@@ -55,7 +57,7 @@ export async function endAttempt(
     // The output can be finalised only now that all writers have exited.
     if (pipes !== undefined) await deps.outputs?.finish(pipes);
     const metered = readMeter(deps, attempt);
-    return await settleAttempt(attempt, end.report, endedAt, metered, stdinUsage);
+    return await settleAttempt(runtime, attempt, { ...end, endedAt }, metered, stdinUsage);
   } catch (error) {
     logFailure('attempt cleanup failed')(error);
     return fallbackExit(attempt, { ...end, endedAt });

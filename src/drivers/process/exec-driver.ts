@@ -1,4 +1,4 @@
-/** The exec driver, which runs attempts as host processes, in sandboxes and in microVMs. */
+/** The exec driver, which runs the attempts of all runtimes except the container engine. */
 
 import { resolve } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
@@ -10,14 +10,12 @@ import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
-import { isContainerImage } from '../images/image-store.ts';
-import type { Microvms } from '../microvm/microvms.ts';
-import { type IsolationLevel, isAtLeast, isSandboxed } from '../model/isolation.ts';
+import { type IsolationLevel, isSandboxed } from '../model/isolation.ts';
+import type { RuntimeTraits } from '../model/runtime-traits.ts';
+import { runtimeFor } from '../model/runtimes.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { type AttemptNetworks, loopbackTarget } from '../network/network-namespaces.ts';
-import { enterContainer, signalContainer } from '../oci/running-container.ts';
-import { availableOciFeatures } from '../oci/support.ts';
 import type {
   AttemptKey,
   Driver,
@@ -29,6 +27,7 @@ import type {
 } from '../ports.ts';
 import type { TerminalCommand } from '../pty/ports.ts';
 import { runCommand } from '../pty/run-command.ts';
+import { createRuntimes } from '../runtimes.ts';
 import {
   Attempt,
   attemptName,
@@ -40,12 +39,11 @@ import {
   readLaunchRecord,
   supervisorPid,
 } from './attempt.ts';
-import { commandProcesses, ownerOf } from './attempt-processes.ts';
+import { ownerOf } from './attempt-processes.ts';
 import { AttemptWatch, currentLoad, currentUsage } from './attempt-watch.ts';
 import { checkMountPaths } from './check-mounts.ts';
 import { DiskUsageMonitor } from './disk-usage.ts';
 import { type AttemptEndingDeps, endAttempt } from './end-attempt.ts';
-import { enterAttempt } from './enter-attempt.ts';
 import { prepareHost } from './host.ts';
 import type { ExecHost } from './host-types.ts';
 import {
@@ -54,19 +52,21 @@ import {
   networkOf,
   type PreparedAttempt,
   prepareAttempt,
+  traitsOf,
 } from './launch-attempt.ts';
 import { discardOldestOutput } from './oldest-output.ts';
 import { findLeftoverOwners, LeftoverWatch, removeLeftovers } from './orphans.ts';
 import { OutputPipes } from './output-pipes.ts';
 import { pauseAttempt, resumeAttempt } from './pause-attempt.ts';
 import { closeDirectory } from './prepare-directory.ts';
-import { leaseEnd, type Runner, shellQuote, startRunner, writeLease } from './runner.ts';
+import { leaseEnd, type Runner, startRunner, writeLease } from './runner.ts';
 import { RunnerPool } from './runner-pool.ts';
+import type { Runtime } from './runtime.ts';
 import { removeOrphanedSecrets, removeSecrets } from './secret-files.ts';
-import { selfTest } from './self-test.ts';
+import { mergeSupport, type Support } from './self-test.ts';
 import { outputReason } from './settle-attempt.ts';
 import { SharedUidSweep } from './shared-uid-sweep.ts';
-import { type AttemptSignal, signalAttempt, signalHandlersFirst } from './signal-attempt.ts';
+import type { AttemptSignal } from './signal-attempt.ts';
 import { uidsPerDaemon, unsandboxedSlotOffset } from './uid-range.ts';
 import { VolumeDirectories } from './volumes.ts';
 
@@ -113,9 +113,10 @@ export interface ExecDriverOptions {
 }
 
 /** The components that exist once the driver has started. */
-interface Runtime {
+interface Parts {
   readonly host: ExecHost;
   readonly events: DriverEvents;
+  readonly runtimes: readonly Runtime[];
   readonly pool: RunnerPool;
   readonly watch: AttemptWatch;
   /** Undefined if FIFOs cannot be created. */
@@ -124,8 +125,7 @@ interface Runtime {
 }
 
 /**
- * Runs commands as host processes: without isolation (level 0), with resource limits (1), or in a
- * bubblewrap sandbox (2). For a microVM (4), the sandbox runs QEMU.
+ * Supervises attempts with runners. What a runner executes is up to the attempt's `Runtime`.
  * Attempts outlive the daemon; see `runner.sh`.
  *
  * A command's environment is exactly `Launch.env`, plus PWD, MUSTER_ATTEMPT, and defaults for HOME,
@@ -133,7 +133,7 @@ interface Runtime {
  *
  * With per-attempt uids, concurrent attempts cannot access each other's files. However, a malicious
  * unsandboxed command shares its runner's uid, so it could take over the runner with a debugger and
- * attack the next attempt. Levels 0 and 1 are only for commands that are trusted not to do that.
+ * attack the next attempt. Only commands that are trusted not to do that may run without a sandbox.
  *
  * stdout and stderr are truncated to `outputBytes`. Their size is checked about once a second and
  * at exit, so a fast writer can briefly use more disk space.
@@ -149,15 +149,12 @@ export class ExecDriver implements Driver {
   readonly #starting = new Set<string>();
   /** Cleanup that is still in progress for ended attempts. */
   readonly #ending = new Set<Promise<void>>();
-  #runtimeOrNull: Runtime | null = null;
+  #partsOrNull: Parts | null = null;
   #levels: readonly IsolationLevel[] = [];
   /** Undefined if cgroups do not work on this machine. */
   #cgroups: Cgroups | undefined;
-  /** The result of the latest self-test, which does not cover microVMs. */
-  #tested: DriverCapabilities | undefined;
-  /** Undefined if the machine lacks what microVMs need. */
-  #microvms: Microvms | undefined;
-  #microvmNotes: readonly string[] = [];
+  /** What the tests of the runtimes have found, in the order of the runtimes. */
+  #support = new Map<Runtime, Support>();
   #cancelRetest: () => void = () => {};
   #isStopped = true;
 
@@ -185,87 +182,69 @@ export class ExecDriver implements Driver {
     } catch (error) {
       return this.#unavailableCapabilities(toMusterError(error));
     }
-    this.#runtimeOrNull = this.#createRuntime(host, events);
+    this.#partsOrNull = this.#createParts(host, events);
     this.#cgroups = host.cgroups;
     this.#isStopped = false;
     await this.#recoverHostState();
-    const capabilities = await this.#test(retestMsMin);
-    return await this.#use(capabilities);
+    return await this.#use(await this.#test(retestMsMin));
   }
 
-  /** Applies the result of a self-test, and returns it with the support for microVMs. */
-  async #use(tested: DriverCapabilities): Promise<DriverCapabilities> {
-    const { isolationLevels, limits } = tested;
-    this.#tested = tested;
-    // If no command ran, the self-test has not tested cgroups.
-    if (limits === 'rlimit' && isolationLevels.length > 0) this.#cgroups = undefined;
-    if (isolationLevels.includes('sandbox') && !this.#microvms) await this.#startMicrovms();
-    return this.#withMicrovms(tested);
+  /** Tests the runtimes that require no other. A failed test is repeated after `retestMs`. */
+  async #test(retestMs: number): Promise<Map<Runtime, Support>> {
+    const tests = this.#parts.runtimes
+      .filter(({ requires }) => requires === undefined)
+      .map(async (runtime) => [runtime, await this.#testOne(runtime)] as const);
+    const support = new Map(await Promise.all(tests));
+    if (support.values().some(({ hasFailed }) => hasFailed) && !this.#isStopped)
+      this.#cancelRetest = this.#clock.after(retestMs, () => void this.#retest(retestMs));
+    return support;
   }
 
-  /** Loads the code for microVMs if the machine has QEMU. Their test boot runs in the background. */
-  async #startMicrovms(): Promise<void> {
-    const { host, events } = this.#runtime;
-    const { levelMax = 'sandbox', microvmKernel, clock } = this.#options;
-    if (!isAtLeast(levelMax, 'microvm') || !(host.programs['qemu-system-x86_64'] ?? microvmKernel))
-      return;
-    const { findMicrovmRequirements } = await import('../microvm/requirements.ts');
-    const requirements = await findMicrovmRequirements(host.programs, microvmKernel);
-    if ('problem' in requirements) {
-      // QEMU is often installed for other purposes, so only a configured kernel merits a warning.
-      if (microvmKernel) this.#microvmNotes = [`microvm: ${requirements.problem}`];
-      return;
-    }
-    const loaded = await import('../microvm/microvms.ts');
-    this.#microvms = new loaded.Microvms({ driver: this, host, clock, requirements });
-    await this.#microvms.start(() => {
-      if (this.#tested) events.changed?.(this.#withMicrovms(this.#tested));
+  #testOne(runtime: Runtime): Promise<Support> {
+    return runtime.test((support) => {
+      this.#support.set(runtime, support);
+      const capabilities = this.#updateLevels();
+      this.#parts.events.changed?.(capabilities);
     });
-  }
-
-  /** Adds the microVM level unless its test has failed, and makes the levels available to `launch`. */
-  #withMicrovms(tested: DriverCapabilities): DriverCapabilities {
-    const { mode, problem } = this.#microvms ?? {};
-    const works = mode !== undefined && problem === undefined;
-    this.#levels = [...tested.isolationLevels, ...(works ? (['microvm'] as const) : [])];
-    const notes = problem === undefined ? this.#microvmNotes : [`microvm: ${problem}`];
-    return {
-      ...tested,
-      isolationLevels: this.#levels,
-      ...(works && { microvm: mode }),
-      notes: [...tested.notes, ...notes],
-    };
   }
 
   /** Repeats a failed self-test, and reports the result if it adds an isolation level. Never rejects. */
   async #retest(delayMs: number): Promise<void> {
-    const capabilities = await this.#test(Math.min(2 * delayMs, retestMsMax));
-    if (this.#isStopped || capabilities.isolationLevels.length <= this.#levels.length) return;
-    const latest = await this.#use(capabilities);
-    this.#runtime.events.changed?.(latest);
+    const support = await this.#test(Math.min(2 * delayMs, retestMsMax));
+    const { isolationLevels } = this.#capabilitiesOf(support);
+    if (this.#isStopped || isolationLevels.length <= this.#levels.length) return;
+    const latest = await this.#use(support);
+    this.#parts.events.changed?.(latest);
   }
 
-  /** Runs the self-test. If it fails, it is repeated in the background after `retestMs`. */
-  async #test(retestMs: number): Promise<DriverCapabilities> {
-    const { host } = this.#runtime;
-    const { levelMax = 'sandbox', networks, clock } = this.#options;
-    const { hasOutbound, hasFailed, ...tested } = await selfTest(this, host, levelMax, clock);
-    if (hasFailed && !this.#isStopped)
-      this.#cancelRetest = clock.after(retestMs, () => void this.#retest(retestMs));
-    const ownUid = host.uidBase !== undefined;
-    const hasPorts = networks !== undefined && host.sandbox?.hasEmptyNetworks === true;
-    const networkFeatures = [
-      ...(hasOutbound ? (['outbound'] as const) : []),
-      ...(hasPorts ? (['ports'] as const) : []),
-    ];
-    const ociFeatures = host.oci && availableOciFeatures(host.programs);
-    return {
-      driver: this.name,
-      ownUid,
-      networkFeatures,
-      ...(ociFeatures && { ociFeatures }),
-      ...tested,
-    };
+  /** Applies the result of `#test`, and tests the runtimes that build on the levels that it found. */
+  async #use(support: Map<Runtime, Support>): Promise<DriverCapabilities> {
+    const { isolationLevels, limits } = this.#capabilitiesOf(support);
+    this.#support = support;
+    // If no command ran, the self-test has not tested cgroups.
+    if (limits === 'rlimit' && isolationLevels.length > 0) this.#cgroups = undefined;
+    for (const runtime of this.#parts.runtimes) {
+      if (runtime.requires && isolationLevels.includes(runtime.requires))
+        support.set(runtime, await this.#testOne(runtime));
+    }
+    return this.#updateLevels();
+  }
+
+  /** Makes the levels that work available to `launch`. */
+  #updateLevels(): DriverCapabilities {
+    const capabilities = this.#capabilitiesOf(this.#support);
+    this.#levels = capabilities.isolationLevels;
+    return capabilities;
+  }
+
+  #capabilitiesOf(support: ReadonlyMap<Runtime, Support>): DriverCapabilities {
+    const { host } = this.#parts;
+    const merged = mergeSupport([...support.values()], host, this.#levelMax);
+    return { driver: this.name, ownUid: host.uidBase !== undefined, ...merged };
+  }
+
+  get #levelMax(): IsolationLevel {
+    return this.#options.levelMax ?? 'sandbox';
   }
 
   /**
@@ -283,7 +262,7 @@ export class ExecDriver implements Driver {
     };
   }
 
-  #createRuntime(host: ExecHost, events: DriverEvents): Runtime {
+  #createParts(host: ExecHost, events: DriverEvents): Parts {
     const clock = this.#clock;
     const log = this.#log;
     const leftovers = new LeftoverWatch(clock);
@@ -326,11 +305,30 @@ export class ExecDriver implements Driver {
       sweep: new SharedUidSweep(clock),
       inBackground: (work: Promise<void>) => this.#track(work),
     };
-    return { host, events, pool, watch, outputs, ending };
+    const runtimes = createRuntimes({
+      host,
+      clock,
+      driver: this,
+      levelMax: this.#levelMax,
+      mapsPorts: this.#options.networks !== undefined,
+      microvmKernel: this.#options.microvmKernel,
+    });
+    return { host, events, runtimes, pool, watch, outputs, ending };
   }
 
-  get #runtime(): Runtime {
-    if (this.#runtimeOrNull !== null) return this.#runtimeOrNull;
+  #runtime(traits: RuntimeTraits): Runtime {
+    const runtime = this.#parts.runtimes.find((one) => one.traits === traits);
+    if (runtime) return runtime;
+    throw new MusterError('UNSATISFIABLE', `this node cannot run attempts ${traits.summary}`);
+  }
+
+  /** Depends only on the launch record, so it also applies to an adopted attempt. */
+  #runtimeOf({ facts: { record } }: Attempt): Runtime {
+    return this.#runtime(runtimeFor(record.isolationLevel, record.container !== undefined));
+  }
+
+  get #parts(): Parts {
+    if (this.#partsOrNull !== null) return this.#partsOrNull;
     throw notStarted();
   }
 
@@ -339,41 +337,41 @@ export class ExecDriver implements Driver {
    * SIGSTOP, its attempts would never end.
    */
   #wakeHelpers(): void {
-    this.#runtime.outputs?.wake();
+    this.#parts.outputs?.wake();
     for (const attempt of this.#attempts.values()) {
-      const supervisor = supervisorPid(attempt, this.#runtime.host.bootId);
+      const supervisor = supervisorPid(attempt, this.#parts.host.bootId);
       if (supervisor !== undefined) sendSignal(supervisor, 'SIGCONT');
     }
   }
 
   /** Cleans up after an earlier daemon, and reserves the uids that its attempts are still using. */
   async #recoverHostState(): Promise<void> {
-    await this.#runtime.outputs?.clean();
+    await this.#parts.outputs?.clean();
     await removeOrphanedSecrets();
     this.#options.networks?.clean();
-    const { uidBase } = this.#runtime.host;
+    const { uidBase } = this.#parts.host;
     if (uidBase === undefined) return;
     for (const uid of (await threadsByUid()).keys()) {
       const slot = uid - uidBase;
-      if (slot >= 0 && slot < uidsPerDaemon) this.#runtime.pool.reserve(slot);
+      if (slot >= 0 && slot < uidsPerDaemon) this.#parts.pool.reserve(slot);
     }
     const leftoverOwners = findLeftoverOwners(uidBase, uidsPerDaemon);
-    void this.#runtime.pool.cleanSlots([...leftoverOwners].map((uid) => uid - uidBase));
+    void this.#parts.pool.cleanSlots([...leftoverOwners].map((uid) => uid - uidBase));
   }
 
   async #cleanGroups(): Promise<void> {
-    await this.#runtime.host.cgroups?.clean().catch((error: unknown) => {
+    await this.#parts.host.cgroups?.clean().catch((error: unknown) => {
       this.#log.warn('failed to remove empty cgroups', { problem: String(error) });
     });
   }
 
   async stop(): Promise<void> {
-    if (this.#microvms) await this.#microvms.stop();
+    for (const runtime of this.#partsOrNull?.runtimes ?? []) if (runtime.stop) await runtime.stop();
     if (this.#isStopped) return;
     this.#isStopped = true;
     this.#cancelRetest();
-    this.#runtime.watch.stop();
-    const closed = this.#runtime.pool.close();
+    this.#parts.watch.stop();
+    const closed = this.#parts.pool.close();
     for (const attempt of this.#attempts.values()) {
       const { runner, stdin, launched } = attempt.facts;
       runner?.retire();
@@ -382,7 +380,7 @@ export class ExecDriver implements Driver {
     }
     await closed;
     while (this.#ending.size > 0) await Promise.allSettled(this.#ending);
-    await this.#runtime.outputs?.stop();
+    await this.#parts.outputs?.stop();
     this.#attempts.clear();
     await this.#cleanGroups();
   }
@@ -392,21 +390,28 @@ export class ExecDriver implements Driver {
    * other attempts.
    */
   async pullImage(...image: Parameters<Driver['pullImage']>): Promise<string> {
-    const microvms = image[0].isolationLevel === 'microvm' ? this.#microvms : undefined;
-    const id = await (microvms ?? this.#runtime.host).images.pullImage(...image);
-    await microvms?.ready();
+    const runtime = this.#runtime(runtimeFor(image[0].isolationLevel));
+    const id = await (runtime.images ?? this.#parts.host.images).pullImage(...image);
+    await runtime.ready?.();
     return id;
   }
 
   async findImage(name: string): Promise<HeldImage | null> {
-    const found = await this.#runtime.host.images.find(name);
-    return found ?? (await this.#microvms?.images.find(name)) ?? null;
+    return (await this.#locateImage(name))?.found ?? null;
   }
 
   async packImage(name: string): Promise<Readable> {
-    const { host } = this.#runtime;
-    const holder = (await host.images.find(name)) ? host : (this.#microvms ?? host);
-    return await holder.images.pack(name);
+    const { store = this.#parts.host.images } = (await this.#locateImage(name)) ?? {};
+    return await store.pack(name);
+  }
+
+  async #locateImage(name: string) {
+    const { host, runtimes } = this.#parts;
+    for (const store of [host.images, ...runtimes.flatMap(({ images }) => images ?? [])]) {
+      const found = await store.find(name);
+      if (found) return { store, found };
+    }
+    return undefined;
   }
 
   async launch(launch: Launch): Promise<void> {
@@ -419,7 +424,7 @@ export class ExecDriver implements Driver {
         },
       );
     }
-    if (launch.isolationLevel === 'microvm') await this.#microvms?.ready();
+    await this.#runtime(traitsOf(launch)).ready?.();
     await this.launchUnchecked(launch).catch((error: unknown) => {
       throw toMusterError(error);
     });
@@ -430,15 +435,12 @@ export class ExecDriver implements Driver {
    * work.
    * @param events Receives this attempt's events. Defaults to the handler passed to `start`.
    */
-  async launchUnchecked(
-    launch: Launch,
-    events: DriverEvents = this.#runtime.events,
-  ): Promise<void> {
-    checkLaunch(this.#runtime.host, launch);
+  async launchUnchecked(launch: Launch, events: DriverEvents = this.#parts.events): Promise<void> {
+    checkLaunch(this.#parts.host, launch);
     const name = attemptName(launch.key);
     await this.#exclusively(name, async () => {
       const user = { isSandboxed: isSandboxed(launch.isolationLevel), account: launch.account };
-      const runner = await this.#runtime.pool.acquire(networkOf(this.#runtime.host, launch), user);
+      const runner = await this.#parts.pool.acquire(networkOf(this.#parts.host, launch), user);
       try {
         const attempt = await this.#prepare(launch, runner, events);
         this.#attempts.set(name, attempt);
@@ -453,10 +455,10 @@ export class ExecDriver implements Driver {
             launch.joinedNetwork?.address ?? (hasImage || isPublished ? loopbackTarget : undefined),
           );
         if (launch.links) await this.#link(runner, launch.links);
-        this.#runtime.watch.wake();
+        this.#parts.watch.wake();
         this.#execute(attempt, runner);
       } catch (error) {
-        this.#runtime.pool.release(runner);
+        this.#parts.pool.release(runner);
         throw error;
       }
     });
@@ -495,6 +497,7 @@ export class ExecDriver implements Driver {
   }
 
   async #prepare(requested: Launch, runner: Runner, events: DriverEvents): Promise<Attempt> {
+    const runtime = this.#runtime(traitsOf(requested));
     checkMountPaths(requested);
     this.#volumes.assertExist(requested.existingVolumes);
     const launched = Promise.withResolvers<void>();
@@ -509,21 +512,21 @@ export class ExecDriver implements Driver {
       using _ = await this.#volumes.lock(volumes);
       // Do not assign a container's volumes to the attempt's uid. Images run as different users, and
       // their files keep their owners.
-      const isContainer = isContainerImage(launch.image);
+      const { hasOwnUsers } = runtime.traits;
       await this.#volumes.open(
         volumes,
         name,
-        isContainer ? undefined : this.#uidOf(runner.slot),
+        hasOwnUsers ? undefined : this.#uidOf(runner.slot),
         readOnlyVolumes(launch),
       );
-      for (const cache of isContainer ? Object.values(caches) : [])
+      for (const cache of hasOwnUsers ? Object.values(caches) : [])
         await this.#volumes.makeWorldWritable(cache);
       const deps = {
         volumes: this.#volumes,
-        host: this.#runtime.host,
+        host: this.#parts.host,
         cgroups: this.#cgroups,
-        outputs: this.#runtime.outputs,
-        microvms: this.#microvms,
+        outputs: this.#parts.outputs,
+        runtime,
       };
       prepared = await prepareAttempt(deps, launch, runner, launched.promise);
     } catch (error) {
@@ -553,7 +556,7 @@ export class ExecDriver implements Driver {
   #execute(attempt: Attempt, runner: Runner): void {
     const { key, directory, record, events, launched } = attempt.facts;
     const flags = record.leased ? 'l' : '-';
-    runner.execute(directoryName(this.#runtime.host, directory), flags, attempt.name, {
+    runner.execute(directoryName(this.#parts.host, directory), flags, attempt.name, {
       started: (mainPid) => {
         attempt.mainPid = mainPid;
         attempt.begin(this.#clock);
@@ -582,7 +585,7 @@ export class ExecDriver implements Driver {
       }
       const attempt = await this.#adoptFound(key, directory, found);
       this.#attempts.set(name, attempt);
-      this.#runtime.watch.wakeForAdopted();
+      this.#parts.watch.wakeForAdopted();
       // Deliver events only after `adopt` has resolved.
       setImmediate(() => this.#takeOver(attempt, found));
       return 'running';
@@ -598,29 +601,29 @@ export class ExecDriver implements Driver {
     await this.#volumes.close([], directory);
     const slot = await this.#slotOfDirectory(directory);
     if (slot === undefined) return;
-    await this.#runtime.pool.clean(slot);
+    await this.#parts.pool.clean(slot);
     await closeDirectory(directory);
   }
 
   async #adoptFound(key: AttemptKey, directory: string, found: FoundAttempt): Promise<Attempt> {
     const { record, claim } = found;
     const slot = await this.#slotOfDirectory(directory);
-    if (slot !== undefined) this.#runtime.pool.reserve(slot);
+    if (slot !== undefined) this.#parts.pool.reserve(slot);
     const uid = slot === undefined ? undefined : this.#uidOf(slot);
-    if (record.cpuIds) this.#runtime.host.cpuPins.keep(attemptName(key), record.cpuIds);
+    if (record.cpuIds) this.#parts.host.cpuPins.keep(attemptName(key), record.cpuIds);
     this.#volumes.adopt(Object.values(record.volumes ?? {}), attemptName(key), record.writable);
     const launched = Promise.withResolvers<void>();
     launched.resolve();
     return new Attempt({
       key,
       directory,
-      events: this.#runtime.events,
+      events: this.#parts.events,
       record,
       slot,
       uid,
       runner: undefined,
       adoptedFrom: claim.identity,
-      group: record.grouped ? this.#runtime.host.cgroups?.open(attemptName(key), uid) : undefined,
+      group: record.grouped ? this.#parts.host.cgroups?.open(attemptName(key), uid) : undefined,
       stdin: undefined,
       launched,
       cpuMsBefore: claim.childrenCpuMs,
@@ -635,7 +638,7 @@ export class ExecDriver implements Driver {
    */
   #ageMs({ claim, claimedAt, record }: FoundAttempt): number {
     const uptimeMs = readUptimeMs();
-    const isOfThisBoot = claim.identity.bootId === this.#runtime.host.bootId;
+    const isOfThisBoot = claim.identity.bootId === this.#parts.host.bootId;
     if (isOfThisBoot && uptimeMs !== undefined && record.uptimeMs !== undefined) {
       return Math.max(0, uptimeMs - record.uptimeMs);
     }
@@ -648,7 +651,7 @@ export class ExecDriver implements Driver {
     attempt.facts.events.started(attempt.facts.key, attempt.startedAt, ageMs);
     if (hasAllStdin) return void this.#pollAdopted(attempt);
     attempt.interruptReason = 'standard input was disconnected by a restart';
-    const supervisor = supervisorPid(attempt, this.#runtime.host.bootId);
+    const supervisor = supervisorPid(attempt, this.#parts.host.bootId);
     if (supervisor !== undefined) sendSignal(supervisor, 'SIGKILL');
     this.#end(attempt, { report: undefined, endedAt: attempt.wallNow(this.#clock) });
   }
@@ -657,14 +660,14 @@ export class ExecDriver implements Driver {
   async #pollAdopted(attempt: Attempt): Promise<void> {
     // Check whether the runner is alive before reading its report. In the other order, a runner
     // that reports and exits between the two checks would appear to have died without a report.
-    const runnerPid = supervisorPid(attempt, this.#runtime.host.bootId);
+    const runnerPid = supervisorPid(attempt, this.#parts.host.bootId);
     const { directory, uid, record } = attempt.facts;
     // Treat an unreadable report as missing, which leaves the exit status unknown.
     const reported = await findReport(directory).catch(() => undefined);
     if (reported) return this.#end(attempt, reported);
     if (runnerPid === undefined) return this.#endOfSupervisor(attempt);
     if (record.pipes !== undefined && !attempt.hasEnded && !this.#isStopped)
-      this.#runtime.outputs?.reattach(record.pipes, { directory, uid, runnerPid });
+      this.#parts.outputs?.reattach(record.pipes, { directory, uid, runnerPid });
   }
 
   /** Ends an attempt whose every write to stdout or stderr would fail, so that it is restarted. */
@@ -696,7 +699,7 @@ export class ExecDriver implements Driver {
   }
 
   #isOfOtherBoot({ facts: { adoptedFrom } }: Attempt): boolean {
-    return adoptedFrom !== undefined && adoptedFrom.bootId !== this.#runtime.host.bootId;
+    return adoptedFrom !== undefined && adoptedFrom.bootId !== this.#parts.host.bootId;
   }
 
   async #enforceOutputLimit(attempt: Attempt): Promise<void> {
@@ -724,11 +727,13 @@ export class ExecDriver implements Driver {
     if (end.report?.terminated && this.#isOfOtherBoot(attempt)) {
       attempt.interruptReason ??= 'the machine was shut down';
     }
-    const effective = endAttempt(this.#runtime.ending, attempt, end).then((exit) => {
-      this.#attempts.delete(attempt.name);
-      // If the driver has stopped, the next daemon finds the same exit and reports it.
-      if (!this.#isStopped) attempt.facts.events.exited(attempt.facts.key, exit);
-    });
+    const effective = endAttempt(this.#parts.ending, this.#runtimeOf(attempt), attempt, end).then(
+      (exit) => {
+        this.#attempts.delete(attempt.name);
+        // If the driver has stopped, the next daemon finds the same exit and reports it.
+        if (!this.#isStopped) attempt.facts.events.exited(attempt.facts.key, exit);
+      },
+    );
     this.#track(effective);
   }
 
@@ -764,25 +769,7 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
-    if (attempt.facts.record.isolationLevel === 'microvm')
-      return await signalAttempt(this.#runtime.host, this.#clock, attempt, signal);
-    const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
-    const { stopSignal = 'SIGTERM' } = attempt.facts.record;
-    const effective = signal === 'SIGTERM' ? stopSignal : signal;
-    if (attempt.facts.record.container) {
-      const { host } = this.#runtime;
-      const processes = () => commandProcesses(host, attempt);
-      const isSent = await signalContainer(host, this.#clock, attempt, effective, processes);
-      if (isSent || effective !== 'SIGKILL') return;
-    }
-    const isImageSignal = effective !== signal;
-    const stopped =
-      isEnd && !isImageSignal
-        ? await signalHandlersFirst(this.#runtime.host, this.#clock, attempt, signal)
-        : [];
-    if (!stopped) return;
-    await signalAttempt(this.#runtime.host, this.#clock, attempt, effective);
-    for (const { pid } of stopped) sendSignal(pid, 'SIGCONT');
+    await this.#runtimeOf(attempt).signal(attempt, signal);
   }
 
   /**
@@ -793,9 +780,9 @@ export class ExecDriver implements Driver {
     const attempt = this.#attempts.get(attemptName(key));
     await attempt?.facts.launched.promise;
     if (!attempt || attempt.hasEnded || this.#isStopped) return;
-    const { host } = this.#runtime;
-    if (isPaused) await pauseAttempt(host, this.#clock, attempt);
-    else await resumeAttempt(host, attempt);
+    const runtime = this.#runtimeOf(attempt);
+    if (isPaused) await pauseAttempt(runtime, this.#clock, attempt);
+    else await resumeAttempt(runtime, attempt);
   }
 
   async renewLease(key: AttemptKey, remainingMs: number): Promise<void> {
@@ -824,14 +811,7 @@ export class ExecDriver implements Driver {
     hasTerminal = true,
   ): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
-    if (attempt?.facts.record.isolationLevel === 'microvm') {
-      const isMain = command.length === 0 && attempt.facts.record.terminal === true;
-      if (isMain) return { ...(await this.#enterMicrovm(attempt, 'main')), isMainCommand: true };
-      return await this.#enterMicrovm(attempt, hasTerminal ? 'terminal' : 'check', command);
-    }
-    if (attempt?.facts.record.container)
-      return await enterContainer(this.#runtime.host, this.#clock, attempt, command, hasTerminal);
-    if (attempt) return await enterAttempt(this.#runtime.host, attempt, command, this.#clock);
+    if (attempt) return await this.#runtimeOf(attempt).enter(attempt, command, hasTerminal);
     throw new MusterError('NOT_FOUND', 'this attempt is not running on this node', {
       details: attemptName(key),
     });
@@ -839,24 +819,11 @@ export class ExecDriver implements Driver {
 
   async enterConsole(key: AttemptKey): Promise<TerminalCommand> {
     const attempt = this.#attempts.get(attemptName(key));
-    if (attempt?.facts.record.isolationLevel === 'microvm')
-      return await this.#enterMicrovm(attempt, 'console');
+    const command = attempt && (await this.#runtimeOf(attempt).enterConsole?.(attempt));
+    if (command) return command;
     throw new MusterError('NOT_FOUND', 'this attempt is not running in a microVM on this node', {
       details: attemptName(key),
     });
-  }
-
-  /** Enters the sandbox around a microVM, and runs a relay to the guest there. See microvm/session.sh. */
-  async #enterMicrovm(
-    attempt: Attempt,
-    mode: 'terminal' | 'main' | 'check' | 'console',
-    command: readonly string[] = [],
-  ): Promise<TerminalCommand> {
-    const { host } = this.#runtime;
-    const { busybox = 'busybox' } = host.programs;
-    const quoted = command.map(shellQuote).join(' ');
-    const relay = [busybox, 'sh', '/vm/scripts/session.sh', mode, quoted];
-    return await enterAttempt(host, attempt, relay, this.#clock);
   }
 
   async imageCheck(key: AttemptKey): ReturnType<Driver['imageCheck']> {
@@ -891,7 +858,7 @@ export class ExecDriver implements Driver {
    * share a uid, or if that access has been revoked.
    */
   async #slotOfDirectory(directory: string): Promise<number | undefined> {
-    const { uidBase } = this.#runtime.host;
+    const { uidBase } = this.#parts.host;
     using attempt = Directory.find(directory);
     const found = attempt?.stat();
     if (uidBase === undefined || !found) return undefined;
@@ -900,7 +867,7 @@ export class ExecDriver implements Driver {
   }
 
   #uidOf(slot: number): number | undefined {
-    const { uidBase } = this.#runtime.host;
+    const { uidBase } = this.#parts.host;
     return uidBase === undefined ? undefined : uidBase + slot;
   }
 }

@@ -2,9 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { containerSuffix } from '../images/image-store.ts';
+import { withQemuLimits } from '../microvm/runtime.ts';
 import type { Launch } from '../ports.ts';
 import type { ExecHost } from './host-types.ts';
-import { networkOf, withQemuLimits } from './launch-attempt.ts';
+import { networkOf } from './launch-attempt.ts';
 
 const container = {
   isolationLevel: 'sandbox',

@@ -1,6 +1,6 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
 
-import { basename, isAbsolute, join, relative } from 'node:path';
+import { isAbsolute, join, relative } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -10,21 +10,11 @@ import { isPrivileged } from '../container/launch-options.ts';
 import { isContainerImage } from '../images/image-store.ts';
 import { imageVariableName } from '../images/model/documents.ts';
 import { driverLimits } from '../limits.ts';
-import type { Microvms } from '../microvm/microvms.ts';
-import { withMicrovmOverhead } from '../microvm/model/microvm.ts';
 import { isSandboxed } from '../model/isolation.ts';
-import {
-  fileMountPoints,
-  prepareBindMounts,
-  seedVolumes,
-  writesToHost,
-} from '../mounts/bind-mounts.ts';
-import {
-  missingFeature,
-  type PreparedContainer,
-  prepareContainer,
-  withRuntimeOverhead,
-} from '../oci/prepare-container.ts';
+import type { RuntimeTraits } from '../model/runtime-traits.ts';
+import { runtimeFor } from '../model/runtimes.ts';
+import { writesToHost } from '../mounts/bind-mounts.ts';
+import { missingFeature } from '../oci/prepare-container.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName, isUnclaimed } from './attempt.ts';
 import { diskBytesDefault } from './disk-usage.ts';
@@ -32,9 +22,9 @@ import type { ExecHost } from './host-types.ts';
 import type { LaunchRecord, Rlimits } from './launch-script.ts';
 import { logBytes } from './oldest-output.ts';
 import type { OutputPipes } from './output-pipes.ts';
-import { closeDirectory, openDirectory, wrappersOf, writeStartFiles } from './prepare-directory.ts';
-import { prepareImage } from './prepare-image.ts';
+import { closeDirectory, openDirectory, writeStartFiles } from './prepare-directory.ts';
 import { leaseEnd, type Runner, type RunnerNetwork, writeLease } from './runner.ts';
+import type { Invocation, Runtime } from './runtime.ts';
 import { removeSecrets, writeSecrets } from './secret-files.ts';
 import { StdinStream } from './stdin-stream.ts';
 import type { VolumeDirectories } from './volumes.ts';
@@ -54,7 +44,7 @@ export interface PrepareDeps {
   readonly cgroups: Cgroups | undefined;
   readonly outputs: OutputPipes | undefined;
   readonly volumes: VolumeDirectories;
-  readonly microvms?: Microvms | undefined;
+  readonly runtime: Runtime;
 }
 
 /**
@@ -65,7 +55,7 @@ export interface PrepareDeps {
  * @throws A system error, or CONFLICT if the directory has already been launched.
  */
 export async function prepareAttempt(
-  { host, cgroups, outputs, volumes, microvms }: PrepareDeps,
+  { host, cgroups, outputs, volumes, runtime }: PrepareDeps,
   launch: Launch,
   runner: Runner,
   launched: Promise<void>,
@@ -82,69 +72,34 @@ export async function prepareAttempt(
   let stdin: StdinStream | undefined;
   let secretsFolder: string | undefined;
   let output: ReturnType<OutputPipes['open']> | undefined;
-  let container: PreparedContainer | undefined;
-  const containerImage = isContainerImage(launch.image) ? launch.image : undefined;
-  const isMicrovm = launch.isolationLevel === 'microvm';
-  let limited = containerImage ? withRuntimeOverhead(launch) : launch;
-  if (isMicrovm) limited = withQemuLimits(launch, cgroups !== undefined);
+  let invocation: Invocation | undefined;
+  const limited = runtime.withOverhead?.(launch, cgroups !== undefined) ?? launch;
   try {
     const cgroupLimits = cgroups && groupLimits(limited);
     if (cgroupLimits) group = cgroups.create(attemptName(launch.key), cgroupLimits, uid);
     await openDirectory(directory, uid, outputs !== undefined);
     output = outputs?.open(directory, runner, uid);
-    // Write a container's secrets as for the `container` isolation level, because any user in the image
-    // may read them.
-    if (launch.secrets && containerImage)
-      secretsFolder = await writeSecrets({ ...launch, isolationLevel: 'container' }, undefined);
-    else if (launch.secrets) secretsFolder = await writeSecrets(launch, uid);
+    const secretsOwner = runtime.traits.hasOwnUsers ? undefined : uid;
+    if (launch.secrets)
+      secretsFolder = await writeSecrets(launch, runtime.secretFormat, secretsOwner);
     const name = directoryName(host, directory);
     const visibleDirectory = join(host.visibleDirectory, name);
-    const place = { host, volumes, runner, uid, group, visibleDirectory, secretsFolder };
-    if (containerImage)
-      container = await prepareContainer({
-        ...place,
-        launch: { ...launch, image: containerImage },
-      });
-    const microvm = isMicrovm ? await microvms?.prepare(place, launch) : undefined;
-    const runtime = container ?? microvm;
-    const { image, binds, writable } = runtime
-      ? { image: undefined, binds: microvm?.binds ?? [], writable: runtime.writable }
-      : await prepareSandbox(place, launch, name);
+    const place = { volumes, runner, uid, group, name, visibleDirectory, secretsFolder };
+    invocation = await runtime.prepare(place, launch);
     const record = {
       ...recordOf(host, launch, runner, group !== undefined, output?.name),
-      ...(writable.length > 0 && { writable }),
+      ...invocation.record,
       ...(writesToHost(launch) && { writesToHost: true }),
-      ...(image && { stopSignal: image.stopSignal, imageCheck: image.imageCheck }),
-      ...(microvm && { imageCheck: microvm.imageCheck }),
-      ...(container && {
-        stopSignal: container.stopSignal,
-        imageCheck: container.imageCheck,
-        container: { ...(container.launcher && { launcher: container.launcher }) },
-      }),
       ...(secretsFolder === undefined ? {} : { secretsFolder }),
     };
     const rlimits = await processLimits(host, limited, group !== undefined, uid);
     if (launch.stdin) stdin = await StdinStream.create(directory, host.programs.mkfifo, launched);
     if (launch.leased) await writeLease(directory, leaseEnd(launch.leaseMs ?? firstLeaseMs));
-    const { network } = runner;
-    const containerCommand = container?.command;
-    await writeStartFiles({
-      host,
-      launch: microvm?.launch ?? launch,
-      user: microvm?.user,
-      network,
-      record,
-      image,
-      binds,
-      name,
-      group,
-      rlimits,
-      containerCommand,
-    });
+    await writeStartFiles(host, place, launch, { ...invocation, record, rlimits });
     await output?.ready;
     return { record, group, stdin };
   } catch (error) {
-    container?.holder[Symbol.dispose]();
+    invocation?.abandon?.();
     stdin?.abandon();
     if (output) await outputs?.finish(output.name);
     host.cpuPins.release(attemptName(launch.key));
@@ -155,33 +110,9 @@ export async function prepareAttempt(
   }
 }
 
-/**
- * Returns the limits for QEMU. The guest enforces the task's own. A guest can make QEMU allocate memory,
- * for example with 9p handles, so QEMU always needs a limit. Unlike a cgroup, an rlimit also counts
- * memory that is mapped but never used.
- */
-export function withQemuLimits(
-  { memoryBytes, pids: _pids, ...launch }: Launch,
-  hasCgroups: boolean,
-): Launch {
-  const taskBytes = memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
-  const unusedBytes = hasCgroups ? 0 : driverLimits.microvmUnusedBytes;
-  return { ...launch, memoryBytes: withMicrovmOverhead(taskBytes) + unusedBytes };
-}
-
-/** Prepares the image and the mounts of an attempt that is not an OCI container. */
-async function prepareSandbox(
-  place: Pick<PrepareDeps, 'host' | 'volumes'> & { runner: Runner; uid: number | undefined },
-  launch: Launch,
-  name: string,
-) {
-  const { host, volumes, runner, uid } = place;
-  const mounter = { kind: 'sandbox', uid, pid: runner.pid } as const;
-  const image = await prepareImage(host, launch, name, uid, {
-    volumes: await seedVolumes(volumes, launch, mounter),
-    filePaths: fileMountPoints(volumes, launch),
-  });
-  return { image, ...(await prepareBindMounts(volumes, launch, mounter)) };
+/** The declaration of the runtime that runs the launch. */
+export function traitsOf({ isolationLevel, image }: Launch): RuntimeTraits {
+  return runtimeFor(isolationLevel, isContainerImage(image));
 }
 
 /**
@@ -191,13 +122,14 @@ async function prepareSandbox(
  * @throws UNSATISFIABLE if an OCI container would get the host network without requesting it
  */
 export function networkOf({ sandbox }: ExecHost, launch: Launch): RunnerNetwork {
-  if (!isSandboxed(launch.isolationLevel) || launch.network === 'host') return 'host';
+  const { network } = traitsOf(launch);
+  if (network === 'host' || launch.network === 'host') return 'host';
   if (launch.joinedNetwork) return launch.joinedNetwork;
   if (launch.network === 'outbound') return 'online';
   if (!sandbox?.hasEmptyNetworks) {
     // On a runner in the host network, bwrap creates an empty network namespace for the attempt. runc
     // cannot, so reject a container.
-    if (!isContainerImage(launch.image)) return 'host';
+    if (network === 'runner or empty') return 'host';
     throw new MusterError('UNSATISFIABLE', 'this node cannot give a container its own network', {
       details: 'it cannot create network namespaces; run muster doctor on the node',
     });
@@ -224,7 +156,6 @@ function recordOf(
   pipes: string | undefined,
 ): LaunchRecord {
   const { isolationLevel, stdin, leased, outputBytes, memoryBytes, pids, fileSizeBytes } = launch;
-  const [wrapper] = wrappersOf(host, launch).at(-1) ?? [];
   const meteredBefore = readMeter(host, runner);
   const uptimeMs = readUptimeMs();
   const cpuIds = host.cpuPins.take(attemptName(launch.key), launch.cpus);
@@ -243,7 +174,6 @@ function recordOf(
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
     ...(pids === undefined ? {} : { pids }),
     ...(fileSizeBytes === undefined ? {} : { fileSizeBytes }),
-    ...(wrapper === undefined ? {} : { wrapper: basename(wrapper) }),
     ...(pipes === undefined ? {} : { pipes }),
     ...(cpuIds === undefined ? {} : { cpuIds }),
     grouped,
@@ -278,10 +208,7 @@ export function checkLaunch(host: ExecHost, launch: Launch): void {
   if (launch.image !== undefined && !isSandboxed(launch.isolationLevel)) {
     reject('an image needs a sandbox', `isolation level ${launch.isolationLevel}`);
   }
-  const isMicrovm = launch.isolationLevel === 'microvm';
-  if (isMicrovm && isContainerImage(launch.image))
-    reject('the image was not unpacked for a microVM', launch.image);
-  if ((launch.container || isPrivileged(launch)) && !isContainerImage(launch.image) && !isMicrovm)
+  if ((launch.container || isPrivileged(launch)) && !traitsOf(launch).takesContainerSettings)
     throw missingFeature('container');
   if (launch.network === 'host' && (launch.ports ?? launch.links) !== undefined) {
     reject('port mappings and links need their own network namespace', 'the network is host');

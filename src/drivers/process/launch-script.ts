@@ -11,7 +11,6 @@ import type { ImageCheck } from '../images/model/image-check.ts';
 import { type IsolationLevel, levelNumber, levelOfNumber } from '../model/isolation.ts';
 import type { SandboxHost } from './host-types.ts';
 import { runnerDirectory, shellQuote } from './runner.ts';
-import { secretFiles } from './secret-files.ts';
 
 /** The inputs for an attempt's start script. Paths are as the runner sees them. */
 export interface LaunchSettings {
@@ -34,6 +33,8 @@ export interface LaunchSettings {
   readonly taskset?: string | undefined;
   /** A command prefix through which the command is executed, such as setsid. */
   readonly wrapper: readonly string[];
+  /** The file that sets secret variables, for the shell or for bwrap. See `SecretFormat`. */
+  readonly secretsFile?: string | undefined;
   readonly sandbox?: Pick<SandboxHost, 'bwrap' | 'seccompFile' | 'processCountWrapper'>;
 }
 
@@ -114,7 +115,7 @@ const reportPidScript = [
  * the file `failed`, so that it is not mistaken for the command's exit status.
  */
 export function renderLaunchScript(settings: LaunchSettings): string {
-  const { directory, record, sandbox, outputs, rlimits } = settings;
+  const { directory, record, sandbox, outputs, rlimits, secretsFile } = settings;
   const [stdout, stderr] = outputs;
   const file = (name: string) => shellQuote(`${directory}/${name}`);
   const shellEnv = sandbox ? {} : settings.env;
@@ -135,7 +136,7 @@ export function renderLaunchScript(settings: LaunchSettings): string {
       .filter(([name]) => !shellVariable.test(name))
       .map(([name, value]) => `export ${name}=${shellQuote(value)}`),
     `export ${attemptVariable}=${shellQuote(settings.marker)}`,
-    ...(sandbox || record.container ? [] : secretVariables(record).map((path) => `. ${path}`)),
+    ...(secretsFile === undefined || sandbox ? [] : [`. ${shellQuote(secretsFile)}`]),
     `exec ${executed(settings).map(shellQuote).join(' ')}${sandbox ? sandboxRedirects(settings, sandbox.seccompFile) : ''}`,
     '',
   ].join('\n');
@@ -165,20 +166,10 @@ export function renderUlimits({ fileSizeBytes, dataBytes, processes }: Rlimits):
   return lines;
 }
 
-/**
- * Returns the quoted path of the file that sets secret variables, or an empty list if there are no
- * secrets. A microVM reads that file in the guest, so that a secret cannot set a variable for QEMU.
- */
-function secretVariables({ secretsFolder, isolationLevel }: LaunchRecord): string[] {
-  return secretsFolder === undefined || isolationLevel === 'microvm'
-    ? []
-    : [shellQuote(`${secretsFolder}/${secretFiles.variables}`)];
-}
-
-function executed({ sandbox, command, wrapper, record, rlimits }: LaunchSettings): string[] {
+function executed({ sandbox, command, wrapper, secretsFile, rlimits }: LaunchSettings): string[] {
   const isLong = command.length > sandboxArgsMax;
   const inside = isLong ? ['/bin/sh', '-c', `. /proc/self/fd/${commandFd}`] : command;
-  const secrets = secretVariables(record).map(() => sandboxFds.secrets);
+  const secrets = secretsFile === undefined ? [] : [sandboxFds.secrets];
   const options = [sandboxFds.options, ...secrets].flatMap((fd) => ['--args', String(fd)]);
   if (!sandbox) return [...wrapper, ...command];
   const { bwrap, processCountWrapper } = sandbox;
@@ -191,14 +182,15 @@ function executed({ sandbox, command, wrapper, record, rlimits }: LaunchSettings
 }
 
 function sandboxRedirects(
-  { directory, command, record }: LaunchSettings,
+  { directory, command, secretsFile }: LaunchSettings,
   seccompFile: string,
 ): string {
   const { status, seccomp, options } = sandboxFds;
-  const secrets = secretVariables(record).map((path) => ` ${sandboxFds.secrets}<${path}`);
+  const secrets =
+    secretsFile === undefined ? '' : ` ${sandboxFds.secrets}<${shellQuote(secretsFile)}`;
   const path = (name: string) => shellQuote(`${directory}/${name}`);
   const long = command.length > sandboxArgsMax ? ` ${commandFd}<${path('command')}` : '';
-  return `${long}${secrets.join('')} ${status}>${path(`${runnerDirectory}/sandbox`)} ${seccomp}<${shellQuote(seccompFile)} ${options}<${path('sandbox-options')}`;
+  return `${long}${secrets} ${status}>${path(`${runnerDirectory}/sandbox`)} ${seccomp}<${shellQuote(seccompFile)} ${options}<${path('sandbox-options')}`;
 }
 
 /**

@@ -1,10 +1,10 @@
 /** Pauses and resumes the processes of an attempt. */
+
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import { sendSignal } from '../../lib/system/process-table.ts';
 import type { Attempt } from './attempt.ts';
-import { commandProcesses } from './attempt-processes.ts';
-import type { ExecHost } from './host-types.ts';
+import type { Runtime } from './runtime.ts';
 
 /** Pausing takes several rounds, because processes can fork while others are being stopped. */
 const roundsMax = 20;
@@ -16,9 +16,13 @@ const pollsMax = 200;
  * Stops every process of the attempt. Uses SIGSTOP instead of the cgroup freezer, because it works
  * on every machine and SIGKILL still kills a stopped process.
  */
-export async function pauseAttempt(host: ExecHost, clock: Clock, attempt: Attempt): Promise<void> {
+export async function pauseAttempt(
+  runtime: Runtime,
+  clock: Clock,
+  attempt: Attempt,
+): Promise<void> {
   for (let round = 0, polls = 0; round < roundsMax && polls < pollsMax && !attempt.hasEnded; ) {
-    const all = await commandProcesses(host, attempt);
+    const all = await runtime.processes(attempt);
     const running = all.filter(({ isStopped }) => !isStopped);
     for (const { pid } of running) sendSignal(pid, 'SIGSTOP');
     if (running.length > 0) round += 1;
@@ -32,6 +36,6 @@ export async function pauseAttempt(host: ExecHost, clock: Clock, attempt: Attemp
 }
 
 /** Resumes a paused attempt. One round is enough, because stopped processes cannot fork. */
-export async function resumeAttempt(host: ExecHost, attempt: Attempt): Promise<void> {
-  for (const { pid } of await commandProcesses(host, attempt)) sendSignal(pid, 'SIGCONT');
+export async function resumeAttempt(runtime: Runtime, attempt: Attempt): Promise<void> {
+  for (const { pid } of await runtime.processes(attempt)) sendSignal(pid, 'SIGCONT');
 }

@@ -25,17 +25,20 @@ test('secrets are never written to a disk', async (t) => {
   t.after(() => rm(disk, { recursive: true }));
   const unsuitable = [join(disk, 'missing'), disk];
   await assert.rejects(
-    writeSecrets(launchIn(disk), undefined, unsuitable),
+    writeSecrets(launchIn(disk), 'bubblewrap', undefined, unsuitable),
     /cannot keep secrets in memory/,
   );
-  const directory = await writeSecrets(launchIn(disk), undefined, [...unsuitable, '/dev/shm']);
+  const directory = await writeSecrets(launchIn(disk), 'bubblewrap', undefined, [
+    ...unsuitable,
+    '/dev/shm',
+  ]);
   await removeSecrets(directory);
   assert.deepEqual([dirname(directory), await readdir(disk)], ['/dev/shm', []]);
 });
 
 test('secrets are removed only after their attempt directory is deleted', async () => {
   const attempt = await mkdtemp(join(tmpdir(), 'secrets-'));
-  const directory = await writeSecrets(launchIn(attempt), undefined);
+  const directory = await writeSecrets(launchIn(attempt), 'bubblewrap', undefined);
   try {
     await removeOrphanedSecrets();
     assert.ok(existsSync(directory));

@@ -4,7 +4,6 @@ import { randomUUID } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { isAtLeast } from '../model/isolation.ts';
 import type { Launch } from '../ports.ts';
 import { shellQuote } from './runner.ts';
 
@@ -32,6 +31,12 @@ export const secretsMountPath = '/run/secrets';
 export const secretFiles = { variables: 'variables', files: 'files' } as const;
 
 /**
+ * Who reads the secrets: the start script, bwrap, or the users of an image. For an image, the variables have
+ * the shell's syntax, and the files are readable by every user.
+ */
+export type SecretFormat = 'shell' | 'bubblewrap' | 'image';
+
+/**
  * Writes an attempt's secrets to a directory that only the attempt can read. For a container the
  * files are world-readable, because the image chooses the user. The private parent directory keeps
  * host users out. Rejects with UNSATISFIABLE if the node could store the secrets only on disk.
@@ -40,7 +45,8 @@ export const secretFiles = { variables: 'variables', files: 'files' } as const;
  * @returns The secrets directory.
  */
 export async function writeSecrets(
-  { secrets = {}, directory: attempt, isolationLevel }: Launch,
+  { secrets = {}, directory: attempt }: Launch,
+  format: SecretFormat,
   uid: number | undefined,
   candidates: readonly string[] = memoryDirectories,
 ): Promise<string> {
@@ -57,7 +63,7 @@ export async function writeSecrets(
   using directory = parent.openDirectory(name);
   await directory.writeFile(attemptFile, attempt, 0o600);
   const { files } = secretFiles;
-  const isContainer = isAtLeast(isolationLevel, 'container');
+  const isContainer = format === 'image';
   await directory.makeDirectory(files, 0o750);
   const write = async (path: string, text: string) => {
     await directory.writeFile(path, text, isContainer ? 0o444 : 0o400);
@@ -67,7 +73,7 @@ export async function writeSecrets(
   const variables = entries.filter(([target]) => !target.startsWith('/'));
   await write(
     secretFiles.variables,
-    isolationLevel === 'sandbox' ? optionsOf(variables) : exportsOf(variables),
+    format === 'bubblewrap' ? optionsOf(variables) : exportsOf(variables),
   );
   for (const [target, value] of entries) {
     if (target.startsWith('/')) await write(files + target.slice(secretsMountPath.length), value);

@@ -6,21 +6,15 @@ import { Directory } from '../../lib/linux/directory.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
 import { notStarted } from '../../tasks/model/states.ts';
-import { readMicrovmResult } from '../microvm/result.ts';
 import { isSandboxed } from '../model/isolation.ts';
-import { wasCreated } from '../oci/running-container.ts';
 import type { DriverExit } from '../ports.ts';
-import { commandRan } from '../sandbox/bubblewrap.ts';
-import type { Attempt } from './attempt.ts';
+import type { Attempt, FoundEnd } from './attempt.ts';
 import type { LaunchRecord } from './launch-script.ts';
 import { unwrittenFile } from './output-protocol.ts';
-import { type RunnerReport, runnerDirectory } from './runner.ts';
+import type { RunnerReport } from './runner.ts';
+import type { Runtime } from './runtime.ts';
+import { scriptError } from './start-errors.ts';
 import type { StdinUsage } from './stdin-stream.ts';
-
-/** Maximum length of a shell or bwrap error message that is included in a reason. */
-const errorBytesMax = 500;
-/** The script name and line number that the shell prepends to its errors. */
-const scriptPosition = /^\S*(\/start|runner\.sh): (exec: )?(line )?\d+: (exec: )?/;
 
 /**
  * Errors that are the node's fault. Excludes memory and process exhaustion, which the task's own
@@ -35,28 +29,27 @@ const nodeFaultPattern =
  * have written them.
  */
 export async function settleAttempt(
+  runtime: Runtime,
   attempt: Attempt,
-  report: RunnerReport | undefined,
-  endedAt: number,
+  { report, endedAt }: FoundEnd,
   metered: UidMeter | undefined,
   stdinUsage: StdinUsage,
 ): Promise<DriverExit> {
   const { directory, record, group: limited } = attempt.facts;
   using files = Directory.open(directory);
   const group = limited?.usage();
-  // Give all work files to root, whichever users of the container created them.
-  if (record.container) await files.chownTree('work', 0);
+  const guest = await runtime.settle?.(files);
   // For a sandbox, take the CPU time from the uid's cgroup counters. The shell's `times`, which the
   // lower isolation levels use, misses a sandbox's processes because bwrap does not wait for its
   // init.
   const cpuMs = isSandboxed(record.isolationLevel) ? metered?.cpuMs : undefined;
   const isOutputLost = files.stat(unwrittenFile) !== undefined;
-  const guest = record.isolationLevel === 'microvm' ? await readMicrovmResult(files) : undefined;
   const hostOomKills = Math.max(group?.oomKills ?? 0, metered?.oomKills ?? 0);
   const oomKills = hostOomKills + (guest?.oomKills ?? 0);
+  const exited = report && { files, record, status: report.status, isOutputLost };
   const [isExceeded, problem] = await Promise.all([
     truncateOutputs(files, record.losesOldest ? Number.POSITIVE_INFINITY : record.outputBytes),
-    report && startProblem(files, record, report, isOutputLost),
+    exited && (report.failed ? scriptError(exited) : runtime.startProblem(exited)),
   ]);
   // The command never ran, so its stderr should be empty. The error is reported in the reason
   // instead.
@@ -86,7 +79,7 @@ export async function settleAttempt(
       ...(oomKills === 0 ? {} : { oom_kills: oomKills }),
       // Omit the stdin usage of a microVM, because QEMU reads the input even if the guest's command
       // does not.
-      ...(record.isolationLevel !== 'microvm' && stdinUsage),
+      ...(guest === undefined && stdinUsage),
     },
   });
 }
@@ -130,45 +123,6 @@ function finalUsage(
     ...(cpuMs === undefined ? {} : { cpu_ms: Math.max(0, Math.round(cpuMs)) }),
     ...(peakBytes === undefined ? {} : { memory_peak_bytes: peakBytes }),
   };
-}
-
-/** Returns why the command was never executed, or undefined if it was. */
-async function startProblem(
-  files: Directory,
-  record: LaunchRecord,
-  report: RunnerReport,
-  isOutputLost: boolean,
-): Promise<string | undefined> {
-  const errorText = async () => (await readHead(files, 'stderr', record.stderrOffsetBytes)).trim();
-  if (report.failed) return (await errorText()).replace(scriptPosition, '');
-  if (record.container) {
-    if (report.status !== 1 || wasCreated(files)) return undefined;
-    return (await errorText()).replace(
-      /^runc run failed: (unable to start container process: )?/,
-      '',
-    );
-  }
-  // bwrap and the other wrappers fail with statuses that the command could also return, so look for
-  // other evidence that the command never ran.
-  if (isSandboxed(record.isolationLevel) && (report.status === 1 || isOutputLost)) {
-    const sandboxStatus = await readHead(files, `${runnerDirectory}/sandbox`);
-    if (commandRan(sandboxStatus)) return undefined;
-    const text = await errorText();
-    // If the command filled the disk, bwrap could not write the rest of its status.
-    return sandboxStatus !== '' && !text.startsWith('bwrap: ') ? undefined : text;
-  }
-  if (report.status < 126 || report.status > 127) return undefined;
-  const text = await errorText();
-  // Recognise the shell's own error message. If a program exists but is not executable, bash skips
-  // the EXIT trap that would have set `report.failed`.
-  if (scriptPosition.test(text)) return text.replace(scriptPosition, '');
-  const isWrapperError = text.startsWith(`${record.wrapper}: `) && !text.includes('\n');
-  return isWrapperError ? text : undefined;
-}
-
-/** Reads the first bytes after an offset in a regular file. Returns '' if there is no such file. */
-async function readHead(files: Directory, path: string, offsetBytes = 0): Promise<string> {
-  return String((await files.read(path, errorBytesMax, offsetBytes))?.bytes ?? '');
 }
 
 /**

@@ -15,12 +15,7 @@ import { type StopSignal, signalNumber } from '../images/model/documents.ts';
 import { isSandboxed } from '../model/isolation.ts';
 import type { Driver } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
-import {
-  commandProcesses,
-  insideSandbox,
-  scanProcesses,
-  sharedUidProcesses,
-} from './attempt-processes.ts';
+import { insideSandbox, scanProcesses, sharedUidProcesses } from './attempt-processes.ts';
 import type { ExecHost } from './host-types.ts';
 
 export type AttemptSignal = Parameters<Driver['signal']>[1];
@@ -33,18 +28,47 @@ type AnySignal = StopSignal;
  */
 const sandboxTries = 50;
 const sandboxRetryMs = 20;
-/** Sends the signal to every process of the attempt. */
+
+/** Chooses the recipients of a signal among the processes in a sandbox. */
+type Selector = (table: readonly ProcessStat[], inside: readonly number[]) => readonly number[];
+
+/** Replaces SIGTERM with the stop signal of the attempt's image or task. */
+export function effectiveSignal({ facts }: Attempt, signal: AttemptSignal): AnySignal {
+  return signal === 'SIGTERM' ? (facts.record.stopSignal ?? signal) : signal;
+}
+
+/** Signals the attempt. On a request to terminate, processes with a handler get it first. */
+export async function signalGracefully(
+  host: ExecHost,
+  clock: Clock,
+  attempt: Attempt,
+  signal: AttemptSignal,
+  processes: (attempt: Attempt) => Promise<readonly ProcessStat[]>,
+): Promise<void> {
+  const isEnd = signal === 'SIGTERM' || signal === 'SIGINT' || signal === 'SIGHUP';
+  const effective = effectiveSignal(attempt, signal);
+  const stopped =
+    isEnd && effective === signal
+      ? await signalHandlersFirst(clock, attempt, signal, await processes(attempt))
+      : [];
+  if (!stopped) return;
+  await signalAttempt(host, clock, attempt, effective);
+  for (const { pid } of stopped) sendSignal(pid, 'SIGCONT');
+}
+
+/** Sends the signal to every process of the attempt, or in a sandbox to those that `select` returns. */
 export async function signalAttempt(
   host: ExecHost,
   clock: Clock,
   attempt: Attempt,
   signal: AnySignal,
+  select: Selector = (_table, inside) => inside,
 ): Promise<void> {
   const supervisor = supervisorPid(attempt, host.bootId);
   if (supervisor === undefined) return;
   if (signal === 'SIGKILL') return killAttempt(attempt, supervisor);
   if (isSandboxed(attempt.facts.record.isolationLevel))
-    return signalSandbox(clock, attempt, supervisor, signal);
+    return signalSandbox(clock, attempt, supervisor, signal, select);
   if (attempt.facts.uid !== undefined) return signalUid(host, attempt.facts.uid, signal);
   const pids = await sharedUidProcesses(attempt, supervisor, await scanProcesses());
   for (const pid of pids) sendSignal(pid, signalNumber(signal));
@@ -72,26 +96,15 @@ async function signalSandbox(
   attempt: Attempt,
   supervisor: number,
   signal: AnySignal,
+  select: Selector,
 ): Promise<void> {
   for (let tries = 0; tries < sandboxTries && !attempt.hasEnded; tries++) {
     const { table } = await scanProcesses();
     const inside = insideSandbox(table, supervisor, attempt);
-    // QEMU would exit at once, so only the launcher receives the signal, and forwards it to the guest.
-    const isMicrovm = attempt.facts.record.isolationLevel === 'microvm';
-    const targets = isMicrovm ? oldestOf(table, inside) : inside;
-    for (const pid of targets) sendSignal(pid, signalNumber(signal));
+    for (const pid of select(table, inside)) sendSignal(pid, signalNumber(signal));
     if (inside.length > 0) return;
     await pause(clock, sandboxRetryMs);
   }
-}
-
-/** Returns the first of the processes that started. A parent counts as older than its child. */
-function oldestOf(table: readonly ProcessStat[], pids: readonly number[]): number[] {
-  const tops = table.filter(
-    ({ pid, parentPid }) => pids.includes(pid) && !pids.includes(parentPid),
-  );
-  const oldestFirst = tops.toSorted((a, b) => a.startTicks - b.startTicks);
-  return oldestFirst.slice(0, 1).map(({ pid }) => pid);
 }
 
 /**
@@ -110,7 +123,7 @@ async function signalUid(host: ExecHost, uid: number, signal: AnySignal): Promis
 const shutdownPollMs = 50;
 
 /** Signals that request termination. */
-export type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
+type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
 
 /**
  * Lets the children of a shell shut down gracefully. A signalled shell exits at once, which ends
@@ -122,13 +135,12 @@ export type EndSignal = 'SIGTERM' | 'SIGINT' | 'SIGHUP';
  * Resolves with the suspended processes, which the caller must resume after it has signalled the
  * remaining ones. Resolves with undefined if the attempt has ended in the meantime.
  */
-export async function signalHandlersFirst(
-  host: ExecHost,
+async function signalHandlersFirst(
   clock: Clock,
   attempt: Attempt,
   signal: EndSignal,
+  table: readonly ProcessStat[],
 ): Promise<readonly ProcessStat[] | undefined> {
-  const table = await commandProcesses(host, attempt);
   const [command] = table.toSorted((a, b) => a.startTicks - b.startTicks);
   const savers = table.filter(({ pid }) => hasHandler(pid, signal));
   const isAbove = (pid: number) =>

@@ -9,8 +9,7 @@
 import { join } from 'node:path';
 import { closedByClock } from '../../cluster/lending/model/lending-gate.ts';
 import type { LendingRules } from '../../cluster/lending/model/rules.ts';
-import { driverLimits } from '../../drivers/limits.ts';
-import { withMicrovmOverhead } from '../../drivers/microvm/model/microvm.ts';
+import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -44,11 +43,11 @@ export class Admission {
     const { cpus = 0, memoryBytes = defaultMemoryBytes } = launch;
     // Give a microVM without a memory limit the default size. If it got the whole cap, QEMU and the
     // guest kernel would exceed the cap.
-    const isMicrovm = launch.isolationLevel === 'microvm';
-    const guestBytes = launch.memoryBytes ?? driverLimits.microvmMemoryBytesDefault;
+    const { guest } = runtimeFor(launch.isolationLevel);
     const wanted = {
       milliCpus: Math.ceil(cpus * 1000),
-      memoryBytes: isMicrovm ? withMicrovmOverhead(guestBytes) : memoryBytes,
+      memoryBytes:
+        guest?.withOverhead(launch.memoryBytes ?? guest.memoryBytesDefault) ?? memoryBytes,
     };
     const reserved = await this.#reserved;
     const name = nameOf(launch.key);
@@ -68,7 +67,7 @@ export class Admission {
     // A container engine treats a limit of 0 as no limit.
     const hasCpuLimit = cpus > 0 || cpusMax === null || cpusMax >= usableCpus();
     const hasMemoryLimit =
-      isMicrovm ||
+      guest !== undefined ||
       Boolean(launch.memoryBytes) ||
       bytesMax === null ||
       bytesMax >= usableMemoryBytes();

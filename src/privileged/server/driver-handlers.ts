@@ -2,6 +2,7 @@
 
 import { Readable } from 'node:stream';
 import { Digest } from '../../drivers/images/model/documents.ts';
+import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { ImageSource } from '../../drivers/ports.ts';
 import { withResolvedRepository } from '../../drivers/volumes/model/jobs.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -49,13 +50,13 @@ export function driverHandlers(context: SessionContext): HandlerGroup<'driver'> 
       assertLaunchAllowed(config, launch);
       const rules = await readApprovedRules(home, config);
       assertPrivilegesAllowed(rules, launch);
-      const isContainer = launch.isolationLevel === 'container';
+      const { isEngine = false } = runtimeFor(launch.isolationLevel);
       const mounts: Record<string, string> = {};
       const mountOptions = { ...launch.mountOptions };
       for (const [target, source] of Object.entries(launch.mounts ?? {})) {
         const { writable = false, create = false } = mountOptions[target] ?? {};
         const request = { source, writable, create };
-        const { path, ...share } = await sharedDirectories.find(request, rules, isContainer);
+        const { path, ...share } = await sharedDirectories.find(request, rules, isEngine);
         mounts[target] = path;
         mountOptions[target] = { writable, create, ...share };
       }

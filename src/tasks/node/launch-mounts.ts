@@ -1,5 +1,7 @@
 /** Translates the `volumes`, `mounts` and `files` of a spec into the fields of a launch. */
+
 import type { IsolationLevel } from '../../drivers/model/isolation.ts';
+import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { Launch, MountOptions } from '../../drivers/ports.ts';
 import type { Assignment } from '../model/assignment.ts';
 import { uploadsDirectory } from '../model/mount-points.ts';
@@ -48,8 +50,8 @@ export async function mountsOf(
   for (const { target, source, writable = false, create = false } of hostMountsOf(
     assignment.spec,
   )) {
-    const isContainer = isolationLevel === 'container';
-    const { path, ...share } = await sharedDirectory({ source, writable, create }, isContainer);
+    const { isEngine = false } = runtimeFor(isolationLevel);
+    const { path, ...share } = await sharedDirectory({ source, writable, create }, isEngine);
     mounts[target] = path;
     mountOptions[target] = { writable, create, ...share };
   }

@@ -3,8 +3,8 @@
 import { createHash } from 'node:crypto';
 import { posix } from 'node:path';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
-import { driverLimits } from '../../drivers/limits.ts';
 import { type IsolationLevel, isSandboxed } from '../../drivers/model/isolation.ts';
+import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -130,8 +130,7 @@ function processSpecOf(
   const { taskId, attempt, spec, existingVolumes, gpus: reserved = [] } = request.assignment;
   const { rendezvous } = request.assignment;
   const access = gpus.access(reserved, isSandboxed(isolationLevel));
-  const isContainer = isolationLevel === 'container';
-  const isMicrovm = isolationLevel === 'microvm';
+  const { isEngine, guest } = runtimeFor(isolationLevel);
   const ports = portsOf(request.assignment, hasOwnNetwork);
   // Programs listen on loopback. Only the gateway exposes them to the network.
   // The members of a project also connect to each other. Those with fixed ports get no variables,
@@ -139,13 +138,13 @@ function processSpecOf(
   const { project_network: project } = spec;
   const isFixed = Object.values(spec.ports ?? {}).every(({ number }) => number !== undefined);
   const portNames =
-    project && isFixed ? {} : portVariables(ports, project || isMicrovm ? '0.0.0.0' : '127.0.0.1');
+    project && isFixed ? {} : portVariables(ports, project || guest ? '0.0.0.0' : '127.0.0.1');
   const leaseMs = request.leaseLeftMs();
   if (leaseMs <= 0) {
     throw new MusterError('UNAVAILABLE', "the attempt's lease expired before its process started");
   }
   const { disk_bytes: diskBytes } = spec.resources ?? {};
-  const defaults = isMicrovm ? { memory_bytes: driverLimits.microvmMemoryBytesDefault } : {};
+  const defaults = guest ? { memory_bytes: guest.memoryBytesDefault } : {};
   const { memory_bytes: memoryBytes, cpus } = { ...defaults, ...spec.resources, ...spec.limits };
   const listeners = ports.map(({ name, container: port }) => {
     return { port, protocol: spec.ports?.[name]?.protocol ?? 'tcp' };
@@ -191,7 +190,7 @@ function processSpecOf(
       ...spec.env,
       // The GPU variables come last, so that a task cannot override its GPU reservation. A
       // container does not need them, because it sees only its own GPUs.
-      ...(!isContainer && access.env),
+      ...(!isEngine && access.env),
     },
     stdin: spec.stdin === 'stream' || spec.terminal === true,
     ...(spec.terminal && { terminal: true }),
@@ -203,10 +202,10 @@ function processSpecOf(
     ...(spec.caches && { caches: cachesOf(request.assignment) }),
     ...(workdir !== undefined && { workdir: posix.resolve('/work', workdir) }),
     ...(hasOwnNetwork && spec.ports && { ports }),
-    ...(isMicrovm && spec.ports && { listeners }),
+    ...(guest && spec.ports && { listeners }),
     ...(spec.links && { links: spec.links }),
     ...(project && { project: { ...project, internal: network === 'none' } }),
-    ...(isContainer && { gpus: reserved }),
+    ...(isEngine && { gpus: reserved }),
     ...(memoryBytes === undefined ? {} : { memoryBytes }),
     ...(cpus === undefined ? {} : { cpus }),
     ...(pids === undefined ? {} : { pids }),

@@ -3,6 +3,7 @@
  * fix.
  */
 
+import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { type PortableSystem, portableSystems } from '../../../lib/operating-system.ts';
 import { type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
@@ -332,21 +333,20 @@ function gpuFindings({ gpuDriver, gpuProblems, hasNvidiaCard }: MachineFacts): r
   return [issue('warning', 'gpu', summary, fix, gpuProblems.length === 1 ? [] : gpuProblems)];
 }
 
-const sandboxedImages =
-  'in a sandbox, an image is read-only, has one user and cannot have container settings such as --user';
-
 /** Reports whether images run in containers or in sandboxes. */
 function containerFinding(machine: MachineFacts): Finding {
   const { engine, engineProblem, isRoot, programs, hasNvidiaCard, installCommand } = machine;
+  const { ociProblem } = machine;
+  // The runtime that placement and the driver select for an image if there is no engine.
+  const { summary: fallback, imageLimits } = runtimeFor('sandbox', isRoot && ociProblem === null);
+  const limits = imageLimits === undefined ? [] : [imageLimits];
   if (!isRoot)
     return ok(
       'containers',
-      'images run in sandboxes: containers require the daemon to run as root',
-      [sandboxedImages],
+      `images run ${fallback}: containers require the daemon to run as root`,
+      limits,
     );
-  const { ociProblem } = machine;
-  const fallback = ociProblem === null ? 'with runc' : 'in sandboxes';
-  const ociDetails = ociProblem === null ? [] : [ociProblem, sandboxedImages];
+  const ociDetails = ociProblem === null ? limits : [ociProblem, ...limits];
   if (engineProblem !== null) {
     const fix =
       'start or repair the container engine; Docker is detected automatically, Podman when Muster restarts';
@@ -357,7 +357,7 @@ function containerFinding(machine: MachineFacts): Finding {
     return ok('containers', 'images run in runc containers');
   if (engine === null) {
     const fix = `to use containers: ${installCommand} ${programs.runc ? 'podman' : 'runc'}; then restart Muster`;
-    const summary = 'no container engine was found, so images run in sandboxes';
+    const summary = `no container engine was found, so images run ${fallback}`;
     return issue('note', 'containers', summary, fix, ociDetails);
   }
   if (hasNvidiaCard && programs['nvidia-ctk'] !== true) {

@@ -4,6 +4,7 @@ import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
 import { isContainerImage } from '../../images/image-store.ts';
 import { isSandboxed } from '../../model/isolation.ts';
+import { runtimeFor } from '../../model/runtimes.ts';
 import type {
   AttemptKey,
   Driver,
@@ -109,9 +110,11 @@ export function withProjectNetworks(driver: Driver, deps: Deps): Driver & Projec
 
 /** Gives a container the name of its service as the default host name. */
 function withHostname(launch: Launch, { names: [name = ''] }: ProjectNetwork): Launch {
-  // At level 2, an image that is not unpacked for runc runs in bubblewrap, which rejects container settings.
-  const isBubblewrap = launch.isolationLevel === 'sandbox' && !isContainerImage(launch.image);
-  if (launch.image === undefined || isBubblewrap) return launch;
+  const { takesContainerSettings } = runtimeFor(
+    launch.isolationLevel,
+    isContainerImage(launch.image),
+  );
+  if (launch.image === undefined || !takesContainerSettings) return launch;
   return {
     ...launch,
     container: { hostname: name.slice(0, hostnameLengthMax), ...launch.container },

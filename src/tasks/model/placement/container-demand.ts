@@ -2,7 +2,8 @@
 
 import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
 import { consentCommand, privilegedReasons } from '../../../drivers/container/model/privileges.ts';
-import { type IsolationLevel, isAtLeast } from '../../../drivers/model/isolation.ts';
+import type { IsolationLevel } from '../../../drivers/model/isolation.ts';
+import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import {
   type OciFeature,
   ociFeaturesOf,
@@ -35,8 +36,9 @@ export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
 /** Returns why the node cannot apply the container settings, or null if it can. */
 export function containerRefusal(node: Candidate, demand: Demanded): string | null {
   if (demand.container === null) return null;
-  if (isAtLeast(chooseLevel(node.isolationLevels, demand.isolationLevels), 'container'))
-    return null;
+  const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
+  if (runtimeFor(level).takesContainerSettings) return null;
+  // Otherwise the node needs an OCI runtime.
   const { oci_features: available = [] } = node.policy;
   const missing = demand.container.ociFeatures.find((name) => !available.includes(name));
   if (missing === undefined) return null;

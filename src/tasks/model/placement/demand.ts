@@ -4,9 +4,8 @@
 
 import { type ApiRole, lesserRole } from '../../../accounts/model/roles.ts';
 import type { MountRequest } from '../../../cluster/lending/model/shares.ts';
-import { driverLimits } from '../../../drivers/limits.ts';
-import { withMicrovmOverhead } from '../../../drivers/microvm/model/microvm.ts';
 import type { IsolationLevel } from '../../../drivers/model/isolation.ts';
+import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import { taskLimits } from '../../limits.ts';
 import { hasSetupNetwork } from '../setup.ts';
 import { priorities, type TaskSpec } from '../spec.ts';
@@ -247,12 +246,10 @@ export function levelsOf(spec: TaskSpec): readonly IsolationLevel[] | null {
 }
 
 function memoryBytesOf({ resources, limits, isolation }: TaskSpec): number {
-  if (isolation !== 'microvm') return resources?.memory_bytes ?? defaultMemoryBytes;
-  const unreserved = Math.min(
-    limits?.memory_bytes ?? Infinity,
-    driverLimits.microvmMemoryBytesDefault,
-  );
-  return withMicrovmOverhead(resources?.memory_bytes ?? unreserved);
+  const guest = isolation && runtimeFor(isolation).guest;
+  if (!guest) return resources?.memory_bytes ?? defaultMemoryBytes;
+  const unreserved = Math.min(limits?.memory_bytes ?? Infinity, guest.memoryBytesDefault);
+  return guest.withOverhead(resources?.memory_bytes ?? unreserved);
 }
 
 function cpusOf({ resources, lifetime }: TaskSpec): number {

@@ -8,6 +8,7 @@
 import { type ApiRole, hasRole } from '../../../accounts/model/roles.ts';
 import type { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import { type IsolationLevel, isAtLeast, isSandboxed } from '../../../drivers/model/isolation.ts';
+import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import {
   hostNetworkRefusal,
   type NetworkFeature,
@@ -106,9 +107,10 @@ export function chooseNetwork(
   level: IsolationLevel,
   features: readonly NetworkFeature[],
 ): NetworkMode {
-  if (!isSandboxed(level) || demand?.isHost) return 'host';
+  const { network } = runtimeFor(level);
+  if (network === 'host' || demand?.isHost) return 'host';
   if (demand === null) return 'none';
-  if (level === 'container' || demand.isInProject)
+  if (network === 'engine' || demand.isInProject)
     return demand.isOutboundInContainer ? 'outbound' : 'none';
   if ((demand.hasPorts || demand.hasLinks) && !features.includes('ports')) return 'host';
   if (!demand.isOutboundInSandbox) return 'none';

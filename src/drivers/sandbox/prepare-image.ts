@@ -8,8 +8,8 @@ import { imageCheckOf } from '../images/model/image-check.ts';
 import { isWithin, normalise } from '../images/model/image-paths.ts';
 import { rootDirectory } from '../images/protocol.ts';
 import type { Launch } from '../ports.ts';
-import { imagesDirectory } from './host.ts';
-import type { ExecHost } from './host-types.ts';
+import { imagesDirectory } from '../process/host.ts';
+import type { ExecHost } from '../process/host-types.ts';
 
 export type PreparedImage = NonNullable<Awaited<ReturnType<typeof prepareImage>>>;
 

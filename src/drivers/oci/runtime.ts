@@ -1,0 +1,88 @@
+/** The runtime that runs an image as an OCI container, with runc. */
+
+import { MusterError } from '../../lib/errors.ts';
+import { helperEnvironment } from '../../lib/system/programs.ts';
+import { driverLimits } from '../limits.ts';
+import type { Launch } from '../ports.ts';
+import { type Attempt, supervisorPid } from '../process/attempt.ts';
+import { scanProcesses } from '../process/attempt-processes.ts';
+import type { Runtime, RuntimeContext } from '../process/runtime.ts';
+import { noSupport } from '../process/self-test.ts';
+import { effectiveSignal, signalAttempt } from '../process/signal-attempt.ts';
+import { readError } from '../process/start-errors.ts';
+import { runcTraits } from './model/traits.ts';
+import { prepareContainer } from './prepare-container.ts';
+import {
+  containerProcesses,
+  enterContainer,
+  firstProcess,
+  signalContainer,
+  wasCreated,
+} from './running-container.ts';
+import { availableOciFeatures } from './support.ts';
+
+export function runcRuntime({ host, clock }: RuntimeContext): Runtime {
+  async function processes(attempt: Attempt) {
+    if (supervisorPid(attempt, host.bootId) === undefined) return [];
+    const table = (await scanProcesses()).table.filter(({ isZombie }) => !isZombie);
+    const first = await firstProcess(host, attempt);
+    return first ? containerProcesses(table, first.pid) : [];
+  }
+
+  return {
+    traits: runcTraits,
+    secretFormat: 'image',
+    // The host was tested when it was prepared, because its image store depends on the result.
+    test: async () => ({
+      ...noSupport,
+      ...(host.oci && { features: { ociFeatures: availableOciFeatures(host.programs) } }),
+    }),
+    withOverhead,
+    async prepare(place, launch) {
+      const { image } = launch;
+      if (image === undefined)
+        throw new MusterError('INVALID_ARGUMENT', 'a container needs an image');
+      const { command, stopSignal, imageCheck, writable, launcher, holder } =
+        await prepareContainer({ ...place, host, launch: { ...launch, image } });
+      return {
+        command,
+        env: helperEnvironment,
+        wrapper: [],
+        record: {
+          ...(writable.length > 0 && { writable }),
+          stopSignal,
+          imageCheck,
+          container: { ...(launcher && { launcher }) },
+        },
+        abandon: () => holder[Symbol.dispose](),
+      };
+    },
+    processes,
+    async signal(attempt, requested) {
+      const signal = effectiveSignal(attempt, requested);
+      const isSent = await signalContainer(host, clock, attempt, signal, () => processes(attempt));
+      if (!isSent && signal === 'SIGKILL') await signalAttempt(host, clock, attempt, signal);
+    },
+    enter: (attempt, command, hasTerminal) =>
+      enterContainer(host, clock, attempt, command, hasTerminal),
+    async settle(files) {
+      // Give all work files to root, whichever users of the container created them.
+      await files.chownTree('work', 0);
+    },
+    async startProblem(exited) {
+      if (exited.status !== 1 || wasCreated(exited.files)) return undefined;
+      const prefix = /^runc run failed: (unable to start container process: )?/;
+      return (await readError(exited)).replace(prefix, '');
+    },
+  };
+}
+
+/** Adds the threads and memory of `runc run` and one `runc exec`, which share the attempt's cgroup. */
+function withOverhead(launch: Launch): Launch {
+  const { pids = driverLimits.processesDefault, memoryBytes } = launch;
+  return {
+    ...launch,
+    pids: pids + 32,
+    ...(memoryBytes !== undefined && { memoryBytes: memoryBytes + (24 << 20) }),
+  };
+}
