@@ -5,7 +5,8 @@ import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import { type Services, serviceCounts } from '../../services/controller/services.ts';
+import type { Services } from '../../services/controller/services.ts';
+import { serviceCounts } from '../../services/model/replicas.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { Events } from '../events/controller.ts';
 import { alerts as alertEndpoints } from './api.ts';
@@ -55,7 +56,7 @@ export function alertsModule(
     channels: alertChannels,
     cluster: { id: cluster.id, name: cluster.name },
     nodes: () => nodeDirectory.list(),
-    services: () => serviceCounts(services, tasks, clock.wallNow()),
+    services: () => serviceCounts(services.all, tasks, clock.wallNow()),
     certificates,
     backup,
     controllers: controllerStates,

@@ -14,7 +14,8 @@ import type { MemoryReport } from '../../memory/controller/usage.ts';
 import { commands, memoryErrors } from '../../memory/model/frames.ts';
 import { requestDurationBounds } from '../../memory/model/request-stats.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
-import { type Services, serviceCounts } from '../../services/controller/services.ts';
+import type { Services } from '../../services/controller/services.ts';
+import { serviceCounts } from '../../services/model/replicas.ts';
 import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
@@ -73,7 +74,7 @@ export class PrometheusOperations {
       ...events.counts.map(({ kind, what, count }) =>
         sample('muster_state_changes_total', count, { kind, state: what }),
       ),
-      ...serviceCounts(services, tasks, clock.wallNow()).flatMap(
+      ...serviceCounts(services.all, tasks, clock.wallNow()).flatMap(
         ({ name: service, replicas, ready }) => [
           sample('muster_service_replicas', replicas, { service }),
           sample('muster_service_replicas_ready', ready, { service }),

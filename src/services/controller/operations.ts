@@ -40,11 +40,13 @@ import {
 import { type ComposeProject, inProject, isSameProject } from '../compose/model/project.ts';
 import { type GrantedAccess, withoutRevokedVersions } from '../grants/controller.ts';
 import { inheritImageVolumes } from '../model/image-volumes.ts';
+import { checkProjectAddress } from '../model/project-routes.ts';
 import {
   checkPublishAddresses,
   checkPublishedPorts,
   publishedPortsOf,
 } from '../model/published-ports.ts';
+import { desiredReplicaCount, replicasOf } from '../model/replicas.ts';
 import {
   earlierVersions,
   type GroupMember,
@@ -67,8 +69,7 @@ import {
   checkSignInHolds,
   withGatewaySettings,
 } from './gateway-settings.ts';
-import { checkProjectAddress } from './project-routes.ts';
-import { desiredReplicaCount, membersOf, type Services } from './services.ts';
+import type { Services } from './services.ts';
 import { servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
 
 /**
@@ -643,7 +644,7 @@ export class ServiceOperations {
   #members({ id }: ServiceRecord): readonly GroupMember[] {
     const { dispatcher } = this.#deps.queue;
     const moment = this.#now();
-    return membersOf(dispatcher, id, moment).map((member) => {
+    return replicasOf(dispatcher, id, moment).map((member) => {
       const task = member.state === 'queued' ? dispatcher.task(member.taskId) : undefined;
       return task === undefined
         ? member

@@ -11,8 +11,9 @@ import { QueueSlotBudget, queueCapacityFor } from '../../tasks/model/scheduler/a
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { admitted } from '../../tasks/testing/admitted.ts';
 import { TestCluster } from '../../tasks/testing/cluster.ts';
+import { replicasOf } from '../model/replicas.ts';
 import type { ServiceRecord } from '../model/service.ts';
-import { membersOf, Services } from './services.ts';
+import { Services } from './services.ts';
 
 const groupId = '0123456789abcdef';
 const stepMs = 500;
@@ -93,7 +94,7 @@ class ServiceCluster {
 
   /** The nodes of the ready replicas, such as `aab`. */
   get ready(): string {
-    const members = membersOf(this.cluster.dispatcher.view, groupId, this.cluster.at);
+    const members = replicasOf(this.cluster.dispatcher.view, groupId, this.cluster.at);
     return members
       .flatMap(({ isReady, slot }) => (isReady ? [slot ?? ''] : []))
       .sort()

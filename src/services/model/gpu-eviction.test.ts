@@ -1,9 +1,12 @@
 /** Tests of the choice of idle services to evict, on nodes of a real dispatcher with 8 GiB per GPU. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { newRecord, TestCluster } from '../../tasks/testing/cluster.ts';
-import { chooseEvictions, evictableBy } from './gpu-eviction.ts';
+import { addReplica, serviceRecord } from '../testing/services.ts';
+import { chooseEvictions, evictableBy, planEvictions } from './gpu-eviction.ts';
 
 /** 0 GiB requests a whole GPU. */
 const specOf = (gibibytes: number): TaskSpec => ({
@@ -108,4 +111,21 @@ test('an account that has reached its quota evicts only its own replicas', () =>
   const limits = new Map([[account, { name: 'ann', weight: 1, maxRunning: null, maxGpus: 1 }]]);
   cluster.handle({ type: 'limits', limits });
   assert.deepEqual(victims(), [account]);
+});
+
+test('a service is evicted for a waiting replica only if it can sleep and has no recent request', () => {
+  const plan = (idleMs: number | null, usedAtMs: number | null) => {
+    const cluster = new TestCluster();
+    cluster.join('node', { gpus: 1, cpus: 16 });
+    const gateway = { ...defaultGatewaySettings, idle_ms: idleMs };
+    const services = ['holder', 'waiter'].map((name) =>
+      serviceRecord({ name, spec: specOf(0), gateway }),
+    );
+    for (const service of services) addReplica(cluster, service, service.name);
+    return planEvictions(services, cluster.dispatcher.view, () => usedAtMs, 20_000);
+  };
+  assert.deepEqual(plan(60_000, 0), { waiting: ['waiter'], evicted: ['holder'] });
+  assert.deepEqual(plan(60_000, 19_000), { waiting: ['waiter'], evicted: [] });
+  assert.deepEqual(plan(60_000, null), { waiting: ['waiter'], evicted: [] });
+  assert.deepEqual(plan(null, 0), { waiting: [], evicted: [] });
 });

@@ -6,6 +6,8 @@ import { fitsWithout } from '../../tasks/model/placement/fits-without.ts';
 import { rules } from '../../tasks/model/placement/rules.ts';
 import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
+import { isUnused } from './idle-timeout.ts';
+import { gatewaySettingsOf, type ServiceRecord } from './service.ts';
 
 /** A replica that is stopping, or that could be stopped. */
 export interface Evictable {
@@ -17,6 +19,47 @@ export interface Evictable {
   readonly demand: Demand;
   /** When its service was last used, in monotonic ms. -Infinity if the replica is already stopping. */
   readonly usedAtMs: number;
+}
+
+/** The ids of the services that wait for a GPU, and of those that must sleep early to free one. */
+interface Evictions {
+  readonly waiting: readonly string[];
+  readonly evicted: readonly string[];
+}
+
+/** @param usedAtMsOf Returns when a service was last used. See `decideSleep`. */
+export function planEvictions(
+  services: readonly ServiceRecord[],
+  tasks: Pick<DispatcherView, 'membersOf' | 'nodes' | 'isHeldByQuota'>,
+  usedAtMsOf: (serviceId: string) => number | null,
+  nowMs: number,
+): Evictions {
+  const withGpus = services.flatMap((service) => {
+    const replicas = tasks.membersOf(service.id).filter(({ demand }) => demand.gpus !== null);
+    return replicas.map((replica) => ({ service, replica }));
+  });
+  const holders = withGpus.filter(({ replica }) => replica.isPlaced);
+  if (!holders.some(({ service }) => gatewaySettingsOf(service).idle_ms !== null))
+    return { waiting: [], evicted: [] };
+  let evictable = holders.flatMap(({ service, replica }): Evictable[] => {
+    const { record, demand, account } = replica;
+    const isStopping = record.cancelReason !== null;
+    const usedAtMs = isStopping ? -Infinity : usedAtMsOf(service.id);
+    if (usedAtMs === null || record.nodeId === null) return [];
+    if (!isStopping && !isUnused(service, usedAtMs, nowMs)) return [];
+    return [
+      { id: record.id, serviceId: service.id, account, nodeId: record.nodeId, demand, usedAtMs },
+    ];
+  });
+  const waiting = withGpus.filter(({ replica }) => replica.record.state === 'queued');
+  const evicted = waiting.flatMap(({ service, replica }) => {
+    const others = evictableBy(replica, service.id, tasks, evictable);
+    const victims = chooseEvictions(replica.demand, [...tasks.nodes()], others);
+    // Do not count the same victims for the next waiting replica, which needs capacity of its own.
+    evictable = evictable.filter((one) => !victims.includes(one));
+    return victims.flatMap(({ serviceId, usedAtMs }) => (usedAtMs === -Infinity ? [] : serviceId));
+  });
+  return { waiting: waiting.map(({ service }) => service.id), evicted };
 }
 
 /** Returns the replicas that may be stopped for a waiting replica of a service. */

@@ -399,7 +399,7 @@ export function stateOf(
 }
 
 /** The desired state of a service. */
-interface DesiredState {
+export interface DesiredState {
   /** The number of the current version. Replicas of any other version are replaced. */
   readonly generation: number;
   /** The desired replica count. 0 means that the service is stopped. */
@@ -524,7 +524,7 @@ export function reconcile(shape: DesiredState, members: readonly GroupMember[]):
  * that runs on every node, and a replica number for a service with volumes. Each slot in `here`
  * should have a replica. `away` lists offline nodes that may return, whose replicas are left alone.
  */
-export interface ReplicaSlots {
+interface ReplicaSlots {
   readonly here: readonly string[];
   readonly away: readonly string[];
 }

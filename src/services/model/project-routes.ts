@@ -9,7 +9,7 @@ import { serviceAddress } from '../../drivers/network/projects/model/topology.ts
 import { MusterError } from '../../lib/errors.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import { serviceLimits } from '../limits.ts';
-import type { ServiceRecord } from '../model/service.ts';
+import type { ServiceRecord } from './service.ts';
 
 /** The approximate size of one replica in the routing table. */
 const replicaBytes = 200;
@@ -23,7 +23,7 @@ const namesBytesMax = membersMax * replicaBytes;
  */
 export function projectRoutesOf(
   services: readonly ServiceRecord[],
-  tasks: DispatcherView,
+  tasks: Pick<DispatcherView, 'membersOf' | 'node'>,
   gatewayOf: (nodeId: string) => Pick<RoutedMember, 'gateway'>,
 ): ProjectRoute[] {
   const inProjects = services.flatMap(({ id, name, spec: { project_network: network } }) =>
