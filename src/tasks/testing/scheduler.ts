@@ -6,8 +6,6 @@ type QueueDeps = ConstructorParameters<typeof Queue>[0];
 
 const log = { debug() {}, info() {}, warn() {}, error() {} };
 
-export type TestScheduler = ReturnType<typeof createScheduler>;
-
 export function createScheduler(deps: Omit<QueueDeps, 'nodeDirectory' | 'links'>) {
   const { store, clock, onEvents = () => {} } = deps;
   const { nodeDirectory, links } = directoryModule(
