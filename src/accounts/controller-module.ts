@@ -78,7 +78,7 @@ export function accountsModule(
     node: (id) => enrolment.node(id),
     listNodes: () => enrolment.listNodes(),
   });
-  const grants = new Grants({ store, clock, keys, users });
+  const grants = new Grants({ store, clock, keys, users, identities });
   const signin = new SigninOperations({ sessions, users, hostSignins, audit });
   const { oidcProvider: provider } = context;
   const oidc =

@@ -7,8 +7,21 @@
 export interface Owned {
   /** The name of the owner, as the API shows it. */
   readonly owner: string;
+  /**
+   * The owner's principal id. It is absent in records of an earlier release, which can still write while
+   * controllers are upgraded one at a time. `Identities.ownerIdOf` handles both forms.
+   */
+  readonly ownerId?: string | undefined;
   /** Wall-clock ms. */
   readonly createdAt: number;
+}
+
+/** The fields of a record that identify its owner. */
+export type Ownership = Pick<Owned, 'owner' | 'ownerId'>;
+
+/** Returns the owner fields of a new resource of this principal. */
+export function ownedBy({ actor, id }: { readonly actor: string; readonly id: string }): Ownership {
+  return { owner: actor, ownerId: id };
 }
 
 /** @param since When the principal got the name, in wall-clock ms. 0 for a name that is never reused. */
@@ -17,8 +30,8 @@ export function principalId(name: string, since: number): string {
 }
 
 /**
- * Returns the id of the principal that held the owner's name when the resource was created. If that
- * principal no longer exists, the result is an id that no principal has.
+ * Infers the owner of a record without `ownerId`: the principal that held the name when the resource was
+ * created. If that principal no longer exists, the result is an id that no principal has.
  * @param heldSince When the current holder got the name, or undefined if the name has no holder.
  */
 export function ownerIdAtCreation(

@@ -79,6 +79,7 @@ interface QueueDeps {
   readonly volumes: VolumeTracker;
   readonly users: Users;
   readonly ownerOf: OwnerOf;
+  readonly principalIdOf: (owner: string) => string;
   readonly onEvents: (events: readonly ClusterEvent[]) => void;
   later(): { readonly reuse: Reuse };
 }

@@ -293,6 +293,13 @@ storeTest('NUL and lone surrogates become U+FFFD in human-readable text', async 
   assert.deepEqual([task?.reason, task?.owner], [clean, clean]);
 });
 
+storeTest('the id of an owner is stored, with or without an origin', async (store) => {
+  const ownerId = 'user:anna/100';
+  const tasks = [newTask(1, { ownerId }), newTask(2, { ownerId, origin: { requestId: 'a' } })];
+  await store.commit(tasks.map((task) => insert(task)));
+  for (const task of tasks) assert.deepEqual(await store.task(task.id), task);
+});
+
 storeTest('request ids are stored, and select audit entries', async (store) => {
   const task = newTask(1, { origin: { requestId: 'a' } });
   const entries = [newAudit(1, { requestId: 'a' }), newAudit(2), newAudit(3, { requestId: 'b' })];

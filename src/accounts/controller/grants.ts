@@ -1,6 +1,7 @@
 /** Stores grants, and looks up the access that they give. */
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { type Owned, principalId } from '../../lib/principals.ts';
 import { type AuditedCommit, Collection } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { accountLimits } from '../limits.ts';
@@ -11,6 +12,7 @@ import {
   isSameResource,
   type Resource,
 } from '../model/grants.ts';
+import type { Identities } from './identities.ts';
 import type { Keys } from './keys.ts';
 import type { Users } from './users.ts';
 
@@ -19,6 +21,7 @@ interface GrantsDeps {
   readonly clock: Clock;
   readonly keys: Pick<Keys, 'findByName'>;
   readonly users: Pick<Users, 'find'>;
+  readonly identities: Pick<Identities, 'ownerIdOf'>;
 }
 
 const idOf = ({ kind, name }: Resource, grantee: string) => `${kind}/${name}/${grantee}`;
@@ -51,10 +54,14 @@ export class Grants {
     return this.#account(grantee)?.createdAt === granteeCreatedAt;
   }
 
+  isOwnedByGrantee({ grantee, granteeCreatedAt }: GrantRecord, resource: Owned): boolean {
+    return this.#deps.identities.ownerIdOf(resource) === principalId(grantee, granteeCreatedAt);
+  }
+
   /** Whether the work's owner has accepted a grant. Work of an earlier holder of that name has none. */
-  allows(resource: Resource, work: Pick<Resource, 'owner' | 'createdAt'>, access: Access): boolean {
+  allows(resource: Resource, work: Owned, access: Access): boolean {
     const record = this.find(resource, work.owner);
-    if (record === undefined || work.createdAt < record.granteeCreatedAt) return false;
+    if (record === undefined || !this.isOwnedByGrantee(record, work)) return false;
     return includesAccess(record.accepted, access) && this.hasGrantee(record);
   }
 

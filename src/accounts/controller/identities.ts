@@ -96,7 +96,7 @@ export class Identities implements IdentitySource {
 
   /** Returns the id of the principal that owns a resource. */
   ownerIdOf(resource: Owned): string {
-    return ownerIdAtCreation(resource, this.heldSince(resource.owner));
+    return resource.ownerId ?? ownerIdAtCreation(resource, this.heldSince(resource.owner));
   }
 
   /**

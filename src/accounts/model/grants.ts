@@ -4,6 +4,7 @@
  * States: pending (`accepted` is below `offered`), active (they are equal), revoked (both are null).
  * Invariant: `accepted` never exceeds `offered`, and only `accepted` gives access.
  */
+import type { Owned } from '../../lib/principals.ts';
 
 export const grantKinds = ['service', 'volume', 'secret'] as const;
 export type GrantKind = (typeof grantKinds)[number];
@@ -25,11 +26,9 @@ export const accessText: Readonly<
 };
 
 /** A resource. Its owner and creation time distinguish it from other resources that have had its name. */
-export interface Resource {
+export interface Resource extends Owned {
   readonly kind: GrantKind;
   readonly name: string;
-  readonly owner: string;
-  readonly createdAt: number;
 }
 
 /** A stored grant (collection `grants`). Times are wall-clock milliseconds. */

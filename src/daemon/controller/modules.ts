@@ -1,6 +1,7 @@
 /** The ordered list of controller modules, and the dependencies between them. See ../README.md. */
 
 import { Authoriser } from '../../access/controller.ts';
+import { migrateOwnerIds } from '../../accounts/controller/migrate-owner-ids.ts';
 import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
 import { type BackupsAdapters, backupsModule } from '../../cluster/backups/controller-module.ts';
 import { clusterModule } from '../../cluster/controller-module.ts';
@@ -208,6 +209,7 @@ export function createControllerModules(
     volumes: volumes.volumes,
     users: accounts.users,
     ownerOf,
+    principalIdOf: (owner) => identities.principalIdOf(owner),
     onEvents,
     later: () => ({ reuse: receipts.reuse }),
   });
@@ -378,6 +380,8 @@ export function createControllerModules(
     joining,
     pki,
     accounts,
+    // `ownerIds` comes before the modules that load the records that it migrates.
+    ownerIds: { start: () => migrateOwnerIds(context, identities) },
     // `watchers` comes before `nodes`, which closes the link of a removed node.
     watchers: watchersModule(context, { links, trustedWorkers, alerts: alerts.alerts }),
     // The order of the next modules matters: a node that registers receives its initial messages

@@ -122,8 +122,26 @@ function encodeTask(task: TaskRecord): Cell[] {
     optionalInteger(task.group?.index ?? null),
     ...encodeProgress(task),
     json(task.spec),
-    optionalJson(task.origin ?? null),
+    optionalJson(storedOriginOf(task)),
   ];
+}
+
+/**
+ * The `origin` cell also holds the owner's id. A replica of the previous release would drop a new column, but
+ * it stores this cell unchanged.
+ */
+type StoredOrigin = TaskRecord['origin'] & Pick<TaskRecord, 'ownerId'>;
+
+function storedOriginOf({ origin, ownerId }: TaskRecord): StoredOrigin | null {
+  return ownerId === undefined ? (origin ?? null) : { ...origin, ownerId };
+}
+
+function decodeOrigin(cell: string): Pick<TaskRecord, 'origin' | 'ownerId'> {
+  const { ownerId, ...origin } = JSON.parse(cell) as StoredOrigin; // Written by `encodeTask`.
+  return {
+    ...(ownerId !== undefined && { ownerId }),
+    ...(Object.keys(origin).length > 0 && { origin }),
+  };
 }
 
 /** Encodes the columns that an update replaces. */
@@ -228,7 +246,7 @@ export function decodeTask(row: Row): TaskRecord {
     endedAt,
     outcome: decodeOutcome(outcome),
     rank,
-    ...(origin !== null && { origin: JSON.parse(origin) as NonNullable<TaskRecord['origin']> }), // Written by `encodeTask`.
+    ...(origin !== null && decodeOrigin(origin)),
   };
 }
 

@@ -14,6 +14,7 @@ import { portText, publishedPortKey } from '../../gateway/model/routes.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { ownedBy } from '../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import { type AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
@@ -457,7 +458,13 @@ export class ServiceOperations {
     if (hosts.isConsoleName(name))
       throw reservedName(name, `the console has the host name ${hosts.consoleHost} (console.url)`);
     admission.check(placementStages, version.spec, { caller });
-    const about = { id: services.newId(), name, owner, createdAt: clock.wallNow(), replicas: 1 };
+    const about = {
+      id: services.newId(),
+      name,
+      ...ownedBy(caller.principal),
+      createdAt: clock.wallNow(),
+      replicas: 1,
+    };
     const state = { isStopped: false, isProven: false, earlier: [], failure: null };
     return { ...about, ...state, generation: 1, lastGeneration: 1, ...version };
   }

@@ -50,24 +50,27 @@ export function* specUsers(
       : Object.hasOwn(spec?.[kind] ?? {}, name);
   const yielded = new Set<string>();
   for (const service of services.all) {
-    const { name: id, owner, createdAt } = service;
+    const { name: id, owner, ownerId, createdAt } = service;
     if (!servicesUse[kind](service, name)) continue;
     yielded.add(service.id);
-    yield { id, owner, createdAt };
+    yield { id, owner, ownerId, createdAt };
   }
-  for (const { id, owner, createdAt, spec } of [...groups.unfinished(), ...schedules.all]) {
+  for (const { id, owner, ownerId, createdAt, spec } of [
+    ...groups.unfinished(),
+    ...schedules.all,
+  ]) {
     if (!uses(spec)) continue;
     yielded.add(id);
-    yield { id, owner, createdAt };
+    yield { id, owner, ownerId, createdAt };
   }
-  for (const { id, owner, createdAt, spec, group, cancelReason } of tasks.activeTasks()) {
+  for (const { id, owner, ownerId, createdAt, spec, group, cancelReason } of tasks.activeTasks()) {
     // A task that a service, job array or schedule created is listed only if its creator was not
     // listed above. For example, a scheduled task can stay queued after its schedule is deleted. If
     // such a task is being cancelled, it needs no secrets or volumes any more, but its links stay
     // open until it ends.
     const isLive = cancelReason === null || kind === 'links';
     const isOrphan = group !== null && !yielded.has(group.id) && isLive;
-    if ((group === null || isOrphan) && uses(spec)) yield { id, owner, createdAt };
+    if ((group === null || isOrphan) && uses(spec)) yield { id, owner, ownerId, createdAt };
   }
 }
 

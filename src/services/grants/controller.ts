@@ -44,7 +44,9 @@ export class GrantedAccess {
   /** Returns the service, volume or secret that has a name now. */
   resourceOf(kind: GrantKind, name: string): Resource | undefined {
     const found = this.#deps[`${kind}s`].find(name);
-    return found && { kind, name, owner: found.owner, createdAt: found.createdAt };
+    if (found === undefined) return undefined;
+    const { owner, ownerId, createdAt } = found;
+    return { kind, name, owner, ownerId, createdAt };
   }
 
   /**

@@ -12,6 +12,7 @@
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
 import { backoffMs } from '../../lib/backoff.ts';
+import type { Owned } from '../../lib/principals.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import type { AdmittedSpec } from '../../tasks/model/admitted-spec.ts';
 import {
@@ -58,21 +59,19 @@ export interface ReplicaExit {
 }
 
 /** A stored service. Times are wall-clock milliseconds since 1970. */
-export interface ServiceRecord extends ServiceVersion {
+export interface ServiceRecord extends ServiceVersion, Owned {
   /**
    * The id of the replicas' task group. A service that is recreated with the same name gets a new
    * id.
    */
   readonly id: string;
   readonly name: string;
-  readonly owner: string;
   /** Absent if the service was not deployed from a Compose file. */
   readonly project?: ComposeProject;
   /** The service's place in its project. */
   readonly member?: ProjectMember;
   /** The replicas of the current version that have exited and that `spec.restart` does not restart. */
   readonly exits?: readonly ReplicaExit[];
-  readonly createdAt: number;
   readonly replicas: number;
   readonly isStopped: boolean;
   /** The API request that last changed the service. New replicas are logged under this id. */

@@ -5,6 +5,7 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { ownedBy } from '../../lib/principals.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
@@ -68,8 +69,7 @@ export function secretOperations(deps: {
       const suggestion = `choose another name, or remove the secret first with \`muster secrets remove ${name}\``;
       if (known) access.requireEntrust(caller, known, `the secret ${name}`, suggestion);
       if (Buffer.byteLength(value) > serviceLimits.secretBytesMax) throw tooLong(name);
-      const { owner } = known ?? { owner: caller.principal.actor };
-      return view(await secrets.set({ name, owner }, value, commit));
+      return view(await secrets.set(name, ownedBy(caller.principal), value, commit));
     },
     remove: async ({ id }, { caller, commit }) => {
       const secret = secrets.find(id);

@@ -4,6 +4,7 @@ import type { SecretBox } from '../../cluster/identity/ports.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { Owned, Ownership } from '../../lib/principals.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -17,10 +18,8 @@ import { listedUserIds, type SpecUsersDeps, specUsers } from '../controller/spec
 import { serviceLimits } from '../limits.ts';
 
 /** A stored secret. Times are wall-clock milliseconds since 1970. */
-export interface SecretRecord {
+export interface SecretRecord extends Owned {
   readonly name: string;
-  readonly owner: string;
-  readonly createdAt: number;
   readonly changedAt: number;
   /** The value, encrypted by the `SecretBox`. */
   readonly sealed: string;
@@ -55,11 +54,12 @@ export class Secrets {
   }
 
   async set(
-    about: Pick<SecretRecord, 'name' | 'owner'>,
+    name: string,
+    creator: Ownership,
     value: string,
     commit: AuditedCommit,
   ): Promise<SecretRecord> {
-    const { secret, step } = this.prepare(about, value);
+    const { secret, step } = this.prepare(name, creator, value);
     await commit.commit(this.#deps.store, [], [step]);
     return secret;
   }
@@ -75,14 +75,18 @@ export class Secrets {
     return this.#secrets.delete(name);
   }
 
-  /** Returns the step that stores a value, for the caller to commit. */
-  prepare({ name, owner }: Pick<SecretRecord, 'name' | 'owner'>, value: string) {
+  /** Returns the step that stores a value, for the caller to commit. An existing secret keeps its owner. */
+  prepare(name: string, creator: Ownership, value: string) {
     const { clock, box } = this.#deps;
     const known = this.find(name);
-    if (known === undefined) checkOwnerQuota('secrets', this.all, owner, serviceLimits.secretsMax);
+    if (known === undefined)
+      checkOwnerQuota('secrets', this.all, creator.owner, serviceLimits.secretsMax);
     const changedAt = clock.wallNow();
-    const { createdAt } = known ?? { createdAt: changedAt };
-    const secret = { name, owner, createdAt, changedAt, sealed: box.seal(name, value) };
+    const secret = {
+      ...(known ?? { name, ...creator, createdAt: changedAt }),
+      changedAt,
+      sealed: box.seal(name, value),
+    };
     return { secret, step: this.#secrets.put(name, secret) };
   }
 

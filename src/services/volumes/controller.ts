@@ -2,6 +2,7 @@
 
 import { driverLimits } from '../../drivers/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { Owned } from '../../lib/principals.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -17,12 +18,9 @@ import { type ComposeProject, inProject } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 
 /** A stored volume. */
-export interface VolumeRecord {
+export interface VolumeRecord extends Owned {
   readonly name: string;
   readonly nodeId: string;
-  readonly owner: string;
-  /** Wall-clock milliseconds since 1970. */
-  readonly createdAt: number;
   /**
    * The Compose project of the service that created or adopted the volume. It stays set after that
    * service is removed.
@@ -128,7 +126,7 @@ export class Volumes {
   #cachesOf(tasks: readonly TaskRecord[]): readonly Step[] {
     const usedAt = this.#clock.wallNow();
     const used = new Map<string, CacheRecord>();
-    for (const { spec, state, nodeId, owner } of tasks) {
+    for (const { spec, state, nodeId, owner, ownerId } of tasks) {
       if (spec.caches === undefined || state !== 'assigned' || nodeId === null) continue;
       const account = this.#accountOf(owner);
       for (const name of spec.caches) {
@@ -136,7 +134,7 @@ export class Volumes {
         const known = this.#caches.get(id);
         if (usedAt - (known?.usedAt ?? 0) < dayMs) continue;
         const { createdAt = usedAt } = known ?? {};
-        used.set(id, { name, account, nodeId, owner, createdAt, usedAt });
+        used.set(id, { name, account, nodeId, owner, ownerId, createdAt, usedAt });
       }
     }
     if (used.size === 0) return [];
@@ -149,12 +147,19 @@ export class Volumes {
   }
 
   #volumesOf(tasks: readonly TaskRecord[]): readonly Step[] {
-    return tasks.flatMap(({ spec, state, nodeId, owner, group }) => {
+    return tasks.flatMap(({ spec, state, nodeId, owner, ownerId, group }) => {
       if (spec.volumes === undefined || state !== 'assigned' || nodeId === null) return [];
       const fresh = mountedVolumesOf(spec).filter((name) => this.find(name) === undefined);
       const createdAt = this.#clock.wallNow();
       const project = group === null ? undefined : this.#projectOf(group.id);
-      const about = { nodeId, owner, createdAt, isUnused: true, ...(project && { project }) };
+      const about = {
+        nodeId,
+        owner,
+        ownerId,
+        createdAt,
+        isUnused: true,
+        ...(project && { project }),
+      };
       return fresh.map((name) => this.#volumes.put(name, { name, ...about }));
     });
   }

@@ -1,5 +1,6 @@
 /** Admission: the ordered steps that every spec passes before it is stored or queued. */
 import type { Owned } from '../../lib/principals.ts';
+import { ownedBy } from '../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { AdmittedSpec } from '../model/admitted-spec.ts';
 import type { TaskSpec } from '../model/spec.ts';
@@ -30,7 +31,7 @@ export function ownerOf({ caller, work }: AdmissionRequest): string {
 
 /** Returns the existing work, or a stand-in for the work that the caller is creating. */
 export function workOf({ caller, work }: AdmissionRequest): Owned {
-  return work ?? { owner: caller.principal.actor, createdAt: Number.POSITIVE_INFINITY };
+  return work ?? { ...ownedBy(caller.principal), createdAt: Number.POSITIVE_INFINITY };
 }
 
 /** Returns the spec with values filled in or restricted. It must be idempotent. */

@@ -3,6 +3,7 @@
 import { MusterError } from '../../lib/errors.ts';
 import { FairShare } from '../../lib/fair-share.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { Owned } from '../../lib/principals.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import { Collection, commitWith, type Step } from '../../platform/store/controller/collection.ts';
@@ -16,8 +17,8 @@ import type { AttemptRef } from '../model/scheduler/active-task.ts';
 import type { DispatcherView } from '../model/scheduler/view.ts';
 import { type CheckpointContent, contentProblem } from './model/checkpoint.ts';
 
-/** The stored checkpoint of a task. `owner` and `createdAt` are those of the task. */
-interface CheckpointRecord extends CheckpointContent, Pick<TaskRecord, 'owner' | 'createdAt'> {
+/** The stored checkpoint of a task. It has the owner and the creation time of the task. */
+interface CheckpointRecord extends CheckpointContent, Owned {
   /** The element of a job array, such as `g12/3`, or null. */
   readonly element: string | null;
   /** The attempt that saved the files. Null if there are none, or if they came from another task. */
@@ -255,9 +256,10 @@ function elementOf({ group }: TaskRecord): string | null {
 }
 
 function emptyRecord(task: TaskRecord): CheckpointRecord {
-  const { owner, createdAt } = task;
+  const { owner, ownerId, createdAt } = task;
   return {
     owner,
+    ownerId,
     createdAt,
     element: elementOf(task),
     attempt: null,

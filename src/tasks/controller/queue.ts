@@ -119,6 +119,7 @@ export class Queue implements NodeTracker {
   readonly #reconcilers: readonly Reconciler[];
   readonly #volumes: VolumeTracker | null;
   readonly #results: ResultIndex;
+  readonly #principalIdOf: ((owner: string) => string) | undefined;
   readonly #observer: TaskObserver | undefined;
   /** The ids of the requests that cancelled unfinished tasks, by task id. */
   readonly #cancelRequests = new Map<string, string>();
@@ -154,6 +155,8 @@ export class Queue implements NodeTracker {
     results?: ResultIndex;
     /** If absent, each owner is a submitter with a separate account. */
     ownerOf?: OwnerOf;
+    /** Returns the id of the principal that has an owner's name now. If absent, tasks get no `ownerId`. */
+    principalIdOf?: (owner: string) => string;
     /** The id of the node on which the controller runs. */
     ownNodeId?: string;
     /** This machine's memory, which determines the queue limits. Default: unlimited. */
@@ -172,6 +175,7 @@ export class Queue implements NodeTracker {
     this.#emitEvents = deps.onEvents ?? (() => {});
     this.#onError = deps.failed ?? raise;
     this.#observer = deps.observer;
+    this.#principalIdOf = deps.principalIdOf;
     this.#store = deps.store;
     this.#clock = deps.clock;
     this.#random = deps.random;
@@ -272,6 +276,7 @@ export class Queue implements NodeTracker {
     const origin = originOf(request, isTraced ? (count) => this.#random.bytes(count) : null);
     return newTask({
       ...of,
+      ...(this.#principalIdOf && { ownerId: this.#principalIdOf(of.owner) }),
       id: id ?? this.#newId(createdAt),
       priority,
       createdAt,

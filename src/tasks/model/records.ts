@@ -1,6 +1,7 @@
 /** The stored records of tasks, attempts and audit log entries. */
 
 import { commandText } from '../../lib/command-text.ts';
+import type { Owned } from '../../lib/principals.ts';
 import type { TaskOrigin } from './origin.ts';
 import { type AttemptOutcome, withoutTails } from './outcome.ts';
 import type { TaskSpec } from './spec.ts';
@@ -20,13 +21,11 @@ export interface TaskGroup {
 }
 
 /** A stored task. Times are wall-clock milliseconds since 1970. */
-export interface TaskRecord {
+export interface TaskRecord extends Owned {
   readonly id: string;
-  readonly owner: string;
   readonly spec: TaskSpec;
   /** From 1 (low) to 4 (urgent). */
   readonly priority: number;
-  readonly createdAt: number;
   /** Null if the task was submitted directly. */
   readonly group: TaskGroup | null;
   readonly origin?: TaskOrigin;
@@ -66,7 +65,7 @@ export interface TaskRecord {
 
 /** Returns the record of a newly submitted task. */
 export function newTask(
-  fields: Pick<TaskRecord, 'id' | 'owner' | 'spec' | 'priority' | 'createdAt' | 'origin'> & {
+  fields: Pick<TaskRecord, keyof Owned | 'id' | 'spec' | 'priority' | 'origin'> & {
     readonly group?: TaskGroup;
   },
 ): TaskRecord {

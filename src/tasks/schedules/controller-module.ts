@@ -4,6 +4,7 @@ import type { Authoriser } from '../../access/controller.ts';
 import type { Call } from '../../accounts/controller/audit.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import { ownedBy } from '../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { type AuthenticatedCaller } from '../../platform/http/api/caller.ts';
@@ -84,7 +85,7 @@ export function scheduleOperations(
       const spec = admission.admit(requested, { caller, fileSizes });
       checkOwnerQuota('schedules', schedules.all, caller.principal.actor, taskLimits.schedulesMax);
       const state = { overlap, missed, isPaused: false };
-      const definition = { owner: caller.principal.actor, createdAt, spec, cron, zone, ...state };
+      const definition = { ...ownedBy(caller.principal), createdAt, spec, cron, zone, ...state };
       const added = await schedules.add(definition, commit);
       return { ...view(added), ...tasks.policyWarnings(caller, [spec]) };
     },

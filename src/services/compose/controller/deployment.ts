@@ -8,6 +8,7 @@ import { privilegedReasons } from '../../../drivers/container/model/privileges.t
 import { gatewayLimits } from '../../../gateway/limits.ts';
 import { defaultGatewaySettings } from '../../../gateway/model/settings.ts';
 import { MusterError } from '../../../lib/errors.ts';
+import { ownedBy } from '../../../lib/principals.ts';
 import { type AuthenticatedCaller, userOf } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import {
@@ -135,18 +136,15 @@ export class Deployment {
     this.#throwIfRefused(plan);
     const { name } = this.#project;
     const known = services.findProject(name);
-    const owner = known?.owner ?? this.#caller.principal.actor;
+    const creator = ownedBy(this.#caller.principal);
+    const { owner, ownerId } = known ?? creator;
     if (known === undefined)
       checkOwnerQuota('projects', services.projects, owner, gatewayLimits.servicesMax);
     const values = [...this.#scope.secrets].filter(
       ([secret, value]) => !secrets.holds(secret, value),
     );
     const secretSteps = values.map(
-      ([secret, value]) =>
-        secrets.prepare(
-          { name: secret, owner: secrets.find(secret)?.owner ?? this.#caller.principal.actor },
-          value,
-        ).step,
+      ([secret, value]) => secrets.prepare(secret, creator, value).step,
     );
     const union = (earlier: readonly string[] = [], added: Iterable<string>) => [
       ...new Set([...earlier, ...added]),
@@ -159,6 +157,7 @@ export class Deployment {
     const project = {
       ...this.#project,
       owner,
+      ownerId,
       createdAt: known?.createdAt ?? clock.wallNow(),
       deployedAt: clock.wallNow(),
       nodeId: this.#placement.node?.id ?? known?.nodeId ?? null,

@@ -1,4 +1,5 @@
 /** The stored form of a Compose project, and its identity on its services and volumes. */
+import type { Owned } from '../../../lib/principals.ts';
 
 export interface ComposeProject {
   readonly name: string;
@@ -7,9 +8,7 @@ export interface ComposeProject {
 }
 
 /** A stored project. Times are wall-clock milliseconds since 1970. */
-export interface ProjectRecord extends ComposeProject {
-  readonly owner: string;
-  readonly createdAt: number;
+export interface ProjectRecord extends ComposeProject, Owned {
   readonly deployedAt: number;
   /** The node that runs the colocated services, or null if there are none. */
   readonly nodeId: string | null;

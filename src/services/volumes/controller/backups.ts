@@ -186,14 +186,14 @@ export class VolumeBackups {
     const { clock, transfers } = this.#deps;
     const { to, schedule: cron, time_zone: zone = 'UTC', pre_command: command } = request;
     const { keep = serviceLimits.snapshotsDefault, stop: stops = false } = request;
-    const { name, owner, createdAt } = volume;
+    const { name, owner, ownerId, createdAt } = volume;
     const configuredAt = clock.wallNow();
     if (cron !== undefined) nextRun({ cron, zone }, configuredAt);
     if (stops) transfers.checkStop(caller, name, true);
     if (request.service !== undefined && command === undefined)
       throw new MusterError('INVALID_ARGUMENT', '--service requires --pre-command');
     return {
-      ...{ name, owner, createdAt, configuredAt, keep, stops },
+      ...{ name, owner, ownerId, createdAt, configuredAt, keep, stops },
       repository: this.#repositoryOf(caller, to, request, volume),
       ...(cron !== undefined && { schedule: { cron, zone } }),
       ...(command !== undefined && {

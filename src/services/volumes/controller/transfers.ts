@@ -13,6 +13,7 @@ import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
+import { ownedBy } from '../../../lib/principals.ts';
 import { printable } from '../../../lib/printable.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -284,8 +285,8 @@ export class VolumeTransfers {
     const nodeId = this.#destination(options.node ?? home?.id, known);
     // A service that names the volume has reserved it for its owner.
     const [user] = specUsers({ ...this.#deps, tasks: queue.dispatcher }, 'volumes', name);
-    const owner = user?.owner ?? caller.principal.actor;
-    return { name, owner, createdAt: clock.wallNow(), ...known, nodeId };
+    const { owner, ownerId } = user ?? ownedBy(caller.principal);
+    return { ...(known ?? { name, owner, ownerId, createdAt: clock.wallNow() }), nodeId };
   }
 
   #destination(node: string | undefined, known: VolumeRecord | undefined): string {

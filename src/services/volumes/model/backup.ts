@@ -1,5 +1,6 @@
 /** The backup settings of a volume, and the rules for when a backup is due, stale or failed. */
 import { MusterError } from '../../../lib/errors.ts';
+import type { Owned } from '../../../lib/principals.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import { nextRun } from '../../../tasks/schedules/model/schedule.ts';
 
@@ -39,11 +40,9 @@ export interface RepositoryRef {
 }
 
 /** Stored per volume name. It outlives the volume, so that a lost volume can be restored. */
-export interface BackupRecord {
+export interface BackupRecord extends Owned {
+  /** The volume. The record has its owner and creation time, which decide who may use these settings. */
   readonly name: string;
-  /** The owner and the creation time of the volume, which decide who may use these settings. */
-  readonly owner: string;
-  readonly createdAt: number;
   readonly repository: RepositoryRef;
   readonly keep: number;
   readonly stops: boolean;

@@ -8,6 +8,7 @@ import type { Call } from '../../../accounts/controller/audit.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isGroupId } from '../../../lib/ids.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import { ownedBy } from '../../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import { PortableNames } from '../../../lib/zip.ts';
 import { type AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
@@ -189,7 +190,7 @@ export class GroupOperations {
     checkItems(submission);
     const elements = this.#elementsOf(submission, spec, caller);
     const group = {
-      owner: caller.principal.actor,
+      ...ownedBy(caller.principal),
       createdAt: clock.wallNow(),
       spec,
       ...elements,

@@ -7,6 +7,8 @@
  * Invariants: an element has at most one live task and completes at most once, and `next - again =
  * done + failed + cancelled + live`.
  */
+
+import type { Owned } from '../../../lib/principals.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
 import type { AdmittedSpec } from '../../model/admitted-spec.ts';
 import type { TaskRecord } from '../../model/records.ts';
@@ -17,10 +19,8 @@ import { type GroupItem, specOf } from './template.ts';
  * The stored definition of a job array. Elements have positions from 0, and their tasks are created
  * on demand. Times are wall-clock milliseconds since 1970.
  */
-export interface GroupRecord {
+export interface GroupRecord extends Owned {
   readonly id: string;
-  readonly owner: string;
-  readonly createdAt: number;
   /** Template for the spec of every element, before its item is substituted. */
   readonly spec: AdmittedSpec;
   readonly count: number;

@@ -4,6 +4,7 @@
  */
 import { Cron } from 'croner';
 import { MusterError } from '../../../lib/errors.ts';
+import type { Owned } from '../../../lib/principals.ts';
 import type { AdmittedSpec } from '../../model/admitted-spec.ts';
 import type { TaskState } from '../../model/states.ts';
 
@@ -19,10 +20,8 @@ export const overlaps = ['skip', 'allow', 'replace'] as const;
 export const missedRuns = ['run', 'skip'] as const;
 
 /** The stored definition of a recurring task. Times are wall-clock ms since 1970. */
-export interface ScheduleRecord {
+export interface ScheduleRecord extends Owned {
   readonly id: string;
-  readonly owner: string;
-  readonly createdAt: number;
   readonly spec: AdmittedSpec;
   /**
    * A five-field cron expression (minute, hour, day, month, weekday), or a macro such as `@daily`.
