@@ -9,8 +9,9 @@ import { dirname, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
 import { type CopyJob, copyStore, notAController } from '../cluster/store-migration/copy.ts';
-import type { CopyReply } from '../cluster/store-migration/main.ts';
-import { fromErrorData, MusterError } from '../lib/errors.ts';
+import type { StoreCopyProtocol } from '../cluster/store-migration/main.ts';
+import { MusterError } from '../lib/errors.ts';
+import { channelTo } from '../lib/rpc/subprocess.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { lockDataDirectory } from '../lib/system/directory-lock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
@@ -150,22 +151,22 @@ async function copyAsDaemon(job: CopyJob): Promise<ContentsSummary> {
   );
   // A detached process has no controlling terminal, into which it could otherwise inject input.
   const child = startProgram(command, args, { cwd: '/', detached: true });
-  child.stdin.on('error', () => {}).write(`${JSON.stringify(job)}\n`);
-  const [output, errors] = await Promise.all([
-    text(child.stdout),
-    text(child.stderr),
-    once(child, 'close'),
-  ]);
-  if (output === '') {
+  const channel = channelTo<StoreCopyProtocol>(child, 'the process that copies the store');
+  const errors = text(child.stderr).catch(() => '');
+  const exited = once(child, 'close').catch(() => {});
+  try {
+    return await channel.call('copy', job);
+  } catch (error) {
+    if (!channel.isClosed) throw error;
     throw new MusterError('INTERNAL', 'the process that copies the store exited unexpectedly', {
-      details: errors.trim().slice(-500) || String(child.signalCode),
+      details: (await errors).trim().slice(-500) || String(child.signalCode),
       suggestion: 'the current store is unchanged; try again',
     });
+  } finally {
+    channel.close();
+    // The caller renames the store's files next.
+    await exited;
   }
-  // `runStoreCopy` wrote the reply, and its fields are only displayed.
-  const reply = JSON.parse(output) as CopyReply;
-  if ('error' in reply) throw fromErrorData(reply.error);
-  return reply.summary;
 }
 
 /** Renames the old store, so that a daemon without the new setting cannot start from outdated state. */

@@ -2,8 +2,7 @@
  * The `__accounts` subprocess. It calls Linux-PAM through FFI to check one password, then exits.
  */
 import { CString, dlopen, JSCallback, type Pointer, read, toArrayBuffer } from 'bun:ffi';
-import { writeSync } from 'node:fs';
-import { json } from 'node:stream/consumers';
+import { type ProtocolOf, serveParent } from '../../lib/rpc/subprocess.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import { type PamRequest, type PamResponse, pamCodes } from './protocol.ts';
 
@@ -30,7 +29,7 @@ type Libraries = ReturnType<typeof openLibraries>;
  * Authenticates the account with PAM and checks that the account can be used. This blocks, and a
  * PAM module can crash or hang, so it must run only in the helper process.
  */
-export function runPamRequest(request: PamRequest): PamResponse {
+function runPamRequest(request: PamRequest): PamResponse {
   let libraries: Libraries;
   try {
     libraries = openLibraries();
@@ -157,10 +156,8 @@ function conversation({ libc }: Libraries, password: string) {
   };
 }
 
-/** The file descriptor from which `pam-accounts.ts` reads the response. */
-const responseFd = 3;
+const handlers = { check: runPamRequest };
+export type PamProtocol = ProtocolOf<typeof handlers>;
 
-// Read one request from standard input and write one line of response. The daemon wrote the
-// request, so it needs no validation.
-const request = (await json(process.stdin)) as PamRequest;
-writeSync(responseFd, `${JSON.stringify(runPamRequest(request))}\n`);
+// PAM modules may write to stdout and stderr.
+await serveParent(handlers, 'descriptor');

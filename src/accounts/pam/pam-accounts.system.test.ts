@@ -1,6 +1,7 @@
 /** Tests host account authentication against the real PAM library, with temporary service files. */
+
 import assert from 'node:assert/strict';
-import { execFileSync, spawnSync } from 'node:child_process';
+import { execFileSync, spawn } from 'node:child_process';
 import { existsSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -8,8 +9,10 @@ import { after, test } from 'node:test';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogFields } from '../../lib/ports/log.ts';
+import { channelTo } from '../../lib/rpc/subprocess.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
+import type { PamProtocol } from './helper.ts';
 import { hasPamService, PamAccounts, pamProblem } from './pam-accounts.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'muster-pam-'));
@@ -162,11 +165,20 @@ test('a missing PAM library produces a clear error', {
   const hide =
     'mount --bind /dev/null "$(ldconfig -p | sed -n "s/.*libpam.so.0 .* => //p" | head -1)"';
   const helper = subprocessArguments('__accounts', import.meta.url);
-  const shell = `${hide} && exec "$@" 3>&1 >/dev/null`;
-  const command = ['--mount', 'sh', '-c', shell, 'sh', process.execPath, ...helper];
-  const { stdout } = spawnSync('unshare', command, { input: '{}', encoding: 'utf8' });
-  const response = JSON.parse(stdout);
-  assert.equal(response.kind, 'unusable');
+  const command = [
+    '--mount',
+    'sh',
+    '-c',
+    `${hide} && exec "$@"`,
+    'sh',
+    process.execPath,
+    ...helper,
+  ];
+  const child = spawn('unshare', command, { stdio: ['ignore', 'ignore', 'inherit', 'pipe'] });
+  const channel = channelTo<PamProtocol>(child, 'the PAM helper process', 'descriptor');
+  const request = { service: 'login', serviceDirectory: null, remoteHost: '', account: null };
+  const response = await channel.call('check', request).finally(() => channel.close());
+  assert.ok(response.kind === 'unusable', response.kind);
   assert.match(response.problem, /^the library libpam\.so\.0 cannot be used: /);
 });
 

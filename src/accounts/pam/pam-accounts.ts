@@ -6,13 +6,12 @@
 import type { ChildProcess } from 'node:child_process';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import { createInterface } from 'node:readline';
-import type { Readable } from 'node:stream';
 import type { HostSigninFacts } from '../../cluster/doctor/model/facts.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { printable } from '../../lib/printable.ts';
+import { channelTo } from '../../lib/rpc/subprocess.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
 import { descendants, readProcessTable, sendSignal } from '../../lib/system/process-table.ts';
 import {
@@ -24,6 +23,7 @@ import {
 import { type Config, listOf, textOf } from '../../platform/config/model/config.ts';
 import type { HostAccounts, HostAuthResult } from '../ports.ts';
 import { PasswordCheckLimiter } from '../scrypt-passwords.ts';
+import type { PamProtocol } from './helper.ts';
 import { type PamRequest, type PamResponse, pamCodes } from './protocol.ts';
 
 /**
@@ -190,31 +190,25 @@ async function runHelper(request: PamRequest, clock: Clock): Promise<PamResponse
   const child = startProgram(process.execPath, subprocessArguments('__accounts', import.meta.url), {
     cwd: '/',
     env: hostEnvironment,
-    // The response has its own pipe, because PAM modules may write to stdout and stderr.
-    stdio: ['pipe', 'ignore', 'ignore', 'pipe'],
+    stdio: ['ignore', 'ignore', 'ignore', 'pipe'],
     // Use a separate process group, so that signals to the daemon's group do not reach the helper.
     detached: true,
   });
-  const { promise: line, resolve, reject } = Promise.withResolvers<string>();
+  const channel = channelTo<PamProtocol>(child, 'the PAM helper process', 'descriptor');
+  const { promise, resolve, reject } = Promise.withResolvers<PamResponse>();
   const cancel = clock.after(deadlineMs, () => reject(timeoutError()));
   child.once('error', (error) => reject(toMusterError(error)));
-  child.once('exit', (code, signal) => {
-    if (code !== 0) reject(helperCrashError(signal ?? `exit code ${code}`));
+  // The exit reports a crash, because a process started by a module may keep the channel open.
+  child.once('exit', (code, signal) => reject(helperCrashError(signal ?? `exit code ${code}`)));
+  channel.call('check', request).then(resolve, (error: unknown) => {
+    if (!channel.isClosed) reject(toMusterError(error));
   });
-  child.stdin?.on('error', () => {
-    // The helper exited before it read the request. The exit handler reports a more useful error.
-  });
-  child.stdin?.end(JSON.stringify(request));
-  const responsePipe = child.stdio[3] as Readable; // Configured as a pipe in `stdio` above.
-  // Wait for a line instead of EOF: a process started by a module may keep the pipe open.
-  createInterface(responsePipe).once('line', resolve);
   try {
-    // The helper's output is trusted.
-    return JSON.parse(await line) as PamResponse;
+    return await promise;
   } finally {
     cancel();
-    responsePipe.destroy();
     await killTree(child);
+    channel.close();
   }
 }
 

@@ -1,6 +1,6 @@
 /** The messages between the daemon and the PAM helper process. */
 
-/** The daemon's request, sent as JSON on the helper's standard input. */
+/** The daemon's request. */
 export interface PamRequest {
   /** The PAM service name: a file in /etc/pam.d. */
   readonly service: string;
@@ -14,7 +14,7 @@ export interface PamRequest {
   readonly account: { readonly name: string; readonly password: string } | null;
 }
 
-/** The helper's response, sent as one line of JSON. */
+/** The helper's response. */
 export type PamResponse =
   | {
       readonly kind: 'checked';

@@ -2,12 +2,14 @@
 
 import type { ChildProcess } from 'node:child_process';
 import type { Readable, Writable } from 'node:stream';
-import { MusterError } from '../../lib/errors.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { RpcChannel } from '../../lib/rpc/channel.ts';
+import { channelTo } from '../../lib/rpc/subprocess.ts';
 import { subprocessArguments } from '../../lib/subprocess.ts';
 import { searchPath, startProgram } from '../../lib/system/programs.ts';
 import { currentUnixAccount } from '../unix-accounts.ts';
-import type { FromHelper, ToHelper } from './helper-protocol.ts';
+import type { TerminalProtocol } from './helper.ts';
 import type { Pty, PtyExit, PtyOpener, TerminalCommand, TerminalSize } from './ports.ts';
 
 /** Grace period for a closing helper before it is killed. */
@@ -39,7 +41,7 @@ export class HelperPtys implements PtyOpener {
   async open(command: TerminalCommand, size: TerminalSize): Promise<Pty> {
     const pty = new HelperPty(this.#deps.clock);
     try {
-      const name = await pty.run({ kind: 'run', command, size, mark: this.#deps.newMark() });
+      const name = await pty.open(command, size, this.#deps.newMark());
       pty.name = name;
       this.#names.add(name);
       void pty.ended.then(() => this.#names.delete(name));
@@ -58,7 +60,7 @@ class HelperPty implements Pty {
   readonly #clock: Clock;
   readonly #child: ChildProcess;
   readonly #gone: Promise<void>;
-  readonly #started = Promise.withResolvers<string>();
+  readonly #channel: RpcChannel<TerminalProtocol>;
   readonly #exit = Promise.withResolvers<PtyExit>();
 
   constructor(clock: Clock) {
@@ -70,7 +72,7 @@ class HelperPty implements Pty {
         cwd: '/',
         // Keep it out of the daemon's process group, so that it does not receive the group's signals.
         detached: true,
-        stdio: ['pipe', 'pipe', 'ignore', 'ipc'],
+        stdio: ['pipe', 'pipe', 'ignore', 'pipe'],
       },
     );
     this.#child = child;
@@ -81,10 +83,9 @@ class HelperPty implements Pty {
     this.input = stdin;
     this.output = stdout;
     for (const stream of [stdin, stdout]) stream.on('error', () => {});
-    // Messages come only from our own helper process.
-    child.on('message', (message) => this.#onMessage(message as FromHelper));
-    child.once('error', (error) => this.#fail(error.message));
-    child.once('exit', () => this.#fail('the terminal helper exited'));
+    this.#channel = channelTo(child, 'the terminal helper', 'descriptor');
+    // This has no effect if the helper has reported the exit.
+    void this.#channel.closed.then(() => this.#exit.resolve({ exitCode: null, signal: 'SIGKILL' }));
   }
 
   get ended(): Promise<PtyExit> {
@@ -92,13 +93,31 @@ class HelperPty implements Pty {
   }
 
   /** Resolves with the name of the terminal. Rejects with UNAVAILABLE. */
-  run(message: Extract<ToHelper, { kind: 'run' }>): Promise<string> {
-    this.#send(message);
-    return this.#started.promise;
+  async open(command: TerminalCommand, size: TerminalSize, mark: string): Promise<string> {
+    try {
+      const name = await this.#channel.call('open', { command, size, mark });
+      void this.#awaitExit();
+      return name;
+    } catch (error) {
+      this.#channel.close();
+      const { message, details = message } = toMusterError(error);
+      throw new MusterError('UNAVAILABLE', 'cannot open a terminal on this node', {
+        details: details.slice(0, 500),
+        suggestion: 'see docs/guides/terminal.md for the requirements',
+      });
+    }
+  }
+
+  /** Never rejects. */
+  async #awaitExit(): Promise<void> {
+    const exit = await this.#channel.call('wait', undefined).catch(() => undefined);
+    if (exit) this.#exit.resolve(exit);
+    this.#channel.close();
   }
 
   resize(size: TerminalSize): void {
-    this.#send({ kind: 'resize', size });
+    // The helper may have exited.
+    this.#channel.call('resize', size).catch(() => {});
   }
 
   async close(): Promise<void> {
@@ -108,27 +127,6 @@ class HelperPty implements Pty {
     const cancel = this.#clock.after(closeMs, () => this.#child.kill('SIGKILL'));
     await this.#gone;
     cancel();
-  }
-
-  #send(message: ToHelper): void {
-    // Messages to a helper that has exited can be dropped.
-    if (this.#child.connected) this.#child.send(message, () => {});
-  }
-
-  #onMessage(message: FromHelper): void {
-    if (message.kind === 'started') this.#started.resolve(message.terminal);
-    else if (message.kind === 'ended') this.#exit.resolve(message.exit);
-    else this.#fail(message.problem);
-  }
-
-  /** Settles any promises that are still pending. Earlier results are unaffected. */
-  #fail(problem: string): void {
-    const error = new MusterError('UNAVAILABLE', 'cannot open a terminal on this node', {
-      details: problem.slice(0, 500),
-      suggestion: 'see docs/guides/terminal.md for the requirements',
-    });
-    this.#started.reject(error);
-    this.#exit.resolve({ exitCode: null, signal: 'SIGKILL' });
   }
 }
 

@@ -1,11 +1,12 @@
 /**
  * The helper process that owns one pseudo-terminal. It opens the terminal, runs the command on it,
  * and relays bytes between the terminal and the daemon. When either side closes, it kills all
- * processes on the terminal and exits.
+ * processes on the terminal and exits. Its stdin and stdout carry the terminal's input and output.
  */
 
 import type { ChildProcess, StdioOptions } from 'node:child_process';
 import { closeSync } from 'node:fs';
+import { type ProtocolOf, serveParent } from '../../lib/rpc/subprocess.ts';
 import { createSystemClock, pause } from '../../lib/system/clock.ts';
 import {
   descendants,
@@ -14,58 +15,70 @@ import {
   sendSignal,
 } from '../../lib/system/process-table.ts';
 import { startProgram } from '../../lib/system/programs.ts';
-import { type FromHelper, type ToHelper, terminalVariable } from './helper-protocol.ts';
 import type { TerminalMaster } from './libc.ts';
-import type { PtyExit, TerminalCommand } from './ports.ts';
+import type { PtyExit, TerminalCommand, TerminalSize } from './ports.ts';
 import { openDescriptors, writeTextDescriptors } from './run-command.ts';
 
 const clock = createSystemClock();
 /** How long to wait for the remaining output after the command exits. */
 const lastOutputMs = 200;
 let master: TerminalMaster | null = null;
+let finished: Promise<PtyExit> | undefined;
 
-const sendToDaemon = (message: FromHelper): Promise<void> =>
-  new Promise((resolve) => {
-    if (!process.connected) resolve();
-    else process.send?.(message, undefined, undefined, () => resolve());
-  });
+/** The environment variable that identifies a terminal's processes, even after they detach. */
+const terminalVariable = 'MUSTER_TERMINAL';
 
-// Messages come only from the daemon that started this process.
-process.on('message', (message: ToHelper) => {
-  if (message.kind === 'resize') master?.resize(message.size);
-  else void run(message);
-});
+const handlers = {
+  /** Starts the command, and returns the terminal's device name, such as `pts/5`. */
+  async open({
+    command,
+    size,
+    mark,
+  }: {
+    command: TerminalCommand;
+    size: TerminalSize;
+    mark: string;
+  }) {
+    try {
+      // Import dynamically, so that a failure to load native code is reported to the daemon.
+      const libc = await import('./libc.ts');
+      const { masterFd, slaveFd, name } = libc.openTerminal(size, command.within);
+      master = new libc.TerminalMaster(masterFd, clock);
+      const child = await start(command, mark, slaveFd, openDescriptors(command));
+      finished = relay(master, child, mark).finally(release);
+      return name;
+    } catch (error) {
+      release();
+      throw error;
+    }
+  },
+  resize: (size: TerminalSize) => master?.resize(size),
+  /** Resolves when the command and all other processes on the terminal have ended. */
+  wait: () => finished,
+};
 
-/** Never rejects. */
-async function run({ command, size, mark }: Extract<ToHelper, { kind: 'run' }>): Promise<void> {
-  try {
-    // Import dynamically, so that a failure to load native code is reported to the daemon.
-    const libc = await import('./libc.ts');
-    const { masterFd, slaveFd, name } = libc.openTerminal(size, command.within);
-    master = new libc.TerminalMaster(masterFd, clock);
-    const opened = openDescriptors(command);
-    const child = await start(command, mark, slaveFd, opened);
-    // `endOf` never rejects, so its promise can be awaited later.
-    const ended = endOf(child);
-    await sendToDaemon({ kind: 'started', terminal: name });
-    const { hungUp, emptied } = master.relay(process.stdin, process.stdout);
-    await Promise.race([hungUp, ended]);
-    // Wait for the remaining output, with a timeout in case another process holds the terminal
-    // open.
-    await Promise.race([hungUp, emptied, pause(clock, lastOutputMs)]);
-    master.close();
-    await endProcesses(mark);
-    const exit = await Promise.race([ended, pause(clock, lastOutputMs)]);
-    await sendToDaemon({ kind: 'ended', exit: exit ?? { exitCode: null, signal: 'SIGHUP' } });
-  } catch (error) {
-    await sendToDaemon({
-      kind: 'failed',
-      problem: error instanceof Error ? error.message : String(error),
-    });
-  }
-  // Release everything that keeps this process alive.
+export type TerminalProtocol = ProtocolOf<typeof handlers>;
+
+async function relay(
+  terminal: TerminalMaster,
+  child: ChildProcess,
+  mark: string,
+): Promise<PtyExit> {
+  // `endOf` never rejects, so its promise can be awaited later.
+  const ended = endOf(child);
+  const { hungUp, emptied } = terminal.relay(process.stdin, process.stdout);
+  await Promise.race([hungUp, ended]);
+  // Wait for the remaining output, with a timeout in case another process holds the terminal open.
+  await Promise.race([hungUp, emptied, pause(clock, lastOutputMs)]);
+  terminal.close();
+  await endProcesses(mark);
+  const exit = await Promise.race([ended, pause(clock, lastOutputMs)]);
+  return exit ?? { exitCode: null, signal: 'SIGHUP' };
+}
+
+/** Releases everything that keeps this process alive, except the channel, which the daemon closes. */
+function release(): void {
   master?.close();
-  if (process.connected) process.disconnect();
   process.stdin.destroy();
   process.stdout.end();
 }
@@ -127,3 +140,5 @@ async function processesLeft(mark: string): Promise<number[]> {
   const marks = await environmentValues(pids, terminalVariable);
   return pids.filter((pid) => below.has(pid) || marks.get(pid) === mark);
 }
+
+await serveParent(handlers, 'descriptor');

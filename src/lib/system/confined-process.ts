@@ -8,8 +8,9 @@ import type { ChildProcess } from 'node:child_process';
 import { MusterError, succeeds, toMusterError } from '../errors.ts';
 import { Directory } from '../linux/directory.ts';
 import type { Clock } from '../ports/clock.ts';
-import { RpcChannel } from '../rpc/channel.ts';
+import type { RpcChannel } from '../rpc/channel.ts';
 import type { InputOf, Operations, OutputOf } from '../rpc/operations.ts';
+import { channelTo } from '../rpc/subprocess.ts';
 import { formatSize } from '../size.ts';
 import type { Slots } from '../slots.ts';
 import { type Subprocess, subprocessArguments } from '../subprocess.ts';
@@ -68,7 +69,7 @@ export async function startConfined<Remote extends Operations>(
 ): Promise<RpcChannel<Remote>> {
   const prefix = await (namespaceCommand ??= findNamespaceCommand());
   const child = spawnHelper(subprocess, uid, { prefix, descriptors: [directoryFd] });
-  return channelTo(child, 'the process that handles files');
+  return ownedChannelTo(child, 'the process that handles files');
 }
 
 /** Like `startConfined`, with limits on concurrency, time and memory. */
@@ -154,14 +155,12 @@ function spawnHelper(
   });
 }
 
-function channelTo<Remote extends Operations>(
+/** Closing the channel kills the subprocess. */
+function ownedChannelTo<Remote extends Operations>(
   child: ChildProcess,
   peer: string,
 ): RpcChannel<Remote> {
-  const { stdin: output, stdout: input } = child;
-  if (!input || !output) throw new MusterError('UNAVAILABLE', `${peer} could not start`);
-  const channel = new RpcChannel<Remote>({ input, output, peer });
-  child.once('error', () => channel.close());
+  const channel = channelTo<Remote>(child, peer);
   void channel.closed.then(() => child.kill('SIGKILL'));
   return channel;
 }
@@ -177,7 +176,7 @@ export class HelperProcess<Remote extends Operations> implements AsyncDisposable
   constructor(child: ChildProcess, settings: HelperSettings) {
     this.exited = new Promise((resolve) => child.on('error', resolve).on('exit', resolve));
     this.#settings = settings;
-    this.#channel = channelTo(child, settings.name);
+    this.#channel = ownedChannelTo(child, settings.name);
     void this.#channel.closed.then(() => this.#cancelMemoryCheck());
     this.#checkMemory(child.pid);
   }

@@ -22,16 +22,17 @@ export function openAuthority(options: AuthorityOptions): SigningAuthority {
     certificatePem: options.certificatePem,
     fingerprint: createHash('sha256').update(certificate.raw).digest('hex'),
     domain: options.domain,
-    checkRequest: (requestPem) => inHelper('checkRequest', requestPem),
+    checkRequest: async (requestPem) =>
+      Uint8Array.from(Buffer.from(await inHelper('checkRequest', requestPem), 'hex')),
     issue: (requestPem, subject) => {
       const { keyPem, certificatePem, domain } = options;
       const issuer = { keyPem, certificatePem, domain, now: options.wallNow() };
-      return inHelper('issueCertificate', issuer, requestPem, subject);
+      return inHelper('issueCertificate', { issuer, requestPem, subject });
     },
     crossSign: (certificatePem) => {
       const { keyPem } = options;
       const signer = { keyPem, certificatePem: options.certificatePem };
-      return inHelper('linkAuthorities', signer, certificatePem);
+      return inHelper('linkAuthorities', { signer, certificatePem });
     },
   };
 }

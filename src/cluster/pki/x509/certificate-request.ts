@@ -6,6 +6,7 @@ import { inHelper } from './helper-client.ts';
  * Creates a request that contains only the public key. The controller decides the names and
  * addresses.
  */
-export function createCertificateRequest(tlsKeyPem: string): Promise<CertificateRequest> {
-  return inHelper('createRequest', tlsKeyPem);
+export async function createCertificateRequest(tlsKeyPem: string): Promise<CertificateRequest> {
+  const { pem, digest } = await inHelper('createRequest', tlsKeyPem);
+  return { pem, digest: Uint8Array.from(Buffer.from(digest, 'hex')) };
 }

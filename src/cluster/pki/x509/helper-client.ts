@@ -2,10 +2,12 @@
 
 import type { ChildProcess } from 'node:child_process';
 import { clearTimeout, setTimeout } from 'node:timers';
-import { type ErrorData, fromErrorData, MusterError } from '../../../lib/errors.ts';
+import type { RpcChannel } from '../../../lib/rpc/channel.ts';
+import type { InputOf, OutputOf } from '../../../lib/rpc/operations.ts';
+import { channelTo } from '../../../lib/rpc/subprocess.ts';
 import { subprocessArguments } from '../../../lib/subprocess.ts';
 import { startProgram } from '../../../lib/system/programs.ts';
-import type { Work, WorkRequest } from './helper.ts';
+import type { CertificateProtocol } from './helper.ts';
 
 /**
  * The helper exits after this idle time. It does not exit at once, because many machines may join
@@ -20,38 +22,36 @@ const requestTimeoutMs = 120_000;
 
 interface Helper {
   readonly child: ChildProcess;
-  readonly pending: Map<number, PromiseWithResolvers<unknown>>;
-  idleTimer: NodeJS.Timeout | undefined;
+  readonly channel: RpcChannel<CertificateProtocol>;
+  callCount: number;
+  idleTimer?: NodeJS.Timeout;
 }
 
-type Reply =
-  | { readonly id: number; readonly result: unknown }
-  | { readonly id: number; readonly error: ErrorData };
-
 let helper: Helper | undefined;
-let lastId = 0;
 
 /**
  * Runs a certificate operation in a short-lived subprocess. The X.509 library costs 20 MB of memory
  * and 0.1 s of CPU time, and a node needs it only about once in three months. A subprocess releases
  * all of that memory, whereas a worker thread would leave a third of it allocated.
  */
-export async function inHelper<Name extends keyof Work>(
+export async function inHelper<Name extends keyof CertificateProtocol>(
   name: Name,
-  ...args: Parameters<Work[Name]>
-): Promise<Awaited<ReturnType<Work[Name]>>> {
-  helper ??= startHelper();
-  const { child, pending, idleTimer } = helper;
-  clearTimeout(idleTimer);
-  const request: WorkRequest = { id: ++lastId, name, args };
-  const settled = Promise.withResolvers<unknown>();
-  pending.set(request.id, settled);
-  hold(child, true);
-  child.send(request);
-  const timeout = setTimeout(() => child.kill('SIGKILL'), requestTimeoutMs).unref();
-  const result = await settled.promise.finally(() => clearTimeout(timeout));
-  // The helper returned the result of the operation called `name`.
-  return result as Awaited<ReturnType<Work[Name]>>;
+  input: InputOf<CertificateProtocol[Name]>,
+): Promise<OutputOf<CertificateProtocol[Name]>> {
+  const current = helper?.channel.isClosed === false ? helper : (helper = startHelper());
+  const { child, channel } = current;
+  clearTimeout(current.idleTimer);
+  current.callCount += 1;
+  // This timer also keeps the process alive during the call.
+  const timeout = setTimeout(() => child.kill('SIGKILL'), requestTimeoutMs);
+  try {
+    return await channel.call(name, input);
+  } finally {
+    clearTimeout(timeout);
+    current.callCount -= 1;
+    if (current.callCount === 0)
+      current.idleTimer = setTimeout(() => channel.close(), idleMs).unref();
+  }
 }
 
 function startHelper(): Helper {
@@ -62,47 +62,15 @@ function startHelper(): Helper {
       cwd: '/',
       // The helper needs none of the daemon's environment variables.
       env: {},
-      serialization: 'advanced',
-      stdio: ['ignore', 'ignore', 'inherit', 'ipc'],
+      stdio: ['pipe', 'pipe', 'inherit'],
       // Signals to the daemon's process group must not reach the helper.
       detached: true,
     },
   );
-  const started: Helper = { child, pending: new Map(), idleTimer: undefined };
-  // The message comes from our own helper, so its shape is known.
-  child.on('message', (reply) => settle(started, reply as Reply));
-  child.on('error', (error) => end(started, error));
-  child.on('exit', () => end(started, undefined));
-  return started;
-}
-
-/** Sets whether the helper keeps this process alive. */
-function hold(child: ChildProcess, isHeld: boolean): void {
-  if (isHeld) child.ref();
-  else child.unref();
-}
-
-function settle(from: Helper, reply: Reply): void {
-  const waiting = from.pending.get(reply.id);
-  from.pending.delete(reply.id);
-  if ('error' in reply) waiting?.reject(fromErrorData(reply.error));
-  else waiting?.resolve(reply.result);
-  if (from.pending.size > 0) return;
-  hold(from.child, false);
-  from.idleTimer = setTimeout(() => {
-    if (helper === from) helper = undefined;
-    from.child.disconnect();
-  }, idleMs).unref();
-}
-
-function end(from: Helper, cause: unknown): void {
-  if (helper === from) helper = undefined;
-  clearTimeout(from.idleTimer);
-  const error = new MusterError('INTERNAL', 'the certificate helper process exited unexpectedly', {
-    ...(cause instanceof Error ? { details: cause.message } : {}),
-    suggestion: 'report this with the log of this node',
-    cause,
-  });
-  for (const { reject } of from.pending.values()) reject(error);
-  from.pending.clear();
+  const channel = channelTo<CertificateProtocol>(child, 'the certificate helper process');
+  // An idle helper must not keep this process alive.
+  child.unref();
+  for (const pipe of [child.stdin, child.stdout])
+    if ('unref' in pipe && typeof pipe.unref === 'function') pipe.unref();
+  return { child, channel, callCount: 0 };
 }

@@ -1,7 +1,7 @@
 /**
  * Entry point of the certificate helper process, which does all work that needs the X.509 library.
  */
-import { toErrorData, toMusterError } from '../../../lib/errors.ts';
+import { type ProtocolOf, serveParent } from '../../../lib/rpc/subprocess.ts';
 import { nodeUri } from '../../identity/model/node-id.ts';
 import type {
   AuthorityFiles,
@@ -14,22 +14,21 @@ import { makeAuthority } from './make-authority.ts';
 import { isPermittedAddress } from './name-constraints.ts';
 import { checkRequest, createRequest, readCertificateRequest } from './pkcs10.ts';
 
-/** The helper's operations. Arguments and results are plain data. */
-export const work = {
+/** Digests are hexadecimal, because the channel carries JSON. */
+const handlers = {
   makeAuthority,
-  linkAuthorities,
-  createRequest,
-  checkRequest,
-  issueCertificate,
+  linkAuthorities: (input: { signer: AuthorityFiles; certificatePem: string }) =>
+    linkAuthorities(input.signer, input.certificatePem),
+  async createRequest(tlsKeyPem: string) {
+    const { pem, digest } = await createRequest(tlsKeyPem);
+    return { pem, digest: Buffer.from(digest).toString('hex') };
+  },
+  checkRequest: async (pem: string) => Buffer.from(await checkRequest(pem)).toString('hex'),
+  issueCertificate: (input: { issuer: Issuer; requestPem: string; subject: CertificateSubject }) =>
+    issueCertificate(input.issuer, input.requestPem, input.subject),
 };
 
-export type Work = typeof work;
-
-export interface WorkRequest {
-  readonly id: number;
-  readonly name: keyof Work;
-  readonly args: readonly unknown[];
-}
+export type CertificateProtocol = ProtocolOf<typeof handlers>;
 
 /** Extensions copied into a cross-certificate: key usage, name constraints and subject key id. */
 const copiedExtensions = ['2.5.29.15', '2.5.29.30', '2.5.29.14'];
@@ -135,16 +134,4 @@ function dnsName(value: string) {
   return { type: 'dns' as const, value };
 }
 
-// Serve requests from `helper-client.ts`, which starts this process.
-process.on('message', (request: WorkRequest) => void serve(request));
-
-/** Never rejects. */
-async function serve({ id, name, args }: WorkRequest): Promise<void> {
-  try {
-    // The signature of `inHelper` ensures that the arguments match the operation.
-    const result: unknown = await Reflect.apply(work[name], work, args);
-    process.send?.({ id, result });
-  } catch (error) {
-    process.send?.({ id, error: toErrorData(toMusterError(error)) });
-  }
-}
+await serveParent(handlers);
