@@ -257,7 +257,7 @@ describe('a container image', { skip: missing ?? false }, () => {
     const ended = await world.run(['sh', '-c', script], { ...base, env: { A: ' a "b" $c #' } });
     assert.deepEqual(
       [ended.exit.exitCode, ended.stdout, ended.stderr, ended.exit.isolationLevel],
-      [7, ' a "b" $c #\n/work\nnot permitted\n', 'err\n', 3],
+      [7, ' a "b" $c #\n/work\nnot permitted\n', 'err\n', 'container'],
     );
     // mknod must fail, or the daemon would open a device when it reads the progress file.
     assert.deepEqual(readdirSync(join(ended.directory, 'work')), ['out']);

@@ -41,8 +41,8 @@ export function etcdEnvironment(): NodeJS.ProcessEnv {
 }
 
 /** Returns the minor version, such as `3.4`. Rejects with UNSATISFIABLE if etcd is missing or too old. */
-export async function etcdVersion(): Promise<string> {
-  const options = { env: etcdEnvironment(), timeoutMs: 8000 };
+export async function etcdVersion(env = etcdEnvironment()): Promise<string> {
+  const options = { env, timeoutMs: 8000 };
   const output = await runProgram('etcd', ['--version'], options).catch(() => '');
   const [, minor] = /^etcd Version: 3\.(\d+)/m.exec(output) ?? [];
   if (Number(minor) >= 4) return `3.${minor}`;

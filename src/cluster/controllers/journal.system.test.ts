@@ -62,7 +62,7 @@ class LossyClient extends EtcdClient {
 }
 
 test('a missing etcd is reported with the install command of the system', async () => {
-  await assert.rejects(etcdVersion(), {
+  await assert.rejects(etcdVersion({ PATH: '/nonexistent' }), {
     message: /etcd 3.4 or later is not installed/,
   });
   assert.match(etcdInstallCommand('ID=raspbian\nID_LIKE=debian\n'), /apt install etcd-server/);
