@@ -68,7 +68,7 @@ async function measure(count: number, reconnectSecondsMax: number): Promise<void
       resources: { cpus: 8 },
       requirements: { tags: ['lightweight'] },
     };
-    await controller.client.submitGroup({ spec, array: { first: 1, last: count } });
+    await controller.client.submitArray({ spec, array: { first: 1, last: count } });
     await until(({ launched }) => launched === count);
     const startMs = performance.now();
     await kill(controller);

@@ -1,5 +1,5 @@
 /**
- * The worker process for the `noop-link` and `large-group` benchmarks. It uses the production link
+ * The worker process for the `noop-link` and `large-array` benchmarks. It uses the production link
  * client and executor, but completes every attempt immediately instead of calling a driver.
  */
 

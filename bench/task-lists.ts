@@ -16,13 +16,13 @@ const tail = Buffer.alloc(2250, 'x');
 
 /** All stored tasks share one owner, name and state, so each filter matches all of them or none. */
 const filters = {
-  'CLI default': { group: 'none' },
+  'CLI default': { array: 'none' },
   'owner, all match': { owner: 'local' },
   'owner, none match': { owner: 'ann' },
-  'state, all match': { group: 'none', state: 'completed' },
-  'state, none match': { group: 'none', state: 'running' },
-  'queued, none match': { group: 'none', state: 'queued' },
-  'name, all match': { group: 'none', name: 'render' },
+  'state, all match': { array: 'none', state: 'completed' },
+  'state, none match': { array: 'none', state: 'running' },
+  'queued, none match': { array: 'none', state: 'queued' },
+  'name, all match': { array: 'none', name: 'render' },
 } as const;
 
 /**

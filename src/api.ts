@@ -35,7 +35,7 @@ import { files } from './tasks/api/files.ts';
 import { localReplicas } from './tasks/api/local-replicas.ts';
 import { orphans } from './tasks/api/orphans.ts';
 import { tasks } from './tasks/api/tasks.ts';
-import { groups } from './tasks/arrays/api.ts';
+import { arrays } from './tasks/arrays/api.ts';
 import { taskInsights } from './tasks/insights/api.ts';
 import { receipts } from './tasks/receipts/api.ts';
 import { schedules } from './tasks/schedules/api.ts';
@@ -53,7 +53,7 @@ export const apiResources = {
   events,
   files,
   grants,
-  groups,
+  arrays,
   host,
   joining,
   keys,

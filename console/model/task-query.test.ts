@@ -6,8 +6,8 @@ import { taskQuery } from './task-query.ts';
 function queryOf(text: string): Readonly<Record<string, string>> {
   const parsed = taskQuery(text);
   assert.ok(parsed.ok, `${text}: ${parsed.ok ? '' : parsed.problem}`);
-  const { group, ...query } = parsed.query;
-  return group === 'none' ? query : parsed.query;
+  const { array, ...query } = parsed.query;
+  return array === 'none' ? query : parsed.query;
 }
 
 function problemOf(text: string): string {
@@ -26,8 +26,9 @@ test('filters by name, node and owner, and treats a bare word as a name', () => 
 });
 
 test('the tasks of a job array are listed only when the filter names the array', () => {
-  assert.deepEqual(taskQuery(''), { ok: true, query: { group: 'none' } });
-  assert.deepEqual(queryOf('group:g12 state:bad'), { group: 'g12', state: 'failed,timeout' });
+  assert.deepEqual(taskQuery(''), { ok: true, query: { array: 'none' } });
+  assert.deepEqual(queryOf('group:g12'), { array: 'g12' });
+  assert.deepEqual(queryOf('array:g12 state:bad'), { array: 'g12', state: 'failed,timeout' });
 });
 
 test('states match by substring, alias and negation', () => {

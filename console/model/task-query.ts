@@ -17,7 +17,7 @@ export const taskStates = [
 /** The terminal states. */
 export const endStates: readonly string[] = taskStates.slice(taskStates.indexOf('completed'));
 
-const fields = ['state', 'node', 'owner', 'name', 'group'] as const;
+const fields = ['state', 'node', 'owner', 'name', 'array'] as const;
 
 /** Aliases that match several states. */
 const stateAliases: Readonly<Record<string, readonly string[]>> = {
@@ -40,7 +40,9 @@ export function taskQuery(text: string): TaskQuery {
   let states: readonly string[] = taskStates;
   for (const term of parseTerms(text)) {
     const { field, operator, value, isNegated } = term;
-    const name = fields.find((known) => known === (field ?? 'name'));
+    // Links in notifications from earlier releases use `group`.
+    const wanted = field === 'group' ? 'array' : (field ?? 'name');
+    const name = fields.find((known) => known === wanted);
     if (name === undefined) {
       return invalid(`unknown field ${field}; valid fields are ${fields.join(', ')}`);
     }
@@ -62,7 +64,7 @@ export function taskQuery(text: string): TaskQuery {
     ok: true,
     // Hide the tasks of job arrays unless the filter names an array, because each array has its own
     // row.
-    query: { group: 'none', ...query, ...(states !== taskStates && { state: states.join(',') }) },
+    query: { array: 'none', ...query, ...(states !== taskStates && { state: states.join(',') }) },
   };
 }
 

@@ -22,8 +22,8 @@ import {
   sanitise,
   size,
 } from '../model/format.ts';
+import { arrayHref } from './arrays.tsx';
 import { userText } from './fleet-row.ts';
-import { groupHref } from './groups.tsx';
 import { NodeCharts } from './node-charts.tsx';
 import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';
@@ -160,7 +160,7 @@ function NodeTasks({
       <h3>Running tasks</h3>
       {tasks.length === 0 ? <p class="muted">No running tasks.</p> : null}
       <ul class="plain">
-        {[...Map.groupBy(tasks, ({ id, group }) => group ?? id)].map(([id, [task, ...others]]) => {
+        {[...Map.groupBy(tasks, ({ id, array }) => array ?? id)].map(([id, [task, ...others]]) => {
           if (task === undefined) return null;
           if (others.length > 0) return <li key={id}>{jobArrayLine(task, others.length + 1)}</li>;
           const load = loads.find((entry) => entry.task_id === task.id);
@@ -184,7 +184,7 @@ function NodeTasks({
 function jobArrayLine(task: TaskView, count: number) {
   return (
     <>
-      <State state={task.state} /> <a href={groupHref(task.group ?? '')}>{titleOf(task)}</a>{' '}
+      <State state={task.state} /> <a href={arrayHref(task.array ?? '')}>{titleOf(task)}</a>{' '}
       <span class="muted">{count} tasks</span>
     </>
   );

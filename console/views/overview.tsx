@@ -15,9 +15,9 @@ import {
 import { LoadingOrError } from '../components/feedback.tsx';
 import { NodeState, State } from '../components/state.tsx';
 import { count, duration, ownerName, percent, sanitise, size } from '../model/format.ts';
+import { ArrayProgress, arrayHref } from './arrays.tsx';
 import { GpuUsers, modelOf } from './fleet-columns.tsx';
 import { warningsOf } from './fleet-row.ts';
-import { GroupProgress, groupHref } from './groups.tsx';
 import { AddNodeButton } from './invite.tsx';
 import { runtimeMs, titleOf } from './task-columns.tsx';
 
@@ -265,35 +265,35 @@ function AddNodePrompt() {
 
 /** Running job arrays with their progress, followed by the newest running tasks. */
 function RunningNow({ rowsMax }: { readonly rowsMax: number }) {
-  const groups = useLive('running groups', async (abort) => {
-    const { items } = await request('GET /groups', { page_size: 20 }, { signal: abort });
+  const arrays = useLive('running arrays', async (abort) => {
+    const { items } = await request('GET /arrays', { page_size: 20 }, { signal: abort });
     return items.filter(({ running }) => running > 0);
   }).data.value;
   const { data } = useTaskPage(
-    { state: 'assigned,running', group: 'none' },
+    { state: 'assigned,running', array: 'none' },
     { page: 1, pageSize: 8 },
   );
-  if (groups === null || data === null) return null;
-  const shownGroups = groups.slice(0, rowsMax);
-  const tasks = data.items.slice(0, rowsMax - shownGroups.length);
-  const hidden = groups.length - shownGroups.length + data.pagination.total_items - tasks.length;
+  if (arrays === null || data === null) return null;
+  const shownArrays = arrays.slice(0, rowsMax);
+  const tasks = data.items.slice(0, rowsMax - shownArrays.length);
+  const hidden = arrays.length - shownArrays.length + data.pagination.total_items - tasks.length;
   return (
     <section class="rows card" aria-labelledby="runs-now">
       <h2 id="runs-now">Running now</h2>
-      {groups.length + data.items.length === 0 ? (
+      {arrays.length + data.items.length === 0 ? (
         <p class="muted">
           No running tasks. <a href="/tasks/new">Submit a task</a>
         </p>
       ) : null}
       <ul>
-        {shownGroups.map((group) => (
-          <li key={group.id}>
-            <a href={groupHref(group.id)}>{sanitise(group.name ?? group.id)}</a>
+        {shownArrays.map((array) => (
+          <li key={array.id}>
+            <a href={arrayHref(array.id)}>{sanitise(array.name ?? array.id)}</a>
             <span>
-              <GroupProgress group={group} />
+              <ArrayProgress array={array} />
             </span>
             <span class="muted">
-              {group.remaining_ms === null ? '' : `${duration(group.remaining_ms)} left`}
+              {array.remaining_ms === null ? '' : `${duration(array.remaining_ms)} left`}
             </span>
           </li>
         ))}

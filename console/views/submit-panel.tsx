@@ -21,7 +21,7 @@ import { Panel } from '../components/panel.tsx';
 import { Summary } from '../components/summary.tsx';
 import { sanitise } from '../model/format.ts';
 import { emptyForm, formOf, specOf, type TaskForm, taskCountOf } from '../model/task-form.ts';
-import { groupHref } from './groups.tsx';
+import { arrayHref } from './arrays.tsx';
 import { useNodesNamed } from './node-list.ts';
 import { AllowUntrusted } from './node-trust.tsx';
 
@@ -113,8 +113,8 @@ async function submit(): Promise<void> {
     href = `/tasks/${task.id}`;
   } else {
     const array = times > 1 && { array: { first: 1, last: times } };
-    const group = { spec: fullSpec, ...array, idempotency_key: idempotencyKey };
-    href = groupHref((await request('POST /groups', group)).id);
+    const submission = { spec: fullSpec, ...array, idempotency_key: idempotencyKey };
+    href = arrayHref((await request('POST /arrays', submission)).id);
   }
   draft.value = draftOf(emptyForm);
   navigate(href);

@@ -5,7 +5,7 @@ import { LoadingOrError } from '../components/feedback.tsx';
 import { State } from '../components/state.tsx';
 import { sanitise } from '../model/format.ts';
 import { box, layOutGraph } from '../model/graph-layout.ts';
-import { groupHref } from './groups.tsx';
+import { arrayHref } from './arrays.tsx';
 import './task-insights.css';
 
 /** The controller searches many tasks for each request. */
@@ -68,8 +68,8 @@ export function TaskGraph({ task }: { readonly task: TaskView }) {
               node && (
                 <foreignObject key={node.id} x={x - box.width / 2} y={y} {...box}>
                   <a
-                    href={node.kind === 'task' ? `/tasks/${node.id}?tab=graph` : groupHref(node.id)}
-                    aria-current={node.id === task.id || node.id === task.group}
+                    href={node.kind === 'task' ? `/tasks/${node.id}?tab=graph` : arrayHref(node.id)}
+                    aria-current={node.id === task.id || node.id === task.array}
                     title={describe(node, nodes)}
                   >
                     <b>{labelOf(node)}</b>

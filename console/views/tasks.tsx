@@ -1,7 +1,12 @@
 /** The Tasks page. */
 import { type Signal, useSignal } from '@preact/signals';
 import { useRef, useState } from 'preact/hooks';
-import type { GroupView, LiveTaskView, PaginationView, TaskView } from '../../src/client/client.ts';
+import type {
+  JobArrayView,
+  LiveTaskView,
+  PaginationView,
+  TaskView,
+} from '../../src/client/client.ts';
 import { type ApiError, call, request, toApiError } from '../api/api.ts';
 import { status, useTaskPage } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
@@ -13,7 +18,7 @@ import { Table } from '../components/table.tsx';
 import { viewState } from '../components/view-state.ts';
 import { plural } from '../model/format.ts';
 import { endStates, taskQuery, taskStates } from '../model/task-query.ts';
-import { Groups } from './groups.tsx';
+import { ArrayList } from './arrays.tsx';
 import { Orphans } from './orphans.tsx';
 import { SubmitPanel } from './submit-panel.tsx';
 import { taskColumns, titleOf } from './task-columns.tsx';
@@ -24,34 +29,34 @@ interface Tab {
   readonly filter: string;
   readonly states: readonly TaskView['state'][];
   /** Whether a job array belongs on this tab. */
-  includesGroup(group: GroupView): boolean;
+  includesArray(array: JobArrayView): boolean;
 }
 
 const tabs: readonly Tab[] = [
-  { label: 'All', filter: '', states: taskStates, includesGroup: () => true },
+  { label: 'All', filter: '', states: taskStates, includesArray: () => true },
   {
     label: 'Running',
     filter: 'state:active',
     states: ['assigned', 'running'],
-    includesGroup: ({ running }) => running > 0,
+    includesArray: ({ running }) => running > 0,
   },
   {
     label: 'Waiting',
     filter: 'state:waiting',
     states: ['pending', 'queued'],
-    includesGroup: (group) => group.ended_at === null && group.running === 0,
+    includesArray: (array) => array.ended_at === null && array.running === 0,
   },
   {
     label: 'Failed',
     filter: 'state:bad',
     states: ['failed', 'timeout'],
-    includesGroup: ({ failed }) => failed > 0,
+    includesArray: ({ failed }) => failed > 0,
   },
   {
     label: 'Completed',
     filter: 'state:completed',
     states: ['completed'],
-    includesGroup: ({ done }) => done > 0,
+    includesArray: ({ done }) => done > 0,
   },
 ];
 
@@ -67,8 +72,8 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
   const rows = data?.items ?? [];
   const checkedKeys = useSignal<ReadonlySet<string>>(new Set());
   const tab = tabs.find(({ filter }) => filter === view.filter);
-  const { group: groupFilter = 'none' } = lastQuery.current;
-  const group = groupFilter === 'none' ? undefined : groupFilter;
+  const { array: arrayFilter = 'none' } = lastQuery.current;
+  const array = arrayFilter === 'none' ? undefined : arrayFilter;
   return (
     <>
       <main>
@@ -96,8 +101,8 @@ export function Tasks({ taskId }: { readonly taskId: string | undefined }) {
           filters={tabs.map((each) => ({ ...each, found: countOf(each.states) }))}
         />
         {(status.value?.orphans ?? 0) > 0 ? <Orphans /> : null}
-        {group === undefined && tab === undefined ? null : (
-          <Groups only={group} includesGroup={tab?.includesGroup ?? (() => true)} />
+        {array === undefined && tab === undefined ? null : (
+          <ArrayList only={array} includesArray={tab?.includesArray ?? (() => true)} />
         )}
         <BulkActions
           tasks={rows.filter(({ id }) => checkedKeys.value.has(id))}

@@ -94,7 +94,7 @@ function submissions(spec: object): Attempt[] {
   return [
     bob.tries('POST tasks', spec),
     bob.tries('POST tasks/batch', { tasks: [spec] }),
-    bob.tries('POST groups', { spec, array }),
+    bob.tries('POST arrays', { spec, array }),
     bob.tries('POST schedules', { spec, cron }),
     bob.tries('POST services', { spec, name: `service-${++count}` }),
   ];
@@ -126,8 +126,8 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     return [bob.tries('POST tasks', { ...plain, checkpoint: { path: 'state', resume_from: id } })];
   },
   async 'array.manage'() {
-    const id = await ann.create('POST groups', { spec: plain, array });
-    return ['cancel', 'retry'].map((verb) => bob.tries(`POST groups/${id}/${verb}`));
+    const id = await ann.create('POST arrays', { spec: plain, array });
+    return ['cancel', 'retry'].map((verb) => bob.tries(`POST arrays/${id}/${verb}`));
   },
   async 'schedule.manage'() {
     const id = await ann.create('POST schedules', { spec: plain, cron });

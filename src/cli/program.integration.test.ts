@@ -131,3 +131,8 @@ test('-f means --file on deploy, --follow on commands that stream, and nothing e
     assert.equal(actual, path === 'muster deploy' ? '--file' : follows, path);
   }
 });
+
+test('groups is an alias of arrays', async () => {
+  const { commands } = await buildProgram(run, ['groups', 'list']);
+  assert.equal(commands.find((command) => command.aliases().includes('groups'))?.name(), 'arrays');
+});

@@ -89,7 +89,7 @@ export type {
   LiveTaskView,
   TaskView,
 } from '../tasks/api/tasks.ts';
-export type { GroupResultView, GroupView } from '../tasks/arrays/api.ts';
+export type { JobArrayResultView, JobArrayView } from '../tasks/arrays/api.ts';
 export type { GraphNodeView, GraphView, UsageSampleView } from '../tasks/insights/api.ts';
 export type { FileRef, TaskSpec } from '../tasks/model/spec.ts';
 export type { ComparisonView, ReceiptView } from '../tasks/receipts/api.ts';

@@ -12,7 +12,7 @@ import type { MemoryAccessView } from '../memory/api.ts';
 import type { EventView } from '../observability/events/api.ts';
 import { failoverMsMax } from '../platform/http/model/failover.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
-import type { GroupView } from '../tasks/arrays/api.ts';
+import type { JobArrayView } from '../tasks/arrays/api.ts';
 import type { TaskSpec } from '../tasks/model/spec.ts';
 import { isTerminal } from '../tasks/model/states.ts';
 import {
@@ -206,11 +206,16 @@ export class MusterClient {
   }
 
   /** Submits a job array. Resolves once it is on stable storage. */
-  submitGroup(group: InputOf<'POST /groups'>): Promise<GroupView> {
-    return this.#transport.submit(apiPath('groups'), {
+  submitArray(array: InputOf<'POST /arrays'>): Promise<JobArrayView> {
+    return this.#transport.submit(apiPath('arrays'), {
       idempotency_key: crypto.randomUUID(),
-      ...group,
+      ...array,
     });
+  }
+
+  /** @deprecated Use `submitArray`. */
+  submitGroup(array: InputOf<'POST /arrays'>): Promise<JobArrayView> {
+    return this.submitArray(array);
   }
 
   /** Submits a task. Resolves once it is on stable storage. */

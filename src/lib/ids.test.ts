@@ -68,8 +68,8 @@ test('derived IDs are valid, have distinct prefixes and are determined by the ha
 });
 
 test('element IDs round-trip, and malformed ones are rejected', () => {
-  assert.deepEqual(elementOf(elementId('g12', 5)), { group: 'g12', index: 5 });
-  assert.deepEqual(elementOf('G1.0'), { group: 'g1', index: 0 });
+  assert.deepEqual(elementOf(elementId('g12', 5)), { array: 'g12', index: 5 });
+  assert.deepEqual(elementOf('G1.0'), { array: 'g1', index: 0 });
   for (const text of ['g12', 'g12.', 'g0.1', 'g1.-1', 'g1.1.1', 'x1.1', '1.5', '']) {
     assert.equal(elementOf(text), null, text);
   }

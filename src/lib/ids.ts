@@ -69,19 +69,19 @@ export function isTaskId(text: string): boolean {
 }
 
 /** Returns whether the text is a job array ID, such as `g12`. */
-export function isGroupId(text: string): boolean {
+export function isArrayId(text: string): boolean {
   return /^g[1-9]\d{0,11}$/i.test(text);
 }
 
 /**
  * Returns the display ID of a job array element, such as `g12.5`. The index is its `MUSTER_INDEX`.
  */
-export function elementId(groupId: string, index: number): string {
-  return `${groupId}.${index}`;
+export function elementId(arrayId: string, index: number): string {
+  return `${arrayId}.${index}`;
 }
 
 /** Parses an element ID. Returns null if the text is not one. */
-export function elementOf(text: string): { readonly group: string; readonly index: number } | null {
-  const [, group = '', index = ''] = /^(g[1-9]\d{0,11})\.(\d{1,12})$/i.exec(text) ?? [];
-  return index === '' ? null : { group: group.toLowerCase(), index: Number(index) };
+export function elementOf(text: string): { readonly array: string; readonly index: number } | null {
+  const [, array = '', index = ''] = /^(g[1-9]\d{0,11})\.(\d{1,12})$/i.exec(text) ?? [];
+  return index === '' ? null : { array: array.toLowerCase(), index: Number(index) };
 }

@@ -45,7 +45,7 @@ interface ServicesDeps {
     | 'admission'
     | 'granted'
     | 'uploads'
-    | 'groups'
+    | 'arrays'
     | 'schedules'
     | 'identities'
     | 'gateways'

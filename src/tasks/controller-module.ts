@@ -21,7 +21,7 @@ import type { Admission } from './admission/admission.ts';
 import { files as fileEndpoints } from './api/files.ts';
 import { orphans as orphanEndpoints } from './api/orphans.ts';
 import { tasks as taskEndpoints } from './api/tasks.ts';
-import type { Groups } from './arrays/controller/arrays.ts';
+import type { JobArrays } from './arrays/controller/arrays.ts';
 import { Checkpoints } from './checkpoints/controller.ts';
 import { FileOperations } from './controller/files.ts';
 import { Images } from './controller/images.ts';
@@ -122,7 +122,7 @@ interface TasksDeps {
   readonly admission: Admission;
   readonly taskCreators: {
     readonly services: { neededFiles(): readonly string[] };
-    readonly groups: Groups;
+    readonly arrays: JobArrays;
     readonly schedules: Schedules;
   };
 }
@@ -133,8 +133,8 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
   const { nodeDirectory, links, queue, events, enrolment, identities } = deps;
 
   function neededFiles(): ReadonlySet<string> {
-    const { services, groups, schedules } = taskCreators;
-    const forFutureTasks = [services, groups, schedules, checkpoints].flatMap((one) =>
+    const { services, arrays, schedules } = taskCreators;
+    const forFutureTasks = [services, arrays, schedules, checkpoints].flatMap((one) =>
       one.neededFiles(),
     );
     return queue.neededFiles().union(new Set([...forFutureTasks, ...stdin.neededFiles()]));

@@ -27,13 +27,13 @@ export const taskLimits = {
    * Stored job arrays. At the limit, the oldest finished array of the owner with the most finished
    * arrays is deleted. If none has finished, the request is rejected with HTTP 429.
    */
-  groupsMax: 1000,
+  arraysMax: 1000,
   /**
-   * Total size of the element lists of stored job arrays. Enforced in the same way as `groupsMax`.
+   * Total size of the element lists of stored job arrays. Enforced in the same way as `arraysMax`.
    */
-  groupListsBytesMax: 64 << 20,
+  arrayListsBytesMax: 64 << 20,
   /** Elements in one job array. */
-  groupElementsMax: 1_000_000,
+  arrayElementsMax: 1_000_000,
   /** Values in one item of a job array. A submission with more is rejected. */
   itemValuesMax: 1000,
   /** Size of the grid that `muster map` builds for a remote caller. A larger one is rejected. */
@@ -42,7 +42,7 @@ export const taskLimits = {
    * Total number of per-element files in one job array. A request with more is rejected with HTTP
    * 400.
    */
-  groupFilesMax: 1_000_000,
+  arrayFilesMax: 1_000_000,
   /**
    * Files in one archive of a job array's results. Further files are omitted, and the archive lists
    * them.

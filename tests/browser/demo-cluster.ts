@@ -180,7 +180,7 @@ export async function addWorkloads({
   worker.reportMetrics({ system_metrics: {}, attempts: [replica] });
   await post('/services', { name: 'wiki', spec: { ...parked, ports } });
   await post('/secrets', { name: 'PHOTO_LIBRARY_DATABASE_PASSWORD', value: 'secret' });
-  await post('/groups', {
+  await post('/arrays', {
     spec: { ...parked, name: 'learning rate sweep' },
     array: { first: 1, last: 3 },
   });

@@ -96,7 +96,7 @@ describe('container images', () => {
     const { lifetime: _lifetime, ...task } = spec;
     const requests = {
       '/tasks': task,
-      '/groups': { spec: task, array: { first: 1, last: 2 } },
+      '/arrays': { spec: task, array: { first: 1, last: 2 } },
       '/schedules': { spec: task, cron: '0 3 * * *' },
       '/services': { name: 'other', spec },
       '/services/tool/update': { change: { command: ['id'] } },

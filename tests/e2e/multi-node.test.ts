@@ -52,7 +52,7 @@ describe('multi-node jobs', () => {
   const job = ['run', '--nodes', '2', '--isolation', 'sandbox', '--cpus', '0.5'];
   const shell = (script: string) => ['--', 'sh', '-c', script];
   const list = async (id: string) =>
-    (await (await one.client()).all('GET /tasks', { group: id })).toReversed();
+    (await (await one.client()).all('GET /tasks', { array: id })).toReversed();
 
   test('the ranks reach each other without a given address, and their output is labelled', async () => {
     const output = await two.expect(...job, '--', 'python3', '-c', tcpSum);

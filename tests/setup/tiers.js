@@ -34,7 +34,7 @@ export const endToEndPaths = {
   privileged: ['e2e/privileges'],
   services: ['e2e/services', 'e2e/compose', 'e2e/secrets', 'e2e/volumes'],
   sleep: ['e2e/sleep'],
-  tasks: ['e2e/groups', 'e2e/checkpoints', 'e2e/terminal'],
+  tasks: ['e2e/arrays', 'e2e/checkpoints', 'e2e/terminal'],
   web: ['browser/console', 'browser/services'],
 };
 

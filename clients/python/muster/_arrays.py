@@ -1,4 +1,4 @@
-"""Job arrays: many tasks with one command. The API calls them groups."""
+"""Job arrays: many tasks with one command."""
 
 from __future__ import annotations
 
@@ -48,7 +48,7 @@ class JobArray:
         """
         query: dict[str, Any] = {"order": "index" if ordered else "ended"}
         for page in self._api.long_poll(self._path("results"), query.copy, timeout, f"job array {self.id}"):
-            self.info = page["group"]
+            self.info = page["array"]
             for result in page["results"]:
                 query["after"] = result["task"]["index"] if ordered else result["rank"]
                 yield Task(self._api, result["task"])
@@ -64,7 +64,7 @@ class JobArray:
         self.info = self._api.json("POST", self._path("retry"), {})
 
     def _path(self, *more: str) -> str:
-        return "/".join(("/groups", segment(self.id), *more))
+        return "/".join(("/arrays", segment(self.id), *more))
 
 
 class JobArrays:
@@ -95,15 +95,15 @@ class JobArrays:
         body: dict[str, Any] = {"spec": spec, "items": encoded, "fail_fast": fail_fast, "idempotency_key": key}
         if max_running is not None:
             body["max_running"] = max_running
-        return JobArray(self._api, self._api.json("POST", "/groups", body, headers={"idempotency-key": key}))
+        return JobArray(self._api, self._api.json("POST", "/arrays", body, headers={"idempotency-key": key}))
 
     def get(self, id: str) -> JobArray:
         """Finds a job array by its id, such as ``g12``."""
-        return JobArray(self._api, self._api.json("GET", "/groups/" + segment(id)))
+        return JobArray(self._api, self._api.json("GET", "/arrays/" + segment(id)))
 
     def list(self) -> Iterator[JobArray]:
         """Yields all job arrays, newest first."""
-        return (JobArray(self._api, info) for info in self._api.pages("/groups"))
+        return (JobArray(self._api, info) for info in self._api.pages("/arrays"))
 
 
 def _encode_item(item: Any) -> dict[str, Any]:

@@ -82,7 +82,7 @@ test('a later holder of a name inherits nothing, even if the clock was set back'
     ['secrets', { name: 'TOKEN', value: 'y' }],
     ['services/web/stop'],
     [`tasks/${await idOf('tasks', spec)}/cancel`],
-    [`groups/${await idOf('groups', { spec, array: { first: 1, last: 2 } })}/cancel`],
+    [`arrays/${await idOf('arrays', { spec, array: { first: 1, last: 2 } })}/cancel`],
     [`schedules/${await idOf('schedules', { spec, cron: '0 0 1 1 *' })}/pause`],
   ];
   await keys.remove('deploy', commitWith());

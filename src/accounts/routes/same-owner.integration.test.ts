@@ -186,7 +186,7 @@ test('policies see the role of the key or node, not the higher role of its user'
   for (const caller of [low, root]) {
     await caller(403, 'POST tasks', spec);
     await caller(403, `POST tasks/${id}/retry`, {});
-    await caller(403, 'POST groups', { spec, array: { first: 1, last: 2 } });
+    await caller(403, 'POST arrays', { spec, array: { first: 1, last: 2 } });
     await caller(403, 'POST schedules', { cron: '0 3 1 1 *', spec });
     await caller(403, 'POST services', { name: 'other', spec });
     await caller(403, 'POST services/site/update', { change: { command: ['env'] } });

@@ -178,7 +178,7 @@ export function createControllerModules(
     onRoutesChanged: () => gateway.onServicesChanged(),
     later: () => ({
       ...scheduling(),
-      groups: arrays.groups,
+      arrays: arrays.arrays,
       schedules: schedules.schedules,
       gateways: gateway.gateways,
       hosts: gateway.hosts,
@@ -192,7 +192,7 @@ export function createControllerModules(
   const schedules = schedulesModule(context, { later: scheduling });
   const taskCreators = {
     services: services.services,
-    groups: arrays.groups,
+    arrays: arrays.arrays,
     schedules: schedules.schedules,
   };
   const taskTelemetry: TaskTelemetry = new TaskTelemetry({
@@ -205,7 +205,7 @@ export function createControllerModules(
     nodeDirectory,
     links,
     observer: taskTelemetry,
-    reconcilers: [services.services, arrays.groups, schedules.schedules, notifications],
+    reconcilers: [services.services, arrays.arrays, schedules.schedules, notifications],
     volumes: volumes.volumes,
     users: accounts.users,
     ownerOf,
@@ -408,7 +408,7 @@ export function createControllerModules(
     tasks,
     taskInsights: taskInsightsModule({
       queue,
-      groups: taskCreators.groups,
+      arrays: taskCreators.arrays,
       tasks: tasks.operations.tasks,
       metrics: nodes.metrics,
     }),

@@ -6,7 +6,7 @@ import type { StatusView } from '../../cluster/api.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
-import type { GroupView } from '../../tasks/arrays/api.ts';
+import type { JobArrayView } from '../../tasks/arrays/api.ts';
 import type { AlertRuleView, SilenceView } from './api.ts';
 import type { AlertMessage, AlertView } from './model/alert.ts';
 
@@ -91,13 +91,13 @@ test('a task or job array with `notify` sends one notification when it finishes'
   const quiet: TaskView = (await post('/tasks', { ...spec, name: 'quiet' })).json.data;
   const named = { ...spec, name: 'train\n', notify: ['webhook'] };
   const task: TaskView = (await post('/tasks', named)).json.data;
-  const group: GroupView = (
-    await post('/groups', {
+  const array: JobArrayView = (
+    await post('/arrays', {
       spec: { ...spec, name: 'sweep', notify: ['webhook'] },
       array: { first: 1, last: 3 },
     })
   ).json.data;
-  for (const path of [`/tasks/${quiet.id}`, `/tasks/${task.id}`, `/groups/${group.id}`]) {
+  for (const path of [`/tasks/${quiet.id}`, `/tasks/${task.id}`, `/arrays/${array.id}`]) {
     const { status, text } = await post(`${path}/cancel`);
     assert.equal(status, 200, text);
   }
@@ -110,7 +110,7 @@ test('a task or job array with `notify` sends one notification when it finishes'
   assert.equal(ofTask.length, 1, titles().join());
   assert.match(notifiedText(), /^train\S* was cancelled after 0/m);
   assert.doesNotMatch(notifiedText(), /^quiet/m);
-  assert.match(notifiedText(), /tasks\?q=group:g1$/m);
+  assert.match(notifiedText(), /tasks\?q=array:g1$/m);
   const { text: metrics } = await client.call('GET', '/metrics', { key });
   const sent = `muster_alert_messages_total{channel="webhook",result="sent"} ${notifications.length}\n`;
   assert.ok(metrics.includes(sent), 'task notifications are counted too');

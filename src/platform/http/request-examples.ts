@@ -6,7 +6,7 @@ const task = { name: 'hello', command: ['uname', '-a'], resources: { cpus: 1 } }
 export const requestExamples: Readonly<Record<string, object>> = {
   postTasks: task,
   postTasksBatch: { tasks: [task, { command: ['date'] }] },
-  postGroups: {
+  postArrays: {
     spec: { name: 'sweep', command: ['printenv', 'MUSTER_INDEX'] },
     array: { first: 1, last: 3 },
   },

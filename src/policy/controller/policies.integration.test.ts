@@ -99,14 +99,14 @@ test('`policy test` reports the tasks that would have been rejected, moved or wa
 
 test('every route that starts work rejects what a policy forbids', async () => {
   const task = await ok('POST', '/tasks', spec);
-  const group = await ok('POST', '/groups', {
+  const array = await ok('POST', '/arrays', {
     spec: { ...spec, start_at: '2999-01-01T00:00:00Z' },
     array: { first: 1, last: 2 },
   });
-  await ok('POST', `/groups/${group.id}/cancel`, {});
+  await ok('POST', `/arrays/${array.id}/cancel`, {});
   await until(
     'the array has ended',
-    async () => (await ok<{ state: string }>('GET', `/groups/${group.id}`)).state === 'cancelled',
+    async () => (await ok<{ state: string }>('GET', `/arrays/${array.id}`)).state === 'cancelled',
   );
   const schedule = await ok('POST', '/schedules', { spec, cron: '@yearly' });
   await ok('POST', '/services', { name: 'old', spec });
@@ -116,15 +116,15 @@ test('every route that starts work rejects what a policy forbids', async () => {
     ['/tasks/batch', { tasks: [spec] }],
     ['/tasks/plan', spec],
     [`/tasks/${task.id}/retry`, {}],
-    ['/groups', { spec, items: [{ text: 'a' }] }],
-    ['/groups', { spec, each_node: true }],
+    ['/arrays', { spec, items: [{ text: 'a' }] }],
+    ['/arrays', { spec, each_node: true }],
     ['/schedules', { spec, cron: '@daily' }],
     ['/services', { name: 'new', spec }],
     ['/services/old/update', { change: { command: ['false'] } }],
     ['/projects', { name: 'app', files: { 'compose.yaml': 'services: {web: {image: nginx}}' } }],
     ['/spawn', { image_ref: 'nginx', dry_run: true }],
     ['/mcp', { jsonrpc: '2.0', id: 1, method: 'tools/call', params: tool }],
-    [`/groups/${group.id}/retry`, {}],
+    [`/arrays/${array.id}/retry`, {}],
     [`/schedules/${schedule.id}/run`, {}],
     ['/services/old/restart', {}],
     ['/services/old/scale', { replicas: 2 }],

@@ -92,7 +92,7 @@ export function adminReason(deps: SpecUsersDeps, spec: TaskSpec): string | undef
 
 /** Yields everything that is in the network, or can start a task in it without another check. */
 function* membersOf(
-  { services, groups, schedules, tasks }: SpecUsersDeps,
+  { services, arrays, schedules, tasks }: SpecUsersDeps,
   project: string,
 ): Generator<Owned & { readonly spec: TaskSpec }> {
   const joins = (spec: TaskSpec) => spec.project_network?.project === project;
@@ -101,7 +101,7 @@ function* membersOf(
     const rollback = service.isProven ? undefined : service.earlier[0]?.spec;
     if (rollback && joins(rollback)) yield { ...service, spec: rollback };
   }
-  for (const creator of [...groups.unfinished(), ...schedules.all])
+  for (const creator of [...arrays.unfinished(), ...schedules.all])
     if (joins(creator.spec)) yield creator;
   for (const task of tasks.activeTasks()) if (joins(task.spec)) yield task;
 }

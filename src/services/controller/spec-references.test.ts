@@ -11,7 +11,7 @@ const about = { owner: 'key:a', createdAt: 1, spec };
 function usersOf(schedules: readonly string[], tasks: readonly Partial<TaskRecord>[]): string[][] {
   const deps = {
     services: { all: [] },
-    groups: { unfinished: () => [] },
+    arrays: { unfinished: () => [] },
     schedules: { all: schedules.map((id) => ({ ...about, id })) },
     tasks: { activeTasks: () => tasks.map((task) => ({ ...about, cancelReason: null, ...task })) },
     // `specUsers` reads no other members.

@@ -2,7 +2,7 @@
 
 import type { Access, GrantKind } from '../../accounts/model/grants.ts';
 import type { Owned } from '../../lib/principals.ts';
-import type { Groups } from '../../tasks/arrays/controller/arrays.ts';
+import type { JobArrays } from '../../tasks/arrays/controller/arrays.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { TaskSpec, VolumeMount } from '../../tasks/model/spec.ts';
 import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
@@ -16,7 +16,7 @@ export const listedUsersMax = 10;
 /** The components that create tasks automatically. */
 export interface TaskCreators {
   readonly services: Pick<Services, 'all'>;
-  readonly groups: Pick<Groups, 'unfinished'>;
+  readonly arrays: Pick<JobArrays, 'unfinished'>;
   readonly schedules: Pick<Schedules, 'all'>;
 }
 
@@ -40,7 +40,7 @@ interface SpecUser extends Owned {
  * schedule that created it has already been yielded.
  */
 export function* specUsers(
-  { services, groups, schedules, tasks }: SpecUsersDeps,
+  { services, arrays, schedules, tasks }: SpecUsersDeps,
   kind: keyof typeof servicesUse,
   name: string,
 ): Generator<SpecUser> {
@@ -56,7 +56,7 @@ export function* specUsers(
     yield { id, owner, ownerId, createdAt };
   }
   for (const { id, owner, ownerId, createdAt, spec } of [
-    ...groups.unfinished(),
+    ...arrays.unfinished(),
     ...schedules.all,
   ]) {
     if (!uses(spec)) continue;

@@ -208,7 +208,7 @@ test('revocation stops tasks, job arrays, schedules and services, and they canno
   const spec = withSecret('B');
   const own: { id: string } = await ann(201, 'POST tasks', spec);
   const task: { id: string } = await bob(201, 'POST tasks', spec);
-  const array: { id: string } = await bob(201, 'POST groups', {
+  const array: { id: string } = await bob(201, 'POST arrays', {
     spec,
     array: { first: 1, last: 2 },
   });

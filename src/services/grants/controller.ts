@@ -10,7 +10,7 @@ import type { Owned } from '../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { type AdmissionRequest, workOf } from '../../tasks/admission/admission.ts';
-import type { Groups } from '../../tasks/arrays/controller/arrays.ts';
+import type { JobArrays } from '../../tasks/arrays/controller/arrays.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import { placementRole } from '../../tasks/model/placement/demand.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
@@ -102,7 +102,7 @@ export class GrantedAccess {
 
 export interface Workloads {
   readonly services: Services;
-  readonly groups: Groups;
+  readonly arrays: JobArrays;
   readonly schedules: Schedules;
   readonly queue: Pick<Queue, 'dispatcher' | 'cancel'>;
   readonly granted: GrantedAccess;
@@ -133,7 +133,7 @@ export function withoutRevokedVersions(
  * on a revoked grant. Resolves with their names or ids. It is idempotent.
  */
 export async function stopRevokedWork(
-  { services, groups, schedules, queue, granted }: Workloads,
+  { services, arrays, schedules, queue, granted }: Workloads,
   owners: ReadonlySet<string>,
 ): Promise<string[]> {
   const reasonFor = (work: Owned & { readonly spec: TaskSpec }) => {
@@ -155,11 +155,11 @@ export async function stopRevokedWork(
     stopped.push(schedule.id);
     saves.push(schedules.save({ ...schedule, isPaused: true }, commitWith()));
   }
-  for (const group of groups.unfinished()) {
-    const cancelReason = reasonFor(group);
-    if (group.cancelReason !== null || cancelReason === undefined) continue;
-    stopped.push(group.id);
-    saves.push(groups.save({ ...group, cancelReason }, commitWith()));
+  for (const array of arrays.unfinished()) {
+    const cancelReason = reasonFor(array);
+    if (array.cancelReason !== null || cancelReason === undefined) continue;
+    stopped.push(array.id);
+    saves.push(arrays.save({ ...array, cancelReason }, commitWith()));
   }
   await Promise.all(saves);
   const cancellations = [...queue.dispatcher.activeTasks()].flatMap((task) => {

@@ -64,7 +64,7 @@ export const checkSingleNode: CheckStep = ({ nodes }, { isElement, where = '' })
   if (nodes === undefined || isElement) return;
   throw new MusterError('INVALID_ARGUMENT', `the field ${where}nodes is not valid`, {
     details: 'a multi-node job cannot be a single task, part of a batch, or on a schedule',
-    suggestion: 'submit it with muster run --nodes, or to POST /api/v1/groups',
+    suggestion: 'submit it with muster run --nodes, or to POST /api/v1/arrays',
   });
 };
 

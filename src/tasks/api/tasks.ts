@@ -108,7 +108,8 @@ export const Task = namedObject('Task', {
       'the command succeeded, but requested outputs are missing; its files stay at /tasks/{id}/retained-files for one day',
   }),
   usage: nullable(Usage),
-  group: nullable(Type.String({ description: 'id of the job array that contains the task' })),
+  array: nullable(Type.String({ description: 'id of the job array that contains the task' })),
+  group: Type.Optional(nullable(Type.String({ description: 'deprecated name of `array`' }))),
   index: nullable(Type.Integer({ description: 'index in the job array, as in `MUSTER_INDEX`' })),
   is_replica: Type.Optional(Type.Boolean({ description: 'true for a replica of a service' })),
   stdout_bytes: Count,
@@ -167,10 +168,11 @@ export const taskFilter = {
     node: Type.String({ maxLength: 128, description: 'name or id' }),
     owner: Type.String({ maxLength: 256 }),
     name: Type.String({ maxLength: taskLimits.taskNameLengthMax }),
-    group: Type.String({
+    array: Type.String({
       maxLength: 64,
       description: 'id of a job array, or `none` for tasks outside any job array',
     }),
+    group: Type.String({ maxLength: 64, description: 'deprecated name of `array`' }),
   }),
 };
 

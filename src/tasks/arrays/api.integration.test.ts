@@ -4,10 +4,12 @@ import { createHash } from 'node:crypto';
 import { rm, truncate } from 'node:fs/promises';
 import { after, test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import type { OutputOf } from '../../api.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
 import { unzipped } from '../../lib/testing/unzip.ts';
-import type { GroupResultView, GroupView } from './api.ts';
+import type { TaskView } from '../api/tasks.ts';
+import type { JobArrayResultView, JobArrayView } from './api.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('submitter');
@@ -17,8 +19,8 @@ const blobPath = (sha256: string) => `${cluster.home}/blobs/${sha256.slice(0, 2)
 
 test('the results of a finished job array include the last task, even while it is being stored', async () => {
   const json = { spec: { command: ['echo', 'hi'] }, array: { first: 1, last: 1 } };
-  const { json: created } = await client.call('POST', '/api/v1/groups', { key, json });
-  const { id }: GroupView = created.data;
+  const { json: created } = await client.call('POST', '/api/v1/arrays', { key, json });
+  const { id }: JobArrayView = created.data;
   const attempt = await worker.run();
   const { store } = cluster;
   const commit = store.commit.bind(store);
@@ -30,17 +32,38 @@ test('the results of a finished job array include the last task, even while it i
     return commitQueue;
   };
   worker.end(attempt, { stdout: outputTail('hi\n') });
-  const path = `/api/v1/groups/${id}`;
+  const path = `/api/v1/arrays/${id}`;
   await until('the job array has ended', async () => {
     const { json: now } = await client.call('GET', path, { key });
-    return (now.data as GroupView).ended_at !== null;
+    return (now.data as JobArrayView).ended_at !== null;
   });
   const pending = client.call('GET', `${path}/results`, { key });
   await client.call('GET', path, { key });
   stored.resolve();
   const { json: response } = await pending;
-  const { group, results }: { group: GroupView; results: GroupResultView[] } = response.data;
-  assert.deepEqual([group.state, results.length], ['completed', 1]);
+  const { array, results }: { array: JobArrayView; results: JobArrayResultView[] } = response.data;
+  assert.deepEqual([array.state, results.length], ['completed', 1]);
+});
+
+test('the deprecated path /groups, and the parameter and fields named group, still work', async () => {
+  const get = async (path: string) => (await client.call('GET', `/api/v1/${path}`, { key })).json;
+  const read = async <Data>(path: string): Promise<Data> => (await get(path)).data;
+  const json = { spec: { command: ['true'] }, array: { first: 1, last: 1 } };
+  const { json: created } = await client.call('POST', '/api/v1/groups', { key, json });
+  const { id }: JobArrayView = created.data;
+  worker.end(await worker.run(), {});
+  assert.equal((await read<JobArrayView>(`groups/${id}/wait?timeout_ms=30000`)).state, 'completed');
+  assert.equal((await read<JobArrayView[]>('groups?page_size=1'))[0]?.id, id);
+  const { group, results } = await read<OutputOf<'GET /arrays/:id/results'>>(
+    `groups/${id}/results`,
+  );
+  assert.deepEqual([group.id, results[0]?.task.group, results[0]?.task.array], [id, id, id]);
+  for (const name of ['group', 'array']) {
+    const tasks = await read<TaskView[]>(`tasks?${name}=${id}`);
+    assert.deepEqual([tasks.length, tasks[0]?.array], [1, id]);
+  }
+  assert.equal((await get(`tasks?group=${id}&array=none`)).error_code, 'INVALID_ARGUMENT');
+  assert.equal((await get('groupsx')).error_code, 'NOT_FOUND');
 });
 
 test('the archive contains all results and lists the missing ones in MISSING.txt', async () => {
@@ -56,16 +79,16 @@ test('the archive contains all results and lists the missing ones in MISSING.txt
   }
   await rm(blobPath(outputs[2]?.sha256 ?? ''));
   const json = { spec: { command: ['x'] }, array: { first: 5, last: 25, step: 5 }, max_running: 2 };
-  const { json: created } = await client.call('POST', '/api/v1/groups', { key, json });
-  const { id }: GroupView = created.data;
-  const path = `/api/v1/groups/${id}/archive`;
+  const { json: created } = await client.call('POST', '/api/v1/arrays', { key, json });
+  const { id }: JobArrayView = created.data;
+  const path = `/api/v1/arrays/${id}/archive`;
   worker.end(await worker.run(), { stdout: outputTail('hi\n'), outputs });
   const end = { exit_code: 3, stderr: outputTail('end', 10_000) };
   worker.end(await worker.run(), end, 'failed');
   const rest = [await worker.run(), await worker.run()];
   await until('two have ended', async () => {
-    const { json: now } = await client.call('GET', `/api/v1/groups/${id}`, { key });
-    const { done, failed }: GroupView = now.data;
+    const { json: now } = await client.call('GET', `/api/v1/arrays/${id}`, { key });
+    const { done, failed }: JobArrayView = now.data;
     return done + failed === 2;
   });
   const { headers, body } = await client.open('GET', path, { key });
@@ -86,19 +109,19 @@ test('the archive contains all results and lists the missing ones in MISSING.txt
   for (const attempt of rest) worker.end(attempt);
   worker.end(await worker.run());
   assert.equal((await client.call('HEAD', path, { key })).status, 200);
-  assert.equal((await client.call('GET', '/api/v1/groups/g999/archive', { key })).status, 404);
+  assert.equal((await client.call('GET', '/api/v1/arrays/g999/archive', { key })).status, 404);
 });
 
 test('an archive that fails midway is aborted, so that it does not look complete', async () => {
   const json = { spec: { command: ['x'] }, array: { first: 1, last: 1 } };
-  const { json: created } = await client.call('POST', '/api/v1/groups', { key, json });
-  const { id }: GroupView = created.data;
+  const { json: created } = await client.call('POST', '/api/v1/arrays', { key, json });
+  const { id }: JobArrayView = created.data;
   const bytes = Buffer.alloc(32 << 20, 'a');
   const sha256 = createHash('sha256').update(bytes).digest('hex');
   await worker.http.call('PUT', `/api/v1/blobs/${sha256}`, { body: bytes });
   worker.end(await worker.run(), { outputs: [{ path: 'a', sha256, size_bytes: bytes.length }] });
-  await client.call('GET', `/api/v1/groups/${id}/wait`, { key });
-  const { statusCode, body } = await client.open('GET', `/api/v1/groups/${id}/archive`, { key });
+  await client.call('GET', `/api/v1/arrays/${id}/wait`, { key });
+  const { statusCode, body } = await client.open('GET', `/api/v1/arrays/${id}/archive`, { key });
   assert.equal(statusCode, 200);
   // Socket buffers hold far less than the whole file, so the server is still reading it.
   await truncate(blobPath(sha256), 1000);
@@ -117,14 +140,14 @@ test('malformed items, and values that expand beyond the size limit, are rejecte
     [{ spec: { command: ['echo', '{}'.repeat(1000)] }, items: [{ values }] }, /too large/],
     [{ spec: { ...spec, outputs: [`{}${'/a'.repeat(400)}`] }, items: [{ values }] }, /too large/],
   ] as const) {
-    const { status, json: error } = await client.call('POST', '/api/v1/groups', { key, json });
+    const { status, json: error } = await client.call('POST', '/api/v1/arrays', { key, json });
     assert.equal(status, 400);
     assert.match(String(error.message), message);
   }
 });
 
 test('placeholder expansion is bounded, and large arrays do not block other requests', async () => {
-  const submit = (json: object) => client.call('POST', '/api/v1/groups', { key, json });
+  const submit = (json: object) => client.call('POST', '/api/v1/arrays', { key, json });
   const template = '{}'.repeat(60_000);
   const large = await submit({
     spec: { command: ['true', template] },
@@ -136,7 +159,7 @@ test('placeholder expansion is bounded, and large arrays do not block other requ
   const many = submit({ spec: { command, outputs: ['{}'] }, items });
   const order: string[] = [];
   const others = Array.from({ length: 20 }, async () => {
-    await client.call('GET', '/api/v1/groups', { key });
+    await client.call('GET', '/api/v1/arrays', { key });
     order.push('other');
   });
   await Promise.all([many.then(() => order.push('many')), ...others]);
@@ -149,13 +172,14 @@ test('placeholder expansion is bounded, and large arrays do not block other requ
 test('a name refers to the caller’s own job array and to its elements', async () => {
   const spec = { name: 'sweep', command: ['true'] };
   const json = { spec, array: { first: 3, last: 3 } };
-  const { id }: GroupView = (await client.call('POST', '/api/v1/groups', { key, json })).json.data;
+  const { id }: JobArrayView = (await client.call('POST', '/api/v1/arrays', { key, json })).json
+    .data;
   const readElement = () => client.call('GET', `/api/v1/tasks/${id}.3`, { key });
   await until('the element has a task', async () => (await readElement()).status === 200);
   const element: { id: string } = (await readElement()).json.data;
   const idsFor = (caller: string) =>
     Promise.all(
-      ['groups/sweep', 'tasks/sweep.3', 'tasks/sweep.4'].map(async (path) => {
+      ['arrays/sweep', 'tasks/sweep.3', 'tasks/sweep.4'].map(async (path) => {
         const response = await client.call('GET', `/api/v1/${path}`, { key: caller });
         return response.status === 200
           ? (response.json.data as { id: string }).id

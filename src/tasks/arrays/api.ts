@@ -1,4 +1,4 @@
-/** API schemas and endpoints for job arrays, which the API calls groups. */
+/** API schemas and endpoints for job arrays. */
 
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -14,12 +14,12 @@ import { PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
 import { taskLimits } from '../limits.ts';
 import { FileRef } from '../model/spec.ts';
 
-export const groupStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
+export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
 
-export const Group = namedObject('Group', {
+export const JobArray = namedObject('JobArray', {
   id: Type.String({ description: 'id of the job array, e.g. g12' }),
   name: nullable(Type.String()),
-  state: Type.Enum([...groupStates]),
+  state: Type.Enum([...arrayStates]),
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
   owner: Type.String(),
   command: Texts,
@@ -45,7 +45,7 @@ export const Group = namedObject('Group', {
     Type.Boolean({ description: 'whether the caller owns the job array; omitted in lists' }),
   ),
 });
-export type GroupView = Wire<typeof Group>;
+export type JobArrayView = Wire<typeof JobArray>;
 
 const Output = Type.Object({
   size_bytes: Count,
@@ -53,13 +53,13 @@ const Output = Type.Object({
 });
 
 /** The result of one element of a job array. */
-export const GroupResult = namedObject('GroupResult', {
+export const JobArrayResult = namedObject('JobArrayResult', {
   rank: Type.Integer({ minimum: 1, description: 'position in order of completion' }),
   task: refTo(Task),
   stdout: Output,
   stderr: Output,
 });
-export type GroupResultView = Wire<typeof GroupResult>;
+export type JobArrayResultView = Wire<typeof JobArrayResult>;
 
 /** The maximum number of items in one `results` response. */
 export const resultsMax = 100;
@@ -82,22 +82,23 @@ const indexRange = Type.Object(
 );
 const itemText = Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' });
 
-export const groups = defineEndpoints('tasks', {
+/** The audit actions are named `group.*`, because existing audit logs contain those names. */
+export const arrays = defineEndpoints('tasks', {
   list: listEndpoint({
-    route: 'GET /groups',
+    route: 'GET /arrays',
     summary: 'List job arrays, newest first',
     role: 'viewer',
-    output: refTo(Group),
+    output: refTo(JobArray),
   }),
   show: endpoint({
-    route: 'GET /groups/:id',
+    route: 'GET /arrays/:id',
     summary: 'Show a job array',
     role: 'viewer',
     input: { id: Id },
-    output: refTo(Group),
+    output: refTo(JobArray),
   }),
   submit: endpoint({
-    route: 'POST /groups',
+    route: 'POST /arrays',
     summary: 'Submit a job array',
     description:
       'Creates one task per index (`array`, exposed as `MUSTER_INDEX`), per matching node (`each_node`) or per item ' +
@@ -112,7 +113,7 @@ export const groups = defineEndpoints('tasks', {
         array: Type.Union(
           [
             indexRange,
-            Type.Array(indexRange, { minItems: 1, maxItems: taskLimits.groupElementsMax }),
+            Type.Array(indexRange, { minItems: 1, maxItems: taskLimits.arrayElementsMax }),
           ],
           { description: 'a range of indexes, or a list of ranges' },
         ),
@@ -125,14 +126,14 @@ export const groups = defineEndpoints('tasks', {
             },
             closed,
           ),
-          { minItems: 1, maxItems: taskLimits.groupElementsMax },
+          { minItems: 1, maxItems: taskLimits.arrayElementsMax },
         ),
         shell: Type.Boolean({
           description:
             'the command is `[SHELL, "-c", SCRIPT]`; quote the `values` of the items in the script, unless it starts with a placeholder',
         }),
         each_node: Type.Boolean(),
-        max_running: Type.Integer({ minimum: 1, maximum: taskLimits.groupElementsMax }),
+        max_running: Type.Integer({ minimum: 1, maximum: taskLimits.arrayElementsMax }),
         fail_fast: Type.Boolean({
           description: 'cancel the remaining tasks after the first failure',
         }),
@@ -142,20 +143,20 @@ export const groups = defineEndpoints('tasks', {
         }),
       }),
     },
-    output: refTo(Group),
+    output: refTo(JobArray),
     creates: true,
     audit: ({ spec }) => ({ action: 'group.submit', subject: spec.name ?? '' }),
   }),
   wait: endpoint({
-    route: 'GET /groups/:id/wait',
+    route: 'GET /arrays/:id/wait',
     summary: 'Wait for a job array to finish',
     description: 'Returns the current state if the timeout expires first.',
     role: 'viewer',
     input: { id: Id, timeout_ms: timeout },
-    output: refTo(Group),
+    output: refTo(JobArray),
   }),
   results: endpoint({
-    route: 'GET /groups/:id/results',
+    route: 'GET /arrays/:id/results',
     summary: 'List the results and output of the finished elements of a job array',
     description: `Returns at most ${resultsMax} results. Repeat with \`after\` until the job array has finished and no results remain.`,
     role: 'viewer',
@@ -173,22 +174,27 @@ export const groups = defineEndpoints('tasks', {
       }),
       timeout_ms: timeout,
     },
-    output: Type.Object({ group: refTo(Group), results: Type.Array(refTo(GroupResult)) }),
+    output: Type.Object({
+      array: refTo(JobArray),
+      /** The deprecated name of `array`. */
+      group: refTo(JobArray),
+      results: Type.Array(refTo(JobArrayResult)),
+    }),
   }),
   cancel: endpoint({
-    route: 'POST /groups/:id/cancel',
+    route: 'POST /arrays/:id/cancel',
     summary: 'Cancel a job array, including elements that have not started',
     role: 'owner',
     input: { id: Id },
-    output: refTo(Group),
+    output: refTo(JobArray),
     audit: ({ id }) => ({ action: 'group.cancel', subject: id }),
   }),
   retry: endpoint({
-    route: 'POST /groups/:id/retry',
+    route: 'POST /arrays/:id/retry',
     summary: 'Retry the failed and cancelled elements of a job array',
     role: 'owner',
     input: { id: Id },
-    output: refTo(Group),
+    output: refTo(JobArray),
     audit: ({ id }) => ({ action: 'group.retry', subject: id }),
   }),
 });

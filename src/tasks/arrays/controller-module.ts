@@ -3,14 +3,14 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import type { TaskNotifications } from '../controller/notifications.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { Blobs } from '../ports/blobs.ts';
-import { groups as groupEndpoints } from './api.ts';
-import { Groups } from './controller/arrays.ts';
-import { GroupOperations, type GroupOperationsDeps } from './controller/operations.ts';
+import { arrays as arrayEndpoints } from './api.ts';
+import { JobArrays } from './controller/arrays.ts';
+import { ArrayOperations, type ArrayOperationsDeps } from './controller/operations.ts';
 
 interface ArraysDeps {
   readonly notifications: TaskNotifications;
   later(): { readonly queue: Queue } & Pick<
-    GroupOperationsDeps,
+    ArrayOperationsDeps,
     'tasks' | 'access' | 'admission' | 'uploads'
   >;
 }
@@ -19,16 +19,16 @@ export function arraysModule(
   { store, clock, blobs }: ControllerContext & { readonly blobs: Blobs },
   { notifications, later }: ArraysDeps,
 ) {
-  const groups = new Groups(store, () => later().queue.wake(), notifications);
-  let created: GroupOperations | undefined;
+  const arrays = new JobArrays(store, () => later().queue.wake(), notifications);
+  let created: ArrayOperations | undefined;
   /** Returns the endpoint handlers. Call this only after all modules have been constructed. */
   const operations = () => {
-    created ??= new GroupOperations({ ...later(), groups, store, clock, blobs });
+    created ??= new ArrayOperations({ ...later(), arrays, store, clock, blobs });
     return created;
   };
   const module: ControllerModule = {
-    start: () => groups.start(),
-    addEndpoints: (endpoints) => endpoints.add(groupEndpoints, operations().endpoints),
+    start: () => arrays.start(),
+    addEndpoints: (endpoints) => endpoints.add(arrayEndpoints, operations().endpoints),
   };
-  return { ...module, groups, operations };
+  return { ...module, arrays, operations };
 }

@@ -1,26 +1,31 @@
-/** The HTTP route that downloads the results of a job array. */
+/** The HTTP route that downloads the results of a job array, and the `/groups` alias. */
 
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import { contentResponses, IdParams, routeMetadata } from '../../platform/http/route-schema.ts';
 import { type ResponseChunkWriter, sendChunks } from '../../platform/http/streams.ts';
-import type { GroupOperations } from './controller/operations.ts';
+import type { ArrayOperations } from './controller/operations.ts';
 import type { arraysModule } from './controller-module.ts';
+
+/** Rewrites a URL under `/api/v1/groups`, the deprecated name of `/api/v1/arrays`. */
+export function resolveArraysAlias(url: string): string {
+  return url.replace(/^\/api\/v1\/groups(?=[/?]|$)/, '/api/v1/arrays');
+}
 
 /** Adds the hand-written routes of job arrays. */
 export function addArrayRoutes(
   { api, stopping }: RouteContext,
   arrays: ReturnType<typeof arraysModule>,
 ): void {
-  api((scope) => groupArchiveRoutes(scope, arrays.operations(), stopping));
+  api((scope) => arrayArchiveRoutes(scope, arrays.operations(), stopping));
 }
 
 /** Registers the route that downloads all results of a job array. */
-function groupArchiveRoutes(app: App, groups: GroupOperations, stopping: AbortSignal): void {
+function arrayArchiveRoutes(app: App, arrays: ArrayOperations, stopping: AbortSignal): void {
   const type = 'application/zip';
   app.get(
-    '/groups/:id/archive',
+    '/arrays/:id/archive',
     {
       schema: {
         ...routeMetadata(
@@ -35,7 +40,7 @@ function groupArchiveRoutes(app: App, groups: GroupOperations, stopping: AbortSi
       },
     },
     async (request, reply) => {
-      const archive = groups.openArchive(authenticatedCaller(request.caller), request.params.id);
+      const archive = arrays.openArchive(authenticatedCaller(request.caller), request.params.id);
       const headers = {
         'content-type': type,
         'content-disposition': `attachment; filename="${archive.name}"`,

@@ -14,7 +14,7 @@ import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { PrunableView } from '../api/files.ts';
 import type { ExplanationView, TaskView } from '../api/tasks.ts';
-import { endOfGroup, showGroup, showNewestGroups, waitForGroup } from '../arrays/cli/actions.ts';
+import { endOfArray, showArray, showNewestArrays, waitForArray } from '../arrays/cli/actions.ts';
 import { estimateText } from '../model/estimate-text.ts';
 import type { NodeVerdict } from '../model/placement/explanation.ts';
 import type { PolicyVerdict } from '../model/placement/task-policy.ts';
@@ -40,6 +40,8 @@ interface ListOptions {
   readonly owner?: string;
   readonly mine?: boolean;
   readonly name?: string;
+  readonly array?: string;
+  /** The deprecated name of `array`. */
   readonly group?: string;
   readonly since?: number;
   readonly limit?: number;
@@ -54,7 +56,7 @@ async function ownerOf(cli: Cli, { owner, mine }: ListOptions): Promise<string |
 }
 
 export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): Promise<void> {
-  const { state, node, name, group, since } = options;
+  const { state, node, name, array = options.group, since } = options;
   const owner = await ownerOf(cli, options);
   const from = since === undefined ? undefined : new Date(Date.now() - since).toISOString();
   // Machine-readable output has no default limit: a truncated list would be mistaken for a complete
@@ -63,12 +65,12 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
   const limit = options.limit ?? (isTable ? tableLimit : Infinity);
   const client = await cli.client();
   // A table shows each job array as one row.
-  const isGrouped = isTable && group === undefined;
-  const hasGroups =
+  const isGrouped = isTable && array === undefined;
+  const hasArrays =
     isGrouped &&
     node === undefined &&
-    (await showNewestGroups(cli, client, { ...options, ...(owner !== undefined && { owner }) }));
-  const query = { node, owner, name, since: from, group: isGrouped ? 'none' : group };
+    (await showNewestArrays(cli, client, { ...options, ...(owner !== undefined && { owner }) }));
+  const query = { node, owner, name, since: from, array: isGrouped ? 'none' : array };
   // Show running tasks first, then waiting ones, however many tasks have ended since.
   const parts = isTable && state === undefined ? [running, waiting, finished] : [state];
   const items: TaskView[] = [];
@@ -80,9 +82,9 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
     items.push(...found.items.slice(0, remaining));
     total += found.total;
   }
-  const isFiltered = [state, node, owner, name, group, since].some((one) => one !== undefined);
+  const isFiltered = [state, node, owner, name, array, since].some((one) => one !== undefined);
   const none = isFiltered ? 'no tasks match' : 'no tasks; try: muster run -- uname -a';
-  await cli.showList(taskListView(), items, hasGroups ? 'no other tasks' : none);
+  await cli.showList(taskListView(), items, hasArrays ? 'no other tasks' : none);
   if (isTable && items.length < total) {
     await cli.note(`showing ${items.length} of ${total} tasks; to see all, pass --limit ${total}`);
   }
@@ -90,8 +92,8 @@ export async function listTasks(cli: Cli, _: Arguments, options: ListOptions): P
 
 export async function showTask(cli: Cli, [id = '']: Arguments): Promise<void> {
   const client = await cli.client();
-  const group = await resolveArrayId(client, id);
-  if (group !== null) return await showGroup(cli, [group]);
+  const array = await resolveArrayId(client, id);
+  if (array !== null) return await showArray(cli, [array]);
   const task = await client.request('GET /tasks/:id', { id });
   await cli.showOne(taskView, task);
   if (cli.format !== 'table' || cli.quiet || !task.attempts || task.attempts.length === 0) return;
@@ -152,13 +154,13 @@ async function showPolicyVerdicts(cli: Cli, nodes: ExplanationView['nodes']): Pr
 
 export async function why(cli: Cli, [id = '']: Arguments): Promise<void> {
   const client = await cli.client();
-  const group = await resolveArrayId(client, id);
-  const waitingInGroup = { group: group ?? 'none', state: waiting.join(',') };
-  const [next] = group === null ? [] : (await client.first('GET /tasks', waitingInGroup, 1)).items;
+  const array = await resolveArrayId(client, id);
+  const waitingInArray = { array: array ?? 'none', state: waiting.join(',') };
+  const [next] = array === null ? [] : (await client.first('GET /tasks', waitingInArray, 1)).items;
   // A rank of a running multi-node job is `pending` if it has ended before the others.
-  const job = group === null ? null : await client.request('GET /groups/:id', { id: group });
+  const job = array === null ? null : await client.request('GET /arrays/:id', { id: array });
   const isRunning = job?.is_multi_node === true && job.state === 'running';
-  if (group !== null && (next === undefined || isRunning)) return await showGroup(cli, [group]);
+  if (array !== null && (next === undefined || isRunning)) return await showArray(cli, [array]);
   const explanation = await client.request('GET /tasks/:id/why', { id: next?.id ?? id });
   // Per-node verdicts are relevant only while the task is waiting.
   const isWaiting = waiting.some((state) => state === explanation.state);
@@ -270,10 +272,10 @@ export async function cancelTasks(
   // With --all, ignore tasks that ended between listing and cancelling.
   const ignored = options.all ? 'CONFLICT' : undefined;
   const work = async (id: string): Promise<TaskEnd> => {
-    const group = options.all ? null : await resolveArrayId(client, id);
-    return group === null
+    const array = options.all ? null : await resolveArrayId(client, id);
+    return array === null
       ? await client.request('POST /tasks/:id/cancel', { id, signal: options.signal })
-      : endOfGroup(await client.request('POST /groups/:id/cancel', { id: group }));
+      : endOfArray(await client.request('POST /arrays/:id/cancel', { id: array }));
   };
   const { done, failure } = await forEach(selection, work, { ignored, concurrency: cancelsMax });
   if (done.length > 0 || !failure) await cli.showList(taskEndView, done, 'nothing to cancel');
@@ -290,10 +292,10 @@ export async function deleteTasks(cli: Cli, ids: Arguments): Promise<void> {
 export async function retryTasks(cli: Cli, ids: Arguments): Promise<void> {
   const client = await cli.client();
   const work = async (id: string): Promise<TaskEnd> => {
-    const group = await resolveArrayId(client, id);
-    return group === null
+    const array = await resolveArrayId(client, id);
+    return array === null
       ? await client.retryTask(id)
-      : endOfGroup(await client.request('POST /groups/:id/retry', { id: group }));
+      : endOfArray(await client.request('POST /arrays/:id/retry', { id: array }));
   };
   const { done, failure } = await forEach(ids, work);
   if (cli.format === 'table') await cli.out.write(done.map(({ id }) => `${id}\n`).join(''));
@@ -393,11 +395,11 @@ export async function waitTasks(
   const queue = ids.entries();
   const waiter = async (): Promise<void> => {
     for (const [index, id] of queue) {
-      const group = await resolveArrayId(client, id);
+      const array = await resolveArrayId(client, id);
       ended[index] =
-        group === null
+        array === null
           ? await waitFor(client, id, deadline)
-          : await waitForGroup(client, group, deadline);
+          : await waitForArray(client, array, deadline);
       bar?.add(1);
     }
   };

@@ -1,5 +1,5 @@
 /** Command definitions for managing tasks. */
-import type { Option } from 'commander';
+import { Option } from 'commander';
 import {
   type Example,
   group,
@@ -85,8 +85,11 @@ function defineList(parent: MusterCommand, run: Run, shortcut?: string): void {
     .option('--mine', 'show only tasks of the user or API key that runs this command')
     .option('--name <name>', 'show only tasks with this exact name')
     .option(
-      '--group <group>',
+      '--array <id>',
       'show only tasks of this job array (e.g. g12), or "none" for standalone tasks',
+    )
+    .addOption(
+      new Option('--group <id>', 'deprecated name of --array').conflicts('array').hideHelp(),
     )
     .duration('--since <duration>', 'show only tasks created within this period')
     .number('-n, --limit <n>', 'maximum number of tasks (default: 50 in a table, otherwise all)', {

@@ -86,11 +86,11 @@ export async function fetchFiles(
   const directory = outputDir ?? '.';
   await prepareDirectory(directory);
   const client = await cli.client();
-  const group = await resolveArrayId(client, id);
+  const array = await resolveArrayId(client, id);
   const isExplicit = patterns.length > 0 || outputDir !== undefined;
-  if (group !== null) {
-    if (!isExplicit) requireOwnTask(await client.request('GET /groups/:id', { id: group }));
-    return (await import('../arrays/cli/actions.ts')).fetchGroup(cli, group, patterns, {
+  if (array !== null) {
+    if (!isExplicit) requireOwnTask(await client.request('GET /arrays/:id', { id: array }));
+    return (await import('../arrays/cli/actions.ts')).fetchArray(cli, array, patterns, {
       directory,
       follow,
     });

@@ -66,11 +66,11 @@ export async function showLogs(
       (attempt ?? replica.attempt) === replica.attempt,
   );
   if (local.length > 0) return await showLocalLogs(cli, local, options);
-  const group = await resolveArrayId(await cli.client(), id);
-  if (group !== null) {
+  const array = await resolveArrayId(await cli.client(), id);
+  if (array !== null) {
     const singleTaskFlags = [lines, attempt, options.stdout, options.stderr];
-    if (singleTaskFlags.some((one) => one !== undefined)) throw singleTaskError(group);
-    return (await import('../arrays/cli/actions.ts')).groupLogs(cli, group, follow);
+    if (singleTaskFlags.some((one) => one !== undefined)) throw singleTaskError(array);
+    return (await import('../arrays/cli/actions.ts')).arrayLogs(cli, array, follow);
   }
   const attemptQuery = attempt === undefined ? {} : { attempt };
   const streams = streamsOf(options);

@@ -160,7 +160,7 @@ export function defineArrayFlags(command: MusterCommand): void {
     .optionsGroup('Job arrays:')
     .number('-j, --max-running <n>', 'maximum number of tasks running at once; 0 for no limit', {
       min: 0,
-      max: taskLimits.groupElementsMax,
+      max: taskLimits.arrayElementsMax,
     })
     .option('-k, --keep-order', 'print output in index order instead of completion order')
     .option('--fail-fast', 'cancel all tasks when one fails');

@@ -50,8 +50,8 @@ function runTime({ state, started_at, execution_ms }: TaskView, wallNow: number)
 const shownIdLength = 8;
 
 /** Returns a short ID that commands accept: an ID prefix, or the job array and index. */
-function shownId({ id: whole, group, index }: TaskView): string {
-  return group === null || index === null ? whole.slice(0, shownIdLength) : elementId(group, index);
+function shownId({ id: whole, array, index }: TaskView): string {
+  return array === null || index === null ? whole.slice(0, shownIdLength) : elementId(array, index);
 }
 
 const state = {
@@ -143,6 +143,7 @@ export const taskView = viewOf<TaskView>('id', {
   trace_id: { title: 'trace' },
   // These fields have no row of their own. They appear in other rows, or in the table of attempts.
   signal: [],
+  array: [],
   group: [],
   index: [],
   node_id: [],

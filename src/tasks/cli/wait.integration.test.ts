@@ -12,7 +12,7 @@ test('waiting for a task or job array continues across a node restart', async (c
     const isDown = requests > 1 && requests < 6;
     const hasEnded = requests > 5;
     if (isDown) response.destroy();
-    else if (url.pathname.includes('/groups/'))
+    else if (url.pathname.includes('/arrays/'))
       sendData(response, { id: 'g', state: 'completed', ended_at: hasEnded ? '' : null, count: 1 });
     else sendData(response, { id: 'one', state: hasEnded ? 'completed' : 'running', exit_code: 0 });
   });

@@ -5,7 +5,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { elementOf, isTaskId } from '../../lib/ids.ts';
 import { type AuthenticatedCaller, userOf } from '../../platform/http/api/caller.ts';
 import type { Store, TaskFilter } from '../../platform/store/ports.ts';
-import type { Groups } from '../arrays/controller/arrays.ts';
+import type { JobArrays } from '../arrays/controller/arrays.ts';
 import { newestNamed } from '../arrays/model/array.ts';
 import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
@@ -21,7 +21,7 @@ interface FindTaskDeps {
   readonly access: Authoriser;
   readonly queue: Queue;
   readonly store: Store;
-  readonly groups: Pick<Groups, 'all'>;
+  readonly arrays: Pick<JobArrays, 'all'>;
   readonly schedules: Pick<Schedules, 'find' | 'progressOf'>;
 }
 
@@ -78,7 +78,7 @@ async function element({ queue, store }: FindTaskDeps, text: string) {
   const ref = elementOf(text);
   if (ref === null) return undefined;
   const after = ref.index - 1;
-  const [found] = await store.elements(ref.group, { by: 'index', after, limit: 1 });
+  const [found] = await store.elements(ref.array, { by: 'index', after, limit: 1 });
   if (found?.group?.index !== ref.index) return undefined;
   return (await queue.task(found.id)) ?? found;
 }
@@ -87,8 +87,8 @@ async function element({ queue, store }: FindTaskDeps, text: string) {
 async function namedElement(deps: FindTaskDeps, text: string, caller?: AuthenticatedCaller) {
   const [, name, index] = /^(.+)\.(\d+)$/.exec(text) ?? [];
   if (name === undefined || caller === undefined) return undefined;
-  const group = newestNamed(deps.groups.all, name, caller.principal.actor);
-  return group && (await element(deps, `${group.id}.${index}`));
+  const array = newestNamed(deps.arrays.all, name, caller.principal.actor);
+  return array && (await element(deps, `${array.id}.${index}`));
 }
 
 async function lastRun({ queue, schedules }: FindTaskDeps, id: string) {
@@ -98,7 +98,7 @@ async function lastRun({ queue, schedules }: FindTaskDeps, id: string) {
 }
 
 async function ownTask(
-  { queue, groups }: FindTaskDeps,
+  { queue, arrays }: FindTaskDeps,
   text: string,
   caller: AuthenticatedCaller,
   states: readonly TaskState[],
@@ -117,7 +117,7 @@ async function ownTask(
   const page = { offset: 0, limit: taskLimits.pageSizeMax };
   const { items } = await queue.tasks({ owner, group: null }, page);
   const single = items.find(({ group }) => group === null);
-  const jobArray = groups.all.findLast((group) => group.owner === owner);
+  const jobArray = arrays.all.findLast((array) => array.owner === owner);
   if (jobArray === undefined || jobArray.createdAt < (single?.createdAt ?? 0)) return single;
   return (await queue.tasks({ group: jobArray.id }, { offset: 0, limit: 1 })).items[0] ?? single;
 }

@@ -39,6 +39,7 @@ const columns: readonly (keyof LiveTaskView)[] = [
   'ended_at',
   'execution_ms',
   'isolation_level',
+  'array',
   'group',
   'index',
   'is_replica',

@@ -10,7 +10,7 @@ import type { NodeDirectory, NodeTracker } from '../../cluster/nodes/controller/
 import type { NodeInput } from '../../cluster/nodes/model/node-input.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { isGroupId, makeTaskId } from '../../lib/ids.ts';
+import { isArrayId, makeTaskId } from '../../lib/ids.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
@@ -226,7 +226,7 @@ export class Queue implements NodeTracker {
     const waiting = tasks.filter(({ state, attempt }) => state === 'pending' && attempt === 0);
     const ids = new Set(waiting.flatMap(({ spec }) => Object.keys(spec.after ?? {})));
     for (const id of ids) {
-      if (isGroupId(id) || this.dispatcher.task(id)) continue;
+      if (isArrayId(id) || this.dispatcher.task(id)) continue;
       // Treat a dependency that was pruned from history as completed. If it had failed, no task
       // would still be waiting for it.
       const { state = 'completed', spec } = (await this.#store.task(id)) ?? {};

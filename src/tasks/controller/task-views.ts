@@ -13,6 +13,7 @@ export type NodeNames = (nodeId: string) => string | null;
 /** The summary view, used in lists and in the response to a submission. */
 export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
   const { spec, outcome } = task;
+  const array = task.group?.index === undefined ? null : task.group.id;
   return {
     id: task.id,
     name: spec.name ?? null,
@@ -36,7 +37,8 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     outputs: outcome?.outputs ?? [],
     outputs_missing: outcome?.lacks_outputs ?? false,
     usage: outcome?.usage ?? null,
-    group: task.group?.index === undefined ? null : task.group.id,
+    array,
+    group: array,
     index: task.group?.index ?? null,
     is_replica: task.group !== null && spec.lifetime === 'service',
     stdout_bytes: outcome?.stdout?.size_bytes ?? 0,

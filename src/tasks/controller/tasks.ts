@@ -8,7 +8,7 @@ import { type Identities } from '../../accounts/controller/identities.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { derivedTaskIds, isGroupId } from '../../lib/ids.ts';
+import { derivedTaskIds, isArrayId } from '../../lib/ids.ts';
 import { sortRows } from '../../lib/list-query.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Owned } from '../../lib/principals.ts';
@@ -31,7 +31,7 @@ import {
 } from '../admission/admission.ts';
 import { checkFields, roleCapOf } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
-import type { Groups } from '../arrays/controller/arrays.ts';
+import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
 import type { AdmittedSpec } from '../model/admitted-spec.ts';
 import { roleRefusal } from '../model/placement/node-policy.ts';
@@ -73,7 +73,7 @@ export interface TaskOperationsDeps {
   readonly events: Events;
   readonly retention: Retention;
   readonly checkpoints: Pick<Checkpoints, 'isResumable' | 'view' | 'remove'>;
-  readonly groups: Pick<Groups, 'all' | 'find'>;
+  readonly arrays: Pick<JobArrays, 'all' | 'find'>;
   readonly schedules: Pick<Schedules, 'find' | 'progressOf'>;
 }
 
@@ -160,14 +160,14 @@ export class TaskOperations {
     const ids = new Map<string, string>();
     for (const text of new Set(specs.flatMap(({ after = {} }) => Object.keys(after)))) {
       if (names.has(text)) continue;
-      const group = isGroupId(text) ? this.#deps.groups.find(text.toLowerCase()) : undefined;
+      const array = isArrayId(text) ? this.#deps.arrays.find(text.toLowerCase()) : undefined;
       const found = async () => {
         const task = await this.find(text, caller).catch(noSuchDependency(text));
         // If the name belongs to the tasks of a job array, depend on the whole array.
         const namesJobArray = task.group?.index !== undefined && task.spec.name === text;
         return namesJobArray ? task.group.id : task.id;
       };
-      ids.set(text, group?.id ?? (await found()));
+      ids.set(text, array?.id ?? (await found()));
     }
     if (ids.size === 0) return specs;
     return specs.map((spec) => {
@@ -466,15 +466,22 @@ export function taskFilterOf(query: {
   readonly node?: string;
   readonly owner?: string;
   readonly name?: string;
+  readonly array?: string;
+  /** The deprecated name of `array`. */
   readonly group?: string;
 }): TaskFilter {
-  const { state, node, owner, name, group } = query;
+  const { state, node, owner, name, group, array = group } = query;
+  if (group !== undefined && group !== array) {
+    throw new MusterError('INVALID_ARGUMENT', 'the parameters array and group differ', {
+      suggestion: 'remove group, which is the deprecated name of array',
+    });
+  }
   return {
     ...(state !== undefined && { states: statesOf(state) }),
     ...(node !== undefined && { nodeId: node }),
     ...(owner !== undefined && { owner }),
     ...(name !== undefined && { name }),
-    ...(group !== undefined && { group: group === 'none' ? null : group.toLowerCase() }),
+    ...(array !== undefined && { group: array === 'none' ? null : array.toLowerCase() }),
   };
 }
 

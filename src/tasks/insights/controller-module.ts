@@ -1,8 +1,8 @@
 /** Controller module that serves the resource usage and the dependency graph of tasks. */
 import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
 import type { ControllerModule } from '../../platform/controller/module.ts';
-import { endStateOf, type Groups } from '../arrays/controller/arrays.ts';
-import type { GroupRecord } from '../arrays/model/array.ts';
+import { endStateOf, type JobArrays } from '../arrays/controller/arrays.ts';
+import type { ArrayRecord } from '../arrays/model/array.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskLimits } from '../limits.ts';
@@ -12,26 +12,26 @@ import { connectedGraph } from './controller.ts';
 
 interface InsightsDeps {
   readonly queue: Queue;
-  readonly groups: Groups;
+  readonly arrays: JobArrays;
   readonly tasks: Pick<TaskOperations, 'find'>;
   readonly metrics: NodeMetrics;
 }
 
 export function taskInsightsModule(deps: InsightsDeps): ControllerModule {
-  const { queue, groups, tasks, metrics } = deps;
+  const { queue, arrays, tasks, metrics } = deps;
 
-  function arrayNode(group: GroupRecord): GraphNodeView {
-    const { id, spec } = group;
-    const progress = groups.progressOf(group);
+  function arrayNode(array: ArrayRecord): GraphNodeView {
+    const { id, spec } = array;
+    const progress = arrays.progressOf(array);
     const isWaiting = spec.after !== undefined && !progress.isOpen;
     const activeState = isWaiting ? 'pending' : 'running';
-    const state = progress.endedAt === null ? activeState : endStateOf(group, progress);
+    const state = progress.endedAt === null ? activeState : endStateOf(array, progress);
     return { id, kind: 'job_array', name: spec.name ?? null, state, after: spec.after ?? {} };
   }
 
   async function findNode(id: string): Promise<GraphNodeView | undefined> {
-    const group = groups.find(id);
-    if (group) return arrayNode(group);
+    const array = arrays.find(id);
+    if (array) return arrayNode(array);
     const task = await queue.task(id);
     return task && taskNode(task);
   }
@@ -48,7 +48,7 @@ export function taskInsightsModule(deps: InsightsDeps): ControllerModule {
     const records = [...later.items, ...earlier.items];
     return [
       ...records.filter(hasDependencies).map(taskNode),
-      ...groups.all.filter(hasDependencies).map(arrayNode),
+      ...arrays.all.filter(hasDependencies).map(arrayNode),
     ];
   }
 
@@ -75,8 +75,8 @@ export function taskInsightsModule(deps: InsightsDeps): ControllerModule {
         async graph({ id }, { caller }) {
           const task = await tasks.find(id, caller);
           // An element has the dependencies of its job array.
-          const group = task.group === null ? undefined : groups.find(task.group.id);
-          const start = group ? arrayNode(group) : taskNode(task);
+          const array = task.group === null ? undefined : arrays.find(task.group.id);
+          const start = array ? arrayNode(array) : taskNode(task);
           const candidates = await candidatesFor(task);
           return await connectedGraph(start, (other) => dependentsOf(other, candidates), findNode);
         },

@@ -535,7 +535,7 @@ export const TaskSpec = Type.Object(
         minimum: 1,
         maximum: taskLimits.jobNodesMax,
         description:
-          'run as a multi-node job on this many nodes at once; implies `host_network`, and `resources` apply to each node; submit it to POST /api/v1/groups',
+          'run as a multi-node job on this many nodes at once; implies `host_network`, and `resources` apply to each node; submit it to POST /api/v1/arrays',
       }),
       processes_per_node: Type.Integer({
         minimum: 1,

@@ -96,7 +96,7 @@ export function testTask(number: number): TaskView {
     outputs: [],
     outputs_missing: false,
     usage: null,
-    group: null,
+    array: null,
     index: null,
     stdout_bytes: 0,
     stderr_bytes: 0,

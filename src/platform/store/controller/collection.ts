@@ -182,7 +182,7 @@ export function commitWith(...lines: readonly Write[]): AuditedCommit {
 export function noSuch(
   what:
     | 'certificate'
-    | 'group'
+    | 'array'
     | 'key'
     | 'node'
     | 'pool'

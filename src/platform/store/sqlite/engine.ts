@@ -17,7 +17,7 @@ import type { ThreadOptions } from './thread-client.ts';
 import { checkWalIntegrity } from './wal-corruption.ts';
 
 /** The result of a group commit. All calls that are not listed as failed were applied. */
-interface GroupResult {
+interface JobArrayResult {
   readonly failed: readonly { readonly index: number; readonly error: ErrorData }[];
   /** Pages in the write-ahead log since the last complete checkpoint. */
   readonly logPages: number;
@@ -25,14 +25,14 @@ interface GroupResult {
 
 /** An open database. The store's thread calls its methods one at a time. */
 export interface Engine extends Queries {
-  commit(calls: readonly Call[]): GroupResult;
+  commit(calls: readonly Call[]): JobArrayResult;
   /** Copies the write-ahead log into the database file, so that the log can restart. */
   checkpoint(): void;
   prune(retention: Retention): number;
   /** Returns the deletions that `prune` would make. */
   prunable(retention: Retention): Call;
   /** See `Replica.apply`. */
-  apply(calls: readonly Call[]): GroupResult['failed'];
+  apply(calls: readonly Call[]): JobArrayResult['failed'];
   hasFreeSpace(): boolean;
   /** Other methods can run during a backup, but backups are serialised. */
   backup(path: string): Promise<void>;

@@ -1,4 +1,4 @@
-/** Handlers for job arrays: `muster run --array`, `run --each` and `muster groups`. */
+/** Handlers for job arrays: `muster run --array`, `run --each` and `muster arrays`. */
 
 import type { InputOf } from '../../../api.ts';
 import { type Cli, commandName, listing, showing } from '../../../cli/cli.ts';
@@ -14,12 +14,12 @@ import { fetchHint, prepareDirectory } from '../../cli/outputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
 import type { TaskEnd } from '../../cli/views.ts';
-import type { GroupView } from '../api.ts';
-import { followGroup, readGroup } from './follow-array.ts';
+import type { JobArrayView } from '../api.ts';
+import { followArray, readArray } from './follow-array.ts';
 import { decisiveRank, followRanks, printRanks, ranksOf } from './follow-ranks.ts';
 
 type Arguments = readonly string[];
-type ArrayRequest = InputOf<'POST /groups'>;
+type ArrayRequest = InputOf<'POST /arrays'>;
 
 /** Maximum number of job arrays shown above a task list. */
 const newestMax = 10;
@@ -92,48 +92,48 @@ export async function submit(
   const maxRunning = options.maxRunning ?? options.array?.maxRunning;
   if (hasFiles && !detach) await prepareDirectory(directory);
   const client = await cli.client();
-  const group = await client.submitGroup({
+  const array = await client.submitArray({
     ...selection,
     // Zero means no limit.
     ...(maxRunning && { max_running: maxRunning }),
     ...(options.failFast && { fail_fast: true }),
     ...(options.idempotencyKey !== undefined && { idempotency_key: options.idempotencyKey }),
   });
-  await printPolicyWarnings(cli, group);
+  await printPolicyWarnings(cli, array);
   if (detach) {
-    if (cli.format === 'table') await cli.out.write(`${group.id}\n`);
-    else await cli.showOne(groupView, group);
+    if (cli.format === 'table') await cli.out.write(`${array.id}\n`);
+    else await cli.showOne(arrayView, array);
     if (hasFiles)
-      printStatus(cli, `muster: fetch the outputs with: ${fetchHint(group.id)} --follow`);
+      printStatus(cli, `muster: fetch the outputs with: ${fetchHint(array.id)} --follow`);
     return 0;
   }
   const files = hasFiles ? { files: { patterns: [], directory } } : {};
   const itemOf = (index: number) => selection.items?.[index - 1]?.values;
-  const followed = followGroup(cli, client, group, { keepOrder, tagOf, itemOf, ...files });
-  // Print this only after `followGroup` has installed its Ctrl-C handler.
+  const followed = followArray(cli, client, array, { keepOrder, tagOf, itemOf, ...files });
+  // Print this only after `followArray` has installed its Ctrl-C handler.
   printStatus(
     cli,
-    `muster: ${group.id} has ${group.count} ${group.is_multi_node ? 'ranks' : 'tasks'}`,
+    `muster: ${array.id} has ${array.count} ${array.is_multi_node ? 'ranks' : 'tasks'}`,
   );
   return await followed;
 }
 
 /** Prints the newest matching job arrays above a task list. Returns false if there are none. */
-export async function showNewestGroups(
+export async function showNewestArrays(
   cli: Cli,
   client: MusterClient,
   selection: { readonly state?: Arguments; readonly owner?: string; readonly name?: string },
 ): Promise<boolean> {
   const { state, owner, name } = selection;
-  const { items } = await client.first('GET /groups', {}, newestMax);
+  const { items } = await client.first('GET /arrays', {}, newestMax);
   const matching = items.filter(
-    (group) =>
-      (state === undefined || state.includes(group.state)) &&
-      (owner === undefined || owner === group.owner) &&
-      (name === undefined || name === group.name),
+    (array) =>
+      (state === undefined || state.includes(array.state)) &&
+      (owner === undefined || owner === array.owner) &&
+      (name === undefined || name === array.name),
   );
   if (matching.length === 0) return false;
-  await cli.showList(groupListView, matching, '');
+  await cli.showList(arrayListView, matching, '');
   await cli.out.write('\n');
   return true;
 }
@@ -141,16 +141,16 @@ export async function showNewestGroups(
 /**
  * Prints the output of a job array's tasks: what exists so far or, with `follow`, until they end.
  */
-export async function groupLogs(cli: Cli, id: string, follow = false): Promise<void> {
+export async function arrayLogs(cli: Cli, id: string, follow = false): Promise<void> {
   const client = await cli.client();
-  const group = await client.request('GET /groups/:id', { id });
-  if (!group.is_multi_node)
-    await readGroup(cli, client, id, { keepOrder: group.ended_at !== null, isOnce: !follow });
-  else if (follow) await followRanks(cli, client, group);
-  else await printRanks(cli, client, group.id);
+  const array = await client.request('GET /arrays/:id', { id });
+  if (!array.is_multi_node)
+    await readArray(cli, client, id, { keepOrder: array.ended_at !== null, isOnce: !follow });
+  else if (follow) await followRanks(cli, client, array);
+  else await printRanks(cli, client, array.id);
 }
 
-export async function fetchGroup(
+export async function fetchArray(
   cli: Cli,
   id: string,
   patterns: Arguments,
@@ -162,12 +162,12 @@ export async function fetchGroup(
   };
   const files = { patterns, directory, onFiles };
   const read = { files, isSilent: true, isOnce: !follow };
-  const group = await readGroup(cli, await cli.client(), id, read);
+  const array = await readArray(cli, await cli.client(), id, read);
   if (fetched > 0) return;
   throw new MusterError('NOT_FOUND', `no matching output files in job array ${id}`, {
-    details: `${group.done} of ${group.count} tasks completed; only files declared with --output are kept`,
+    details: `${array.done} of ${array.count} tasks completed; only files declared with --output are kept`,
     suggestion:
-      group.ended_at === null
+      array.ended_at === null
         ? `wait for the tasks: ${fetchHint(id)} --follow`
         : `check their output: ${commandName()} tasks logs ${id}`,
   });
@@ -177,35 +177,35 @@ export async function fetchGroup(
  * Waits for a job array to end. Rejects with TIMEOUT.
  * @param deadline A `performance.now()` time.
  */
-export async function waitForGroup(
+export async function waitForArray(
   client: MusterClient,
   id: string,
   deadline: number,
 ): Promise<TaskEnd> {
   // The first request fails immediately if the node is unreachable. Later requests are retried,
   // because the node may be restarting.
-  await client.request('GET /groups/:id/wait', { id, timeout_ms: 0 });
+  await client.request('GET /arrays/:id/wait', { id, timeout_ms: 0 });
   for (;;) {
     const leftMs = Math.max(0, deadline - performance.now());
     const query = { id, timeout_ms: Math.min(20_000, Math.ceil(leftMs)) };
-    const wait = () => client.request('GET /groups/:id/wait', query);
-    const group = await retryWhileUnavailable(wait, id, leftMs);
-    if (group.ended_at !== null) {
-      const culprit = group.is_multi_node ? decisiveRank(await ranksOf(client, id)) : undefined;
-      if (culprit === undefined) return endOfGroup(group);
+    const wait = () => client.request('GET /arrays/:id/wait', query);
+    const array = await retryWhileUnavailable(wait, id, leftMs);
+    if (array.ended_at !== null) {
+      const culprit = array.is_multi_node ? decisiveRank(await ranksOf(client, id)) : undefined;
+      if (culprit === undefined) return endOfArray(array);
       const { state, exit_code, signal } = culprit;
-      return { ...endOfGroup(group), state, exit_code, signal };
+      return { ...endOfArray(array), state, exit_code, signal };
     }
     if (performance.now() < deadline) continue;
     throw new MusterError('TIMEOUT', 'timed out waiting for the job array', {
-      details: `${group.done} of ${group.count} tasks of ${group.id} have completed`,
-      suggestion: `see: ${commandName()} groups show ${group.id}`,
+      details: `${array.done} of ${array.count} tasks of ${array.id} have completed`,
+      suggestion: `see: ${commandName()} arrays show ${array.id}`,
     });
   }
 }
 
 /** Summarises a job array as a row of the task result table. */
-export function endOfGroup({ id, state, reason, done, count }: GroupView): TaskEnd {
+export function endOfArray({ id, state, reason, done, count }: JobArrayView): TaskEnd {
   const summary = reason ?? `${done} of ${count} tasks completed`;
   return { id, state, node: null, exit_code: null, signal: null, reason: summary };
 }
@@ -214,7 +214,7 @@ function invalid(message: string, suggestion?: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', message, { suggestion });
 }
 
-const tones: Readonly<Record<GroupView['state'], Tone>> = {
+const tones: Readonly<Record<JobArrayView['state'], Tone>> = {
   queued: 'off',
   running: 'plain',
   completed: 'ok',
@@ -222,27 +222,27 @@ const tones: Readonly<Record<GroupView['state'], Tone>> = {
   cancelled: 'off',
 };
 
-const state: Fields<GroupView>['state'] = { tone: (group) => tones[group.state] };
+const state: Fields<JobArrayView>['state'] = { tone: (array) => tones[array.state] };
 const counts = {
   count: { align: 'right' },
   done: { align: 'right' },
   failed: { align: 'right' },
   running: { align: 'right' },
 } as const;
-const left: Fields<GroupView>['remaining_ms'] = {
+const left: Fields<JobArrayView>['remaining_ms'] = {
   title: 'time left',
   as: (ms) => formatDuration(Math.ceil(ms / 1000) * 1000),
   align: 'right',
 };
-const command: Fields<GroupView>['command'] = {
-  value: (group) => shellWords(group.command),
+const command: Fields<JobArrayView>['command'] = {
+  value: (array) => shellWords(array.command),
   as: commandText,
   mayShrink: true,
 };
 
-const groupListView = {
-  id: (group: GroupView) => group.id,
-  columns: columnsOf<GroupView>({
+const arrayListView = {
+  id: (array: JobArrayView) => array.id,
+  columns: columnsOf<JobArrayView>({
     id: {},
     name: { mayShrink: true },
     state,
@@ -252,13 +252,13 @@ const groupListView = {
   }),
 };
 
-export const listGroups = listing(
-  groupListView,
-  async (cli) => (await cli.client()).all('GET /groups'),
+export const listArrays = listing(
+  arrayListView,
+  async (cli) => (await cli.client()).all('GET /arrays'),
   "no job arrays; try: muster map 'echo {}' ::: a b c",
 );
 
-const groupView = viewOf<GroupView>('id', {
+const arrayView = viewOf<JobArrayView>('id', {
   id: {},
   name: {},
   state,
@@ -277,4 +277,4 @@ const groupView = viewOf<GroupView>('id', {
   policy_warnings: [],
 });
 
-export const showGroup = showing(groupView, (cli, id) => cli.request('GET /groups/:id', { id }));
+export const showArray = showing(arrayView, (cli, id) => cli.request('GET /arrays/:id', { id }));

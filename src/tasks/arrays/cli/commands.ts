@@ -37,7 +37,7 @@ function defineSchedules(program: MusterCommand, run: Run): void {
   ]).remoteAction(run(async () => (await actions()).removeSchedule));
 }
 
-/** Defines `map`, `submit`, `schedules` and `groups`. */
+/** Defines `map`, `submit`, `schedules` and `arrays`. */
 export function define(program: MusterCommand, run: Run): void {
   const map = leaf(
     program,
@@ -113,16 +113,16 @@ export function define(program: MusterCommand, run: Run): void {
 
   defineSubmit(program, run);
   defineSchedules(program, run);
-  const groups = group(
+  const arrays = group(
     program,
-    'groups',
+    'arrays',
     'inspect job arrays (from map, run --array and run --each)',
-  );
+  ).alias('groups');
   const actions = () => import('./actions.ts');
-  leaf(groups, 'list', 'list job arrays, newest first', [
-    ['muster groups list', 'progress and estimated time remaining'],
-  ]).remoteAction(run(async () => (await actions()).listGroups));
-  leaf(groups, 'show <group>', 'show a job array’s details', [
-    ['muster groups show g12', 'list its tasks with: muster tasks list --group g12'],
-  ]).remoteAction(run(async () => (await actions()).showGroup));
+  leaf(arrays, 'list', 'list job arrays, newest first', [
+    ['muster arrays list', 'progress and estimated time remaining'],
+  ]).remoteAction(run(async () => (await actions()).listArrays));
+  leaf(arrays, 'show <array>', 'show a job array’s details', [
+    ['muster arrays show g12', 'list its tasks with: muster tasks list --array g12'],
+  ]).remoteAction(run(async () => (await actions()).showArray));
 }

@@ -22,7 +22,7 @@ import {
 } from '../../cli/notices.ts';
 import { fetchOutputs, normalizeGlob, prepareDirectory, selectOutputs } from '../../cli/outputs.ts';
 import { notStarted } from '../../model/states.ts';
-import type { GroupResultView, GroupView } from '../api.ts';
+import type { JobArrayResultView, JobArrayView } from '../api.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
 
 /** Long-poll timeout for the next result. */
@@ -63,13 +63,13 @@ export interface FollowArrayOptions {
  * Prints the output of each task of a job array once it has ended, without interleaving, and
  * fetches its files. Resolves with the array's last known state.
  */
-export async function readGroup(
+export async function readArray(
   cli: Cli,
   client: MusterClient,
   id: string,
   options: FollowArrayOptions,
   signal?: AbortSignal,
-): Promise<GroupView> {
+): Promise<JobArrayView> {
   const { keepOrder = false, isOnce = false, isSilent = false, files } = options;
   const order = keepOrder ? 'index' : 'ended';
   const show = disconnectReporter(cli);
@@ -80,7 +80,7 @@ export async function readGroup(
     for (;;) {
       const timeout_ms = isOnce ? 0 : waitMs;
       const response = await client
-        .request('GET /groups/:id/results', { id, order, after, timeout_ms })
+        .request('GET /arrays/:id/results', { id, order, after, timeout_ms })
         .catch((error: unknown) => {
           const { code } = toMusterError(error);
           if (isOnce || (code !== 'UNAVAILABLE' && code !== 'TIMEOUT')) throw error;
@@ -92,24 +92,24 @@ export async function readGroup(
         await delay(retryDelayMs);
         continue;
       }
-      const { group, results } = response;
-      bar ??= { count: showProgress(cli, id, group.count, String), shown: 0 };
+      const { array, results } = response;
+      bar ??= { count: showProgress(cli, id, array.count, String), shown: 0 };
       for (const result of results) {
         await bar.count.end();
         const tag = options.tagOf?.(result.task.index ?? 0) ?? '';
         if (!isSilent)
-          await printResult(cli, client, result, group.outputs_keyed_by === 'node', tag);
-        if (files) await fetchFilesOf(cli, client, result.task, group.outputs_keyed_by, files);
+          await printResult(cli, client, result, array.outputs_keyed_by === 'node', tag);
+        if (files) await fetchFilesOf(cli, client, result.task, array.outputs_keyed_by, files);
         options.onResult?.(result.task);
         after = keepOrder ? (result.task.index ?? 0) : result.rank;
         const isReported =
-          ['failed', 'timeout'].includes(result.task.state) && !group.is_multi_node;
+          ['failed', 'timeout'].includes(result.task.state) && !array.is_multi_node;
         if (isReported && noticesLeft-- > 0) await cli.note(failureNotice(result.task, options));
       }
-      const ended = group.done + group.failed + group.cancelled;
+      const ended = array.done + array.failed + array.cancelled;
       bar.count.add(ended - bar.shown);
       bar.shown = ended;
-      if (results.length === 0 && (isOnce || group.ended_at !== null)) return group;
+      if (results.length === 0 && (isOnce || array.ended_at !== null)) return array;
     }
   } finally {
     await bar?.count.end().catch(() => {});
@@ -121,15 +121,15 @@ export async function readGroup(
  * otherwise it cancels, and a second Ctrl-C exits without waiting. Resolves with the exit code,
  * which is 1 unless all tasks completed. A multi-node job has that of the rank that failed first.
  */
-export async function followGroup(
+export async function followArray(
   cli: Cli,
   client: MusterClient,
-  { id, is_multi_node: isMultiNode }: Pick<GroupView, 'id' | 'is_multi_node'>,
+  { id, is_multi_node: isMultiNode }: Pick<JobArrayView, 'id' | 'is_multi_node'>,
   options: Omit<FollowArrayOptions, 'onResult'>,
 ): Promise<number> {
   const detached = new AbortController();
   let interrupted: NodeJS.Signals | undefined;
-  const cancel = () => client.request('POST /groups/:id/cancel', { id }).catch(() => {});
+  const cancel = () => client.request('POST /arrays/:id/cancel', { id }).catch(() => {});
   const detaching = Promise.withResolvers<'left'>();
   const detach = () => {
     detached.abort();
@@ -148,23 +148,23 @@ export async function followGroup(
     const read = async () => {
       if (isMultiNode) ranks = await followRanks(cli, client, { id }, detached.signal);
       const isSilent = isMultiNode || options.isSilent === true;
-      return await readGroup(cli, client, id, { ...options, isSilent, onResult }, detached.signal);
+      return await readArray(cli, client, id, { ...options, isSilent, onResult }, detached.signal);
     };
     const reading = read();
-    const group = await Promise.race([reading, detaching.promise]);
-    if (group === 'left') {
+    const array = await Promise.race([reading, detaching.promise]);
+    if (array === 'left') {
       reading.catch(() => {});
       const what = `detached; the job array ${interrupted === undefined ? 'keeps running' : 'is being cancelled'}`;
       await cli.note(`muster: ${what}; follow it with: ${commandName()} tasks logs ${id} --follow`);
       return signalExitCode('SIGINT');
     }
-    if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${group.count} results`);
+    if (reusedCount > 0) await cli.note(`muster: reused ${reusedCount} of ${array.count} results`);
     const culprit = decisiveRank(ranks);
     if (culprit) await cli.note(rankNotice(id, culprit));
-    else await printSummary(cli, group);
+    else await printSummary(cli, array);
     if (interrupted !== undefined) return signalExitCode(interrupted);
     if (culprit) return taskExitCode(culprit);
-    return group.state === 'completed' ? 0 : 1;
+    return array.state === 'completed' ? 0 : 1;
   } catch (error) {
     if (!(error instanceof OutputClosed)) throw error;
     await cancel();
@@ -232,7 +232,7 @@ function rankNotice(id: string, task: TaskView): string {
 
 async function printSummary(
   cli: Cli,
-  { id, state, count, done, failed }: GroupView,
+  { id, state, count, done, failed }: JobArrayView,
 ): Promise<void> {
   if (state === 'completed') return;
   const rest = count - done - failed;
@@ -245,7 +245,7 @@ async function printSummary(
 async function printResult(
   cli: Cli,
   client: MusterClient,
-  { task, stdout, stderr }: GroupResultView,
+  { task, stdout, stderr }: JobArrayResultView,
   isPrefixed: boolean,
   tag: string,
 ): Promise<void> {
@@ -320,7 +320,7 @@ async function fetchFilesOf(
   cli: Cli,
   client: MusterClient,
   task: TaskView,
-  filesBy: GroupView['outputs_keyed_by'],
+  filesBy: JobArrayView['outputs_keyed_by'],
   { patterns, directory, onFiles }: ArrayFetchOptions,
 ): Promise<void> {
   if (task.outputs.length === 0) return;

@@ -8,7 +8,7 @@ import type { OutputStreamName } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
 import { disconnectReporter } from '../../cli/notices.ts';
 import { isTerminal } from '../../model/states.ts';
-import type { GroupView } from '../api.ts';
+import type { JobArrayView } from '../api.ts';
 
 /** If the job has not started within this time, the CLI prints why it is waiting. */
 const explainAfterMs = 1000;
@@ -51,8 +51,8 @@ export class LineLabeller {
 /** Returns the tasks of the job's latest run in rank order. Empty if it ended before it had any. */
 export async function ranksOf(client: MusterClient, id: string): Promise<readonly TaskView[]> {
   for (;;) {
-    const { count, ended_at: endedAt } = await client.request('GET /groups/:id', { id });
-    const { items } = await client.first('GET /tasks', { group: id }, count);
+    const { count, ended_at: endedAt } = await client.request('GET /arrays/:id', { id });
+    const { items } = await client.first('GET /tasks', { array: id }, count);
     // The controller creates the tasks shortly after a submission or a retry.
     if (endedAt !== null || items.some(({ state }) => !isTerminal(state)))
       return items.toSorted((a, b) => (a.index ?? 0) - (b.index ?? 0));
@@ -81,7 +81,7 @@ export async function printRanks(cli: Cli, client: MusterClient, id: string): Pr
 export async function followRanks(
   cli: Cli,
   client: MusterClient,
-  { id }: Pick<GroupView, 'id'>,
+  { id }: Pick<JobArrayView, 'id'>,
   detached?: AbortSignal,
 ): Promise<readonly TaskView[]> {
   const finished = new AbortController();
@@ -130,7 +130,7 @@ async function reportCheckpoint(cli: Cli, client: MusterClient, { id, index }: T
 
 /** Prints why the job is still waiting. Never rejects. */
 async function explainWaiting(cli: Cli, client: MusterClient, id: string): Promise<void> {
-  const job = await client.request('GET /groups/:id', { id }).catch(() => undefined);
+  const job = await client.request('GET /arrays/:id', { id }).catch(() => undefined);
   if (job?.state !== 'queued' || job.reason === null) return;
   await cli.note(`muster: waiting: ${printable(job.reason)}`).catch(() => {});
 }

@@ -114,10 +114,10 @@ function combinationCount(
 
 /** Rejects combinations that would exhaust memory, before they are built. */
 function checkSize(cli: Cli, lists: readonly Words[], count: number): void {
-  const { groupElementsMax, groupListsBytesMax, remoteCombinationsBytesMax } = taskLimits;
-  const bytesMax = cli.remoteCaller === null ? groupListsBytesMax : remoteCombinationsBytesMax;
+  const { arrayElementsMax, arrayListsBytesMax, remoteCombinationsBytesMax } = taskLimits;
+  const bytesMax = cli.remoteCaller === null ? arrayListsBytesMax : remoteCombinationsBytesMax;
   const rowBytes = lists.reduce((sum, list) => sum + JSON.stringify(list).length / list.length, 0);
-  const countMax = Math.min(groupElementsMax, Math.floor(bytesMax / rowBytes));
+  const countMax = Math.min(arrayElementsMax, Math.floor(bytesMax / rowBytes));
   if (count <= countMax) return;
   throw invalid(
     `the lists have ${count} combinations; the limit for items of this size is ${countMax}`,

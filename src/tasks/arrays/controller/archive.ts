@@ -11,7 +11,7 @@ import type { TaskRecord } from '../../model/records.ts';
 import { isTerminal } from '../../model/states.ts';
 import type { Blobs } from '../../ports/blobs.ts';
 import { resultsMax } from '../api.ts';
-import { type GroupProgress, type GroupRecord, indexOf, positionOfIndex } from '../model/array.ts';
+import { type ArrayProgress, type ArrayRecord, indexOf, positionOfIndex } from '../model/array.ts';
 
 /** The consumer of the archive's bytes. */
 export interface ArchiveReader {
@@ -25,7 +25,7 @@ type Content = AsyncIterable<Uint8Array> & Pick<Readable, 'destroy'>;
 /** Opens a file's content. Resolves with undefined if the file does not exist. */
 type Open = () => Promise<Content | undefined>;
 
-export interface GroupArchiveDeps {
+export interface ArrayArchiveDeps {
   readonly store: Pick<Store, 'elements'>;
   readonly blobs: Pick<Blobs, 'get'>;
   /** Returns the name of an element's directory in the archive. */
@@ -37,46 +37,46 @@ export interface GroupArchiveDeps {
  * stdout and stderr. The last file, MISSING.txt, lists anything that could not be included. Content
  * is streamed, so memory use is only a few bytes per file.
  */
-export async function writeGroupArchive(
-  deps: GroupArchiveDeps,
-  group: GroupRecord,
-  { next }: GroupProgress,
+export async function writeArrayArchive(
+  deps: ArrayArchiveDeps,
+  array: ArrayRecord,
+  { next }: ArrayProgress,
   reader: ArchiveReader,
 ): Promise<void> {
-  const archive = new Archive(group.id, reader);
+  const archive = new Archive(array.id, reader);
   let position = 0;
   const skipTo = (end: number) => {
     // Elements start in order, so one before `next` without a task record has been pruned.
     archive.noteMissing(
-      range(group, position, Math.min(end, next)),
+      range(array, position, Math.min(end, next)),
       'removed from the task history',
     );
-    archive.noteMissing(range(group, Math.max(position, next), end), 'not started');
+    archive.noteMissing(range(array, Math.max(position, next), end), 'not started');
     position = end + 1;
   };
-  for (let after = group.first - 1; ; ) {
-    const tasks = await deps.store.elements(group.id, { by: 'index', after, limit: resultsMax });
+  for (let after = array.first - 1; ; ) {
+    const tasks = await deps.store.elements(array.id, { by: 'index', after, limit: resultsMax });
     for (const task of tasks) {
       after = task.group?.index ?? after;
-      skipTo(positionOfIndex(group, after));
+      skipTo(positionOfIndex(array, after));
       await addElement(archive, deps, task);
     }
     if (tasks.length < resultsMax) break;
   }
-  skipTo(group.count);
-  await archive.end(group.createdAt);
+  skipTo(array.count);
+  await archive.end(array.createdAt);
 }
 
 /** Formats the indexes of the elements at positions `start` (inclusive) to `end` (exclusive). */
-function range(group: GroupRecord, start: number, end: number): string {
+function range(array: ArrayRecord, start: number, end: number): string {
   if (end <= start) return '';
-  const first = indexOf(group, start);
-  return end - start === 1 ? `${first}` : `${first} to ${indexOf(group, end - 1)}`;
+  const first = indexOf(array, start);
+  return end - start === 1 ? `${first}` : `${first} to ${indexOf(array, end - 1)}`;
 }
 
 async function addElement(
   archive: Archive,
-  { blobs, directoryOf }: GroupArchiveDeps,
+  { blobs, directoryOf }: ArrayArchiveDeps,
   task: TaskRecord,
 ): Promise<void> {
   const { id, state, reason, outcome, endedAt } = task;

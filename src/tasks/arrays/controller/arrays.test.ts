@@ -26,8 +26,8 @@ import { Schedules } from '../../schedules/controller.ts';
 import { admitted } from '../../testing/admitted.ts';
 import { registration as testRegistration } from '../../testing/cluster.ts';
 import { createScheduler } from '../../testing/scheduler.ts';
-import type { GroupRecord } from '../model/array.ts';
-import { Groups } from './arrays.ts';
+import type { ArrayRecord } from '../model/array.ts';
+import { JobArrays } from './arrays.ts';
 
 const nodeId = 'a'.repeat(32);
 const systemClock = createSystemClock();
@@ -101,21 +101,21 @@ async function newStore(): Promise<MemoryStore> {
   return store;
 }
 
-async function openGroups(store: MemoryStore, node: FakeNode) {
-  const groups = new Groups(store, () => queue.wake());
+async function openArrays(store: MemoryStore, node: FakeNode) {
+  const arrays = new JobArrays(store, () => queue.wake());
   const schedules = new Schedules(store, clock, () => queue.wake());
   const random = createSystemRandom();
-  const reconcilers = [groups, schedules];
+  const reconcilers = [arrays, schedules];
   const scheduler = createScheduler({ store, clock, random, reconcilers, failed: () => {} });
   const queue: Queue = scheduler.queue;
-  await groups.start();
+  await arrays.start();
   await schedules.start();
   await scheduler.start();
   node.connect(scheduler.nodeDirectory);
-  return { groups, schedules, queue };
+  return { arrays, schedules, queue };
 }
 
-const baseArray: Omit<GroupRecord, 'id'> = {
+const baseArray: Omit<ArrayRecord, 'id'> = {
   owner: 'local',
   createdAt: 1,
   spec: admitted({ command: ['true'] }),
@@ -136,8 +136,8 @@ const indexOf = ({ group }: TaskRecord) => group?.index ?? 0;
 test('every element ends exactly once across controller crashes', async () => {
   const store = await newStore();
   const node = new FakeNode();
-  let { groups, queue } = await openGroups(store, node);
-  const { id } = await groups.add(baseArray, commitWith());
+  let { arrays, queue } = await openArrays(store, node);
+  const { id } = await arrays.add(baseArray, commitWith());
   const endedOf = () => store.elements(id, { by: 'rank', after: 0, limit: 1000 });
   for (const [kill, survivors] of [
     [50, 0],
@@ -148,10 +148,10 @@ test('every element ends exactly once across controller crashes', async () => {
     store.crash(survivors);
     const stopped = queue.stop();
     await store.open();
-    ({ groups, queue } = await openGroups(store, node));
+    ({ arrays, queue } = await openArrays(store, node));
     void stopped;
   }
-  const progress = () => groups.progressOf({ id, ...baseArray });
+  const progress = () => arrays.progressOf({ id, ...baseArray });
   await until('all have ended', async () => progress().endedAt !== null);
   const ended = await endedOf();
   const numbers = Array.from({ length: baseArray.count }, (_, at) => at + 1);
@@ -171,15 +171,15 @@ test('a retry reruns only the failed elements, under the same array id', async (
   const failing = new Set([3, 399]);
   const store = await newStore();
   const node = new FakeNode(failing);
-  const { groups, queue } = await openGroups(store, node);
-  const group = await groups.add(baseArray, commitWith());
-  const isOver = async () => groups.progressOf(group).endedAt !== null;
+  const { arrays, queue } = await openArrays(store, node);
+  const array = await arrays.add(baseArray, commitWith());
+  const isOver = async () => arrays.progressOf(array).endedAt !== null;
   await until('it has ended', isOver);
-  const { done, failed } = groups.progressOf(group);
+  const { done, failed } = arrays.progressOf(array);
   assert.deepEqual([done, failed], [398, 2]);
   failing.clear();
-  await groups.save({ ...group, repeats: 1 }, commitWith());
-  await until('it has ended again', async () => groups.progressOf(group).done === 400);
+  await arrays.save({ ...array, repeats: 1 }, commitWith());
+  await until('it has ended again', async () => arrays.progressOf(array).done === 400);
   const again = [...node.begun].filter(([, times]) => times > 1).map(([index]) => index);
   assert.deepEqual(
     again.toSorted((a, b) => a - b),
@@ -191,25 +191,25 @@ test('a retry reruns only the failed elements, under the same array id', async (
 test('array dependencies resolve for early and late submissions and after a controller restart', async () => {
   const store = await newStore();
   const node = new FakeNode(new Set([7]));
-  let { groups, queue } = await openGroups(store, node);
-  const first = await groups.add({ ...baseArray, count: 10 }, commitWith());
+  let { arrays, queue } = await openArrays(store, node);
+  const first = await arrays.add({ ...baseArray, count: 10 }, commitWith());
   const after = (end: 'ok' | 'failed') =>
     admitted({ command: ['true'], after: { [first.id]: end } });
   const second = { ...baseArray, count: 2000, spec: after('failed') };
-  const early = await groups.add(second, commitWith());
-  const stateOf = (group: GroupRecord) => {
-    const { done, cancelled, endedAt } = groups.progressOf(group);
+  const early = await arrays.add(second, commitWith());
+  const stateOf = (array: ArrayRecord) => {
+    const { done, cancelled, endedAt } = arrays.progressOf(array);
     return endedAt !== null && { done, cancelled };
   };
   assert.deepEqual(await until('the second has ended', async () => stateOf(early)), {
     done: 1999,
     cancelled: 0,
   });
-  const late = await groups.add(second, commitWith());
+  const late = await arrays.add(second, commitWith());
   await until('a later one has ended', async () => stateOf(late));
-  const never = await groups.add({ ...second, spec: after('ok') }, commitWith());
+  const never = await arrays.add({ ...second, spec: after('ok') }, commitWith());
   await queue.stop();
-  ({ groups, queue } = await openGroups(store, node));
+  ({ arrays, queue } = await openArrays(store, node));
   const ended = await until('the blocked array has ended', async () => stateOf(never));
   assert.deepEqual(ended, { done: 0, cancelled: 1 });
   await queue.stop();
@@ -217,7 +217,7 @@ test('array dependencies resolve for early and late submissions and after a cont
 
 test('a schedule runs once to catch up on several missed days', async () => {
   const store = await newStore();
-  let { schedules, queue } = await openGroups(store, new FakeNode());
+  let { schedules, queue } = await openArrays(store, new FakeNode());
   const daily = { cron: '@daily', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
   const spec = admitted({ name: 'nightly', command: ['true'] });
   const common = { owner: 'local', createdAt: clock.wallNow(), spec };
@@ -226,7 +226,7 @@ test('a schedule runs once to catch up on several missed days', async () => {
   await until('the next run time is set', isDue);
   await queue.stop();
   clockOffsetMs = 5 * 24 * 3600 * 1000;
-  ({ schedules, queue } = await openGroups(store, new FakeNode()));
+  ({ schedules, queue } = await openArrays(store, new FakeNode()));
   const last = async () => schedules.progressOf(schedule).last?.state === 'completed';
   await until('it has run', last);
   assert.equal(schedules.progressOf(schedule).runs, 1);
@@ -241,7 +241,7 @@ test('a schedule runs once to catch up on several missed days', async () => {
 });
 
 test('a manual run starts immediately and does not move the next scheduled run', async () => {
-  const { schedules, queue } = await openGroups(await newStore(), new FakeNode());
+  const { schedules, queue } = await openArrays(await newStore(), new FakeNode());
   const yearly = { cron: '@yearly', zone: 'UTC', overlap: 'skip', missed: 'run' } as const;
   const common = {
     owner: 'local',
@@ -297,7 +297,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
   const owner = 'local';
   const common = { owner, createdAt: 1, spec: admitted({ command: ['true'] }) };
   const schedules = new Schedules(store, clock, () => {});
-  const groups = new Groups(store, () => {});
+  const arrays = new JobArrays(store, () => {});
   const services = new Services({
     store,
     clock,
@@ -309,7 +309,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
   });
   const times = { cron: '* * * * *', zone: 'UTC', overlap: 'allow', missed: 'run' } as const;
   await schedules.add({ ...common, ...times, isPaused: false }, commitWith());
-  await groups.add({ ...baseArray, owner, count: 10 }, commitWith());
+  await arrays.add({ ...baseArray, owner, count: 10 }, commitWith());
   const state = { isStopped: false, isProven: false, earlier: [], failure: null, isEach: false };
   const version = { image: null, generation: 1, lastGeneration: 1, replicas: 5, ...state };
   await services.save({ ...common, ...version, id: 'a'.repeat(16), name: 'web' }, commitWith());
@@ -322,7 +322,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
       queueCapacityFor(Number.POSITIVE_INFINITY),
     );
     const changed = { isFleetChanged: true, changedGroups: noChangedGroups(), slotBudget };
-    return [schedules, groups, services].map((one) => {
+    return [schedules, arrays, services].map((one) => {
       const { steps, start } = one.reconcile(at, tasks.view, changed);
       for (const step of steps) step.apply();
       const made = start.map((member, index) =>
@@ -351,20 +351,20 @@ test('schedules, arrays and services respect the queue limit of their owner', as
 
 test('eviction removes arrays only from the owner with the largest share', async () => {
   const store = await newStore();
-  const { groups, queue } = await openGroups(store, new FakeNode());
-  const listBytes = taskLimits.groupListsBytesMax / 3;
+  const { arrays, queue } = await openArrays(store, new FakeNode());
+  const listBytes = taskLimits.arrayListsBytesMax / 3;
   const add = async (owner: string, bytes: number) => {
-    const group = await groups.add(
+    const array = await arrays.add(
       { ...baseArray, count: 1, owner, listBytes: bytes },
       commitWith(),
     );
-    await until('it has ended', async () => groups.progressOf(group).endedAt !== null);
-    return group.id;
+    await until('it has ended', async () => arrays.progressOf(array).endedAt !== null);
+    return array.id;
   };
   const ids = [await add('ann', 100)];
   for (let count = 0; count < 5; count++) ids.push(await add('bob', listBytes));
   assert.deepEqual(
-    groups.all.map(({ id }) => id),
+    arrays.all.map(({ id }) => id),
     [ids[0], ...ids.slice(-2)],
   );
   await queue.stop();
@@ -372,15 +372,15 @@ test('eviction removes arrays only from the owner with the largest share', async
 
 test('arrays are listed in submission order after a restart', async () => {
   const store = await newStore();
-  const { groups, queue } = await openGroups(store, new FakeNode());
+  const { arrays, queue } = await openArrays(store, new FakeNode());
   const ids: string[] = [];
   for (let count = 0; count < 11; count++) {
-    ids.push((await groups.add({ ...baseArray, count: 1 }, commitWith())).id);
+    ids.push((await arrays.add({ ...baseArray, count: 1 }, commitWith())).id);
   }
   await queue.stop();
-  const next = await openGroups(store, new FakeNode());
+  const next = await openArrays(store, new FakeNode());
   assert.deepEqual(
-    next.groups.all.map(({ id }) => id),
+    next.arrays.all.map(({ id }) => id),
     ids,
   );
   await next.queue.stop();

@@ -1,7 +1,7 @@
 /** The job array reconciler: stores arrays, creates their tasks and counts the results. */
 
 import { MusterError } from '../../../lib/errors.ts';
-import { isGroupId } from '../../../lib/ids.ts';
+import { isArrayId } from '../../../lib/ids.ts';
 import {
   type AuditedCommit,
   Collection,
@@ -19,10 +19,10 @@ import { isTerminal } from '../../model/states.ts';
 import { blobsOf } from '../../model/storage-spec.ts';
 import type { Moment } from '../../model/timing.ts';
 import {
+  type ArrayProgress,
+  type ArrayRecord,
+  ArrayTurn,
   type ElementMarks,
-  type GroupProgress,
-  type GroupRecord,
-  GroupTurn,
   indexOf,
   isEnding,
   newProgress,
@@ -33,15 +33,16 @@ const lastNumberKey = 'last';
 
 /**
  * Manages job arrays. It creates as many element tasks as the queue has capacity for, and counts
- * how they end. An array's `GroupProgress` changes only in a tick of the queue. User requests
- * (cancel, retry) change the separate `GroupRecord` instead.
+ * how they end. An array's `ArrayProgress` changes only in a tick of the queue. User requests
+ * (cancel, retry) change the separate `ArrayRecord` instead.
  */
-export class Groups implements Reconciler {
+export class JobArrays implements Reconciler {
   readonly #store: Store;
   readonly #wake: () => void;
   readonly #notifications: Pick<TaskNotifications, 'ended'> | undefined;
-  readonly #groups = new Collection<GroupRecord>('groups');
-  readonly #progress = new Collection<GroupProgress>('group-progress');
+  // The stored collections keep the names that earlier releases gave them.
+  readonly #arrays = new Collection<ArrayRecord>('groups');
+  readonly #progress = new Collection<ArrayProgress>('group-progress');
   /**
    * Bitmaps of the failed, cancelled and retried elements, keyed by array id and block number, such
    * as `g12/0`.
@@ -65,30 +66,30 @@ export class Groups implements Reconciler {
   }
 
   async start(): Promise<void> {
-    for (const all of [this.#groups, this.#progress, this.#marks, this.#numbers]) {
+    for (const all of [this.#arrays, this.#progress, this.#marks, this.#numbers]) {
       await all.load(this.#store);
     }
-    for (const group of this.all) {
-      if (this.progressOf(group).endedAt === null) this.#due.add(group.id);
-      else this.#ended.add(group.id);
+    for (const array of this.all) {
+      if (this.progressOf(array).endedAt === null) this.#due.add(array.id);
+      else this.#ended.add(array.id);
     }
   }
 
-  get all(): readonly GroupRecord[] {
-    return this.#groups.all().map(([, group]) => group);
+  get all(): readonly ArrayRecord[] {
+    return this.#arrays.all().map(([, array]) => array);
   }
 
-  find(id: string): GroupRecord | undefined {
-    return this.#groups.get(id);
+  find(id: string): ArrayRecord | undefined {
+    return this.#arrays.get(id);
   }
 
-  progressOf({ id, createdAt }: GroupRecord): GroupProgress {
+  progressOf({ id, createdAt }: ArrayRecord): ArrayProgress {
     return this.#progress.get(id) ?? newProgress(createdAt);
   }
 
   /** Returns the hashes of the input files that unfinished arrays still need. */
   neededFiles(): readonly string[] {
-    const live = this.all.filter((group) => this.progressOf(group).endedAt === null);
+    const live = this.all.filter((array) => this.progressOf(array).endedAt === null);
     return live.flatMap(({ spec, items }) => {
       const own = items?.flatMap(({ inputs = [] }) => inputs) ?? [];
       return [...blobsOf(spec), ...own].map(({ sha256 }) => sha256);
@@ -96,45 +97,45 @@ export class Groups implements Reconciler {
   }
 
   /** Assigns an id and stores the array. At the limit, evicts old ended arrays. */
-  async add(group: Omit<GroupRecord, 'id'>, commit: AuditedCommit): Promise<GroupRecord> {
+  async add(array: Omit<ArrayRecord, 'id'>, commit: AuditedCommit): Promise<ArrayRecord> {
     const number = (this.#numbers.get(lastNumberKey) ?? 0) + 1;
-    const added = { ...group, id: `g${number}` };
+    const added = { ...array, id: `g${number}` };
     const steps = [
-      ...this.#evict(group),
+      ...this.#evict(array),
       this.#numbers.put(lastNumberKey, number),
-      this.#groups.put(added.id, added),
+      this.#arrays.put(added.id, added),
     ];
     await commit.withAuditFields({ subject: added.id }).commit(this.#store, [], steps);
     this.#markDue(added);
     return added;
   }
 
-  async save(group: GroupRecord, commit: AuditedCommit): Promise<void> {
-    await commit.commit(this.#store, [], [this.#groups.put(group.id, group)]);
-    this.#markDue(group);
+  async save(array: ArrayRecord, commit: AuditedCommit): Promise<void> {
+    await commit.commit(this.#store, [], [this.#arrays.put(array.id, array)]);
+    this.#markDue(array);
   }
 
-  #markDue({ id }: GroupRecord): void {
+  #markDue({ id }: ArrayRecord): void {
     this.#due.add(id);
     this.#wake();
   }
 
-  #evict({ listBytes, owner }: Omit<GroupRecord, 'id'>): readonly Step[] {
-    const groupsMax = taskLimits.groupsMax;
-    const bytesMax = taskLimits.groupListsBytesMax;
+  #evict({ listBytes, owner }: Omit<ArrayRecord, 'id'>): readonly Step[] {
+    const arraysMax = taskLimits.arraysMax;
+    const bytesMax = taskLimits.arrayListsBytesMax;
     const unfinished = new Set(this.unfinished());
-    const own = [...unfinished].filter((group) => group.owner === owner).length;
-    let count = this.#groups.size;
-    let bytes = this.all.reduce((sum, group) => sum + group.listBytes, listBytes);
+    const own = [...unfinished].filter((array) => array.owner === owner).length;
+    let count = this.#arrays.size;
+    let bytes = this.all.reduce((sum, array) => sum + array.listBytes, listBytes);
     const ended = Map.groupBy(
-      this.all.filter((group) => !unfinished.has(group)),
-      (group) => group.owner,
+      this.all.filter((array) => !unfinished.has(array)),
+      (array) => array.owner,
     );
-    const evicted: GroupRecord[] = [];
-    while (count >= groupsMax || bytes > bytesMax) {
+    const evicted: ArrayRecord[] = [];
+    while (count >= arraysMax || bytes > bytesMax) {
       const [oldest] = largestShare(ended.values());
       if (oldest === undefined) {
-        throw tooManyGroups(
+        throw tooManyArrays(
           `${count} job arrays are unfinished, and their item lists total ${bytes} bytes`,
         );
       }
@@ -143,11 +144,11 @@ export class Groups implements Reconciler {
       bytes -= oldest.listBytes;
       evicted.push(oldest);
     }
-    if (own >= groupsMax / 2) throw tooManyGroups(`${own} of your job arrays are unfinished`);
+    if (own >= arraysMax / 2) throw tooManyArrays(`${own} of your job arrays are unfinished`);
     const ids = new Set(evicted.map(({ id }) => id));
     const marks = this.#marks.all().filter(([id]) => ids.has(id.split('/')[0] ?? ''));
     return [
-      ...[...ids].flatMap((id) => [this.#groups.delete(id), this.#progress.delete(id)]),
+      ...[...ids].flatMap((id) => [this.#arrays.delete(id), this.#progress.delete(id)]),
       ...marks.map(([id]) => this.#marks.delete(id)),
     ];
   }
@@ -162,50 +163,50 @@ export class Groups implements Reconciler {
   reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult {
     const { isFleetChanged, changedGroups, slotBudget } = changed;
     const ended = [...this.#ended].flatMap((id) => {
-      const group = this.find(id);
-      if (group === undefined) return [];
-      const progress = this.progressOf(group);
-      const { name = id } = group.spec;
-      return progress.endedAt === null ? [] : [{ id, state: endStateOf(group, progress), name }];
+      const array = this.find(id);
+      if (array === undefined) return [];
+      const progress = this.progressOf(array);
+      const { name = id } = array.spec;
+      return progress.endedAt === null ? [] : [{ id, state: endStateOf(array, progress), name }];
     });
     this.#ended.clear();
     const result: ReconcileResult = { start: [], stop: [], steps: [], ended };
     const dueIds = new Set([...this.#due, ...changedGroups.array]);
     this.#due.clear();
     const live = isFleetChanged || dueIds.size > 0 ? this.unfinished() : [];
-    for (const group of live) {
-      if (isFleetChanged || dueIds.has(group.id)) {
-        this.#reconcileOne(at, tasks, group, { count: live.length, slotBudget }, result);
+    for (const array of live) {
+      if (isFleetChanged || dueIds.has(array.id)) {
+        this.#reconcileOne(at, tasks, array, { count: live.length, slotBudget }, result);
       }
     }
     return result;
   }
 
   /** Returns the arrays that may still start tasks. */
-  unfinished(): readonly GroupRecord[] {
-    return this.all.filter((group) => {
-      const { endedAt, repeats } = this.progressOf(group);
-      return endedAt === null || repeats !== group.repeats;
+  unfinished(): readonly ArrayRecord[] {
+    return this.all.filter((array) => {
+      const { endedAt, repeats } = this.progressOf(array);
+      return endedAt === null || repeats !== array.repeats;
     });
   }
 
   #reconcileOne(
     at: Moment,
     tasks: DispatcherView,
-    group: GroupRecord,
+    array: ArrayRecord,
     { count, slotBudget }: { readonly count: number; readonly slotBudget: QueueSlotBudget },
     out: ReconcileResult,
   ): void {
-    const { id, owner, repeats: generation } = group;
-    const turn = this.#turnOf(group);
+    const { id, owner, repeats: generation } = array;
+    const turn = this.#turnOf(array);
     const members = tasks.membersOf(id);
     turn.repeat(at.wallMs);
     if (members.some(({ record }) => record.state !== 'pending')) turn.open();
-    if (isEnding(group, turn.progress)) {
+    if (isEnding(array, turn.progress)) {
       const { blockedBecause } = turn.progress;
-      const reason = group.cancelReason ?? blockedBecause ?? 'another task in the job array failed';
+      const reason = array.cancelReason ?? blockedBecause ?? 'another task in the job array failed';
       // Cancelling one rank cancels a whole multi-node job.
-      for (const { record } of group.spec.nodes === undefined ? members : members.slice(0, 1)) {
+      for (const { record } of array.spec.nodes === undefined ? members : members.slice(0, 1)) {
         if (record.cancelReason === null) out.stop.push({ taskId: record.id, reason });
       }
     }
@@ -215,73 +216,73 @@ export class Groups implements Reconciler {
     const grant = (requested: number) =>
       Math.max(
         members.length === 0 ? Math.min(1, requested) : 0,
-        slotBudget.take(owner, group.spec, requested),
+        slotBudget.take(owner, array.spec, requested),
       );
     const started = turn.start({ placed, waiting: members.length - placed }, count, grant);
     for (const position of started) {
-      const index = indexOf(group, position);
-      const spec = derivedSpec(group.spec, turn.specOf(position));
+      const index = indexOf(array, position);
+      const spec = derivedSpec(array.spec, turn.specOf(position));
       out.start.push({
         owner,
         spec,
         group: { kind: 'array', id, generation, index },
-        request: group.request,
+        request: array.request,
       });
     }
     turn.settle(at.wallMs);
-    out.steps.push(...this.#stepsOf(group, turn));
+    out.steps.push(...this.#stepsOf(array, turn));
   }
 
-  #turnOf(group: GroupRecord): GroupTurn {
-    const marksOf = (block: number) => this.#marks.get(`${group.id}/${block}`);
-    return new GroupTurn(group, this.progressOf(group), marksOf);
+  #turnOf(array: ArrayRecord): ArrayTurn {
+    const marksOf = (block: number) => this.#marks.get(`${array.id}/${block}`);
+    return new ArrayTurn(array, this.progressOf(array), marksOf);
   }
 
-  #stepsOf(group: GroupRecord, { progress, marks }: GroupTurn): readonly Step[] {
-    const { id } = group;
+  #stepsOf(array: ArrayRecord, { progress, marks }: ArrayTurn): readonly Step[] {
+    const { id } = array;
     if (progress.endedAt !== null) this.#ended.add(id);
     return [
-      ...this.#notificationSteps(group, progress),
+      ...this.#notificationSteps(array, progress),
       ...(progress === this.#progress.get(id) ? [] : [this.#progress.put(id, progress)]),
       ...[...marks].map(([block, marked]) => this.#marks.put(`${id}/${block}`, marked)),
     ];
   }
 
-  #notificationSteps(group: GroupRecord, progress: GroupProgress): readonly Step[] {
-    const { id, count, spec } = group;
-    if (progress.endedAt === null || this.progressOf(group).endedAt !== null) return [];
-    const state = endStateOf(group, progress);
+  #notificationSteps(array: ArrayRecord, progress: ArrayProgress): readonly Step[] {
+    const { id, count, spec } = array;
+    if (progress.endedAt === null || this.progressOf(array).endedAt !== null) return [];
+    const state = endStateOf(array, progress);
     const verb = state === 'cancelled' ? 'was cancelled' : state;
     const text = `${spec.name ?? id} ${verb}: ${progress.done} of ${count} tasks completed`;
-    return this.#notifications?.ended(spec, { id, path: `/tasks?q=group:${id}`, text }) ?? [];
+    return this.#notifications?.ended(spec, { id, path: `/tasks?q=array:${id}`, text }) ?? [];
   }
 
   /**
    * Counts ended tasks in the same commit that stores them, so that each is counted exactly once.
    */
   stepsForBatch(at: Moment, { inserts, updates }: Batch): readonly Step[] {
-    const turns = new Map<string, GroupTurn>();
+    const turns = new Map<string, ArrayTurn>();
     for (const record of [...inserts, ...updates]) {
       const { group: member, state, spec } = record;
       if (state === 'pending') {
         // The task may depend on an array that ended before the task was submitted. Report the end
         // of such an array again, so that the task does not wait forever.
-        for (const id of Object.keys(spec.after ?? {})) if (isGroupId(id)) this.#ended.add(id);
+        for (const id of Object.keys(spec.after ?? {})) if (isArrayId(id)) this.#ended.add(id);
       }
       if (member?.index === undefined || !isTerminal(state)) continue;
-      const group = this.find(member.id);
-      if (group === undefined) continue;
-      const turn = turns.get(group.id) ?? this.#turnOf(group);
-      turns.set(group.id, turn);
+      const array = this.find(member.id);
+      if (array === undefined) continue;
+      const turn = turns.get(array.id) ?? this.#turnOf(array);
+      turns.set(array.id, turn);
       record.rank = turn.end(member.index, record);
     }
     return [...turns].flatMap(([id, turn]) => {
-      const group = this.find(id);
-      if (group === undefined) return [];
+      const array = this.find(id);
+      if (array === undefined) return [];
       turn.settle(at.wallMs);
       // Reconcile again to cancel the remaining tasks.
-      if (group.failFast && turn.progress.failed > 0) this.#due.add(id);
-      return this.#stepsOf(group, turn);
+      if (array.failFast && turn.progress.failed > 0) this.#due.add(id);
+      return this.#stepsOf(array, turn);
     });
   }
 }
@@ -290,28 +291,28 @@ export class Groups implements Reconciler {
  * Returns the arrays of the owner who uses the largest share of the limits, or [] if there are
  * none. Evicting from that owner stops one user from displacing the arrays of others.
  */
-function largestShare(all: Iterable<readonly GroupRecord[]>): readonly GroupRecord[] {
-  const groupsMax = taskLimits.groupsMax;
-  const groupListsBytesMax = taskLimits.groupListsBytesMax;
-  const shareOf = (groups: readonly GroupRecord[]) =>
-    groups.reduce((sum, each) => sum + 1 / groupsMax + each.listBytes / groupListsBytesMax, 0);
-  let most: readonly GroupRecord[] = [];
-  for (const groups of all) if (shareOf(groups) > shareOf(most)) most = groups;
+function largestShare(all: Iterable<readonly ArrayRecord[]>): readonly ArrayRecord[] {
+  const arraysMax = taskLimits.arraysMax;
+  const arrayListsBytesMax = taskLimits.arrayListsBytesMax;
+  const shareOf = (arrays: readonly ArrayRecord[]) =>
+    arrays.reduce((sum, each) => sum + 1 / arraysMax + each.listBytes / arrayListsBytesMax, 0);
+  let most: readonly ArrayRecord[] = [];
+  for (const arrays of all) if (shareOf(arrays) > shareOf(most)) most = arrays;
   return most;
 }
 
 /** Returns the final state of an array that has ended. */
 export function endStateOf(
-  { cancelReason, count }: GroupRecord,
-  { done, failed }: GroupProgress,
+  { cancelReason, count }: ArrayRecord,
+  { done, failed }: ArrayProgress,
 ): 'completed' | 'failed' | 'cancelled' {
   if (done === count) return 'completed';
   return failed > 0 && cancelReason === null ? 'failed' : 'cancelled';
 }
 
-function tooManyGroups(details: string): MusterError {
+function tooManyArrays(details: string): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many job arrays', {
     details,
-    suggestion: 'wait for one to finish, or cancel one; to list them, run: muster groups list',
+    suggestion: 'wait for one to finish, or cancel one; to list them, run: muster arrays list',
   });
 }

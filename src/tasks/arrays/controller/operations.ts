@@ -6,7 +6,7 @@
 import type { Authoriser } from '../../../access/controller.ts';
 import type { Call } from '../../../accounts/controller/audit.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { isGroupId } from '../../../lib/ids.ts';
+import { isArrayId } from '../../../lib/ids.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
@@ -27,16 +27,16 @@ import type { DispatcherView } from '../../model/scheduler/view.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 import type { Blobs } from '../../ports/blobs.ts';
 import {
-  type groups as endpoints,
-  type GroupResultView,
-  type GroupView,
+  type arrays as endpoints,
+  type JobArrayResultView,
+  type JobArrayView,
   resultsMax,
 } from '../api.ts';
 import {
+  type ArrayProgress,
+  type ArrayRecord,
   type ArrayTemplate,
   elementSpec,
-  type GroupProgress,
-  type GroupRecord,
   indexOf,
   isEnding,
   newestNamed,
@@ -45,17 +45,17 @@ import {
 import { indexesOf } from '../model/index-ranges.ts';
 import { hasPlaceholder } from '../model/placeholders.ts';
 import { filledLengthMax, itemLength } from '../model/template.ts';
-import { type ArchiveReader, noOutput, writeGroupArchive } from './archive.ts';
-import { endStateOf, type Groups } from './arrays.ts';
+import { type ArchiveReader, noOutput, writeArrayArchive } from './archive.ts';
+import { endStateOf, type JobArrays } from './arrays.ts';
 
 /** Number of elements to validate before yielding to the event loop. */
 const validationBatchSize = 500;
 
-export interface GroupOperationsDeps {
+export interface ArrayOperationsDeps {
   readonly access: Authoriser;
   readonly admission: Admission;
   readonly uploads: Pick<Uploads, 'sizesOf'>;
-  readonly groups: Groups;
+  readonly arrays: JobArrays;
   readonly tasks: TaskOperations;
   readonly store: Store;
   readonly clock: Clock;
@@ -66,7 +66,7 @@ export interface GroupOperationsDeps {
 }
 
 /** An archive that is generated while it is read. */
-interface GroupArchive {
+interface ArrayArchive {
   readonly name: string;
   /**
    * Rejects with RESOURCE_EXHAUSTED at the limit of concurrent downloads, or with the reader's
@@ -78,54 +78,54 @@ interface GroupArchive {
 type Submission = Input<(typeof endpoints)['submit']>;
 
 /** Implements the job array API. */
-export class GroupOperations {
-  readonly #deps: GroupOperationsDeps;
+export class ArrayOperations {
+  readonly #deps: ArrayOperationsDeps;
   readonly #archiveQuota = new CallerQuota(taskLimits.archiveReadersMax);
 
-  constructor(deps: GroupOperationsDeps) {
+  constructor(deps: ArrayOperationsDeps) {
     this.#deps = deps;
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
     list: (page) => {
-      const { items, total } = pageOf(this.#deps.groups.all.toReversed(), page);
-      return { items: items.map((group) => this.#view(group)), total };
+      const { items, total } = pageOf(this.#deps.arrays.all.toReversed(), page);
+      return { items: items.map((array) => this.#view(array)), total };
     },
     show: ({ id }, { caller }) => {
-      const named = isGroupId(id)
+      const named = isArrayId(id)
         ? undefined
-        : newestNamed(this.#deps.groups.all, id, caller.principal.actor);
-      const group = named ?? this.#find(id);
-      return { ...this.#view(group), is_owner: this.#deps.access.owns(caller, group) };
+        : newestNamed(this.#deps.arrays.all, id, caller.principal.actor);
+      const array = named ?? this.#find(id);
+      return { ...this.#view(array), is_owner: this.#deps.access.owns(caller, array) };
     },
     submit: async (submission, { caller, commit }) => {
-      const { groups } = this.#deps;
+      const { arrays } = this.#deps;
       const { actor } = caller.principal;
       const { idempotency_key: key = null } = submission;
-      const existing = groups.all.find((one) => one.key === key && one.owner === actor);
+      const existing = arrays.all.find((one) => one.key === key && one.owner === actor);
       if (key !== null && existing !== undefined) return this.#view(existing);
       const { request } = caller;
-      const group = { ...(await this.#newRecord(caller, submission)), ...(request && { request }) };
-      const warnings = this.#deps.tasks.policyWarnings(caller, [group.spec]);
-      return { ...this.#view(await groups.add(group, commit)), ...warnings };
+      const array = { ...(await this.#newRecord(caller, submission)), ...(request && { request }) };
+      const warnings = this.#deps.tasks.policyWarnings(caller, [array.spec]);
+      return { ...this.#view(await arrays.add(array, commit)), ...warnings };
     },
     wait: async ({ id, timeout_ms: timeoutMs }, { abortSignal }) => {
-      const group = this.#find(id);
-      const hasFinished = () => this.#deps.groups.progressOf(group).endedAt !== null;
+      const array = this.#find(id);
+      const hasFinished = () => this.#deps.arrays.progressOf(array).endedAt !== null;
       await this.#until(id, async () => hasFinished(), timeoutMs, abortSignal());
       return this.#view(this.#find(id));
     },
     results: async ({ id, order = 'ended', after, timeout_ms: timeoutMs = 0 }, { abortSignal }) => {
-      const group = this.#find(id);
+      const array = this.#find(id);
       const by = order === 'ended' ? 'rank' : 'index';
       // A retry of a multi-node job replaces all earlier results.
-      const { since } = this.#deps.groups.progressOf(group);
-      const replaced = group.spec.nodes === undefined ? 0 : since.ended;
+      const { since } = this.#deps.arrays.progressOf(array);
+      const replaced = array.spec.nodes === undefined ? 0 : since.ended;
       const last = after ?? (by === 'rank' ? replaced : -1);
-      let results: readonly GroupResultView[] = [];
+      let results: readonly JobArrayResultView[] = [];
       // Read the array's state before its results, so that a client that sees an ended array has
       // not missed any result.
-      let view = this.#view(group);
+      let view = this.#view(array);
       const poll = async () => {
         view = this.#view(this.#find(id));
         if (view.ended_at !== null) {
@@ -134,53 +134,53 @@ export class GroupOperations {
           await this.#deps.store.commit([]);
           view = this.#view(this.#find(id));
         }
-        results = await this.#results(group, by, last, view.ended_at !== null);
+        results = await this.#results(array, by, last, view.ended_at !== null);
         return results.length > 0 || view.ended_at !== null;
       };
       await this.#until(id, poll, timeoutMs, abortSignal());
-      return { group: view, results };
+      return { array: view, group: view, results };
     },
     cancel: async ({ id }, { caller, commit }) => {
-      const group = this.#findForUpdate(caller, id);
-      if (this.#deps.groups.progressOf(group).endedAt !== null) throw hasEnded(group);
+      const array = this.#findForUpdate(caller, id);
+      if (this.#deps.arrays.progressOf(array).endedAt !== null) throw hasEnded(array);
       const cancelReason = `cancelled by ${caller.principal.actor}`;
-      await this.#deps.groups.save({ ...group, cancelReason }, commit);
+      await this.#deps.arrays.save({ ...array, cancelReason }, commit);
       return this.#view(this.#find(id));
     },
     retry: async ({ id }, { caller, commit }) => {
-      const group = this.#findForUpdate(caller, id);
-      const { failed, cancelled, next, endedAt } = this.#deps.groups.progressOf(group);
-      const isLeft = endedAt !== null && next < group.count;
-      if (failed + cancelled === 0 && !isLeft) throw nothingFailed(group);
-      this.#deps.admission.check(['access'], group.spec, { caller, work: group });
-      this.#deps.queue.checkPolicies(group.spec, group.owner);
-      const retried = { ...group, cancelReason: null, repeats: group.repeats + 1 };
-      await this.#deps.groups.save(retried, commit);
+      const array = this.#findForUpdate(caller, id);
+      const { failed, cancelled, next, endedAt } = this.#deps.arrays.progressOf(array);
+      const isLeft = endedAt !== null && next < array.count;
+      if (failed + cancelled === 0 && !isLeft) throw nothingFailed(array);
+      this.#deps.admission.check(['access'], array.spec, { caller, work: array });
+      this.#deps.queue.checkPolicies(array.spec, array.owner);
+      const retried = { ...array, cancelReason: null, repeats: array.repeats + 1 };
+      await this.#deps.arrays.save(retried, commit);
       return this.#view(this.#find(id));
     },
   };
 
   /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
-  openArchive(caller: AuthenticatedCaller, id: string): GroupArchive {
-    const { groups, tasks } = this.#deps;
-    const group = this.#find(id);
+  openArchive(caller: AuthenticatedCaller, id: string): ArrayArchive {
+    const { arrays, tasks } = this.#deps;
+    const array = this.#find(id);
     const nodes = new PortableNames();
-    const isByNode = filesBy(group) === 'node';
+    const isByNode = filesBy(array) === 'node';
     const directoryOf = (task: TaskRecord) => {
       const { node, index } = tasks.view(task);
       return isByNode && node !== null ? nodes.assign(node) : String(index);
     };
     const write = async (reader: ArchiveReader) =>
-      writeGroupArchive({ ...this.#deps, directoryOf }, group, groups.progressOf(group), reader);
+      writeArrayArchive({ ...this.#deps, directoryOf }, array, arrays.progressOf(array), reader);
     const read = async (reader: ArchiveReader) =>
       this.#archiveQuota.withSlot(caller, () => write(reader));
-    return { name: `${group.id}.zip`, read };
+    return { name: `${array.id}.zip`, read };
   }
 
   async #newRecord(
     caller: AuthenticatedCaller,
     submission: Submission,
-  ): Promise<Omit<GroupRecord, 'id'>> {
+  ): Promise<Omit<ArrayRecord, 'id'>> {
     const { admission, tasks, queue, clock } = this.#deps;
     // The schema describes TaskSpec and only the wire type is read-only, so a copy is safe to cast.
     const requested = structuredClone(submission.spec as TaskSpec);
@@ -189,7 +189,7 @@ export class GroupOperations {
     rejectUnsupportedSpec(spec);
     checkItems(submission);
     const elements = this.#elementsOf(submission, spec, caller);
-    const group = {
+    const array = {
       ...ownedBy(caller.principal),
       createdAt: clock.wallNow(),
       spec,
@@ -201,22 +201,22 @@ export class GroupOperations {
       repeats: 0,
       key: submission.idempotency_key ?? null,
     };
-    await this.#check(caller, group);
+    await this.#check(caller, array);
     // The elements were validated instead of the template. With `each_node`, they already have their nodes.
     const skipped = submission.each_node
       ? (['validation', 'quota'] as const)
       : (['validation'] as const);
     const admitted = admission.admit(spec, { caller }, skipped);
-    if (submission.each_node) queue.checkPolicies(admitted, group.owner);
-    if (spec.nodes !== undefined) queue.checkCapacity(group.owner, admitted, spec.nodes);
-    return { ...group, spec: admitted };
+    if (submission.each_node) queue.checkPolicies(admitted, array.owner);
+    if (spec.nodes !== undefined) queue.checkCapacity(array.owner, admitted, spec.nodes);
+    return { ...array, spec: admitted };
   }
 
   #elementsOf(
     { array, items, each_node: isEach, max_running: maxRunning, fail_fast: failFast }: Submission,
     spec: TaskSpec,
     caller: AuthenticatedCaller,
-  ): Pick<GroupRecord, 'count' | 'first' | 'step' | 'indexes' | 'items' | 'listBytes'> {
+  ): Pick<ArrayRecord, 'count' | 'first' | 'step' | 'indexes' | 'items' | 'listBytes'> {
     if (spec.nodes !== undefined) {
       if (array ?? items ?? (isEach || maxRunning || failFast)) {
         throw invalid(
@@ -235,7 +235,7 @@ export class GroupOperations {
     if (array !== undefined) return { ...indexesOf([array].flat()), items: null };
     if (items !== undefined) {
       // Safe for the same reason as the cast in `#newRecord`.
-      const own = structuredClone(items) as NonNullable<GroupRecord['items']>;
+      const own = structuredClone(items) as NonNullable<ArrayRecord['items']>;
       const listBytes = JSON.stringify(own).length;
       return { count: own.length, first: 1, step: 1, items: own, listBytes };
     }
@@ -255,8 +255,8 @@ export class GroupOperations {
    * Validates the element specs, which can be invalid after substitution even if the template is
    * valid.
    */
-  async #check(caller: AuthenticatedCaller, group: ArrayTemplate): Promise<void> {
-    const { spec, items } = group;
+  async #check(caller: AuthenticatedCaller, array: ArrayTemplate): Promise<void> {
+    const { spec, items } = array;
     const hasPerElementFiles =
       spec.outputs?.some(hasPlaceholder) || items?.some(({ inputs }) => inputs);
     const lengths = items?.map(itemLength) ?? [0];
@@ -272,19 +272,19 @@ export class GroupOperations {
       );
     }
     const sizes = new Map<string, number>();
-    await this.#checkElement(caller, group, longest, sizes);
+    await this.#checkElement(caller, array, longest, sizes);
     if (!hasPerElementFiles) return;
     const { inputs = [], outputs = [] } = spec;
     const filesPerElement = inputs.length + outputs.length * width;
-    if (lengths.length * filesPerElement > taskLimits.groupFilesMax) {
+    if (lengths.length * filesPerElement > taskLimits.arrayFilesMax) {
       throw invalid(
         'the job array has too many files in total',
-        `${lengths.length} elements with up to ${filesPerElement} files each; the limit is ${taskLimits.groupFilesMax}`,
+        `${lengths.length} elements with up to ${filesPerElement} files each; the limit is ${taskLimits.arrayFilesMax}`,
       );
     }
     // Only the files still need checking per element. Yield regularly to keep the event loop
     // responsive.
-    const files = { ...group, isShell: false, spec: { command: ['true'], inputs, outputs } };
+    const files = { ...array, isShell: false, spec: { command: ['true'], inputs, outputs } };
     for (const position of lengths.keys()) {
       if (position % validationBatchSize === 0) await new Promise(setImmediate);
       await this.#checkElement(caller, files, position, sizes);
@@ -293,12 +293,12 @@ export class GroupOperations {
 
   async #checkElement(
     caller: AuthenticatedCaller,
-    group: ArrayTemplate,
+    array: ArrayTemplate,
     position: number,
     sizes: Map<string, number>,
   ): Promise<void> {
-    const own = elementSpec(group, position);
-    const where = group.items === null ? '' : `items/${position}/`;
+    const own = elementSpec(array, position);
+    const where = array.items === null ? '' : `items/${position}/`;
     const escapingPath = own.outputs?.find((path) => /^\/|(^|\/)\.\.(\/|$)/.test(path));
     if (escapingPath !== undefined) {
       throw invalid(
@@ -311,14 +311,14 @@ export class GroupOperations {
   }
 
   async #results(
-    array: GroupRecord,
+    array: ArrayRecord,
     by: 'rank' | 'index',
     after: number,
     hasFinished: boolean,
-  ): Promise<readonly GroupResultView[]> {
+  ): Promise<readonly JobArrayResultView[]> {
     const { store, tasks } = this.#deps;
     const found = await store.elements(array.id, { by, after, limit: resultsMax });
-    const results: GroupResultView[] = [];
+    const results: JobArrayResultView[] = [];
     const indexAfter = (index: number) => indexOf(array, positionOfIndex(array, index + 1));
     let expected = indexAfter(after);
     for (const task of found) {
@@ -365,75 +365,75 @@ export class GroupOperations {
     }
   }
 
-  #find(id: string): GroupRecord {
-    const group = this.#deps.groups.find(id.toLowerCase());
-    if (group !== undefined) return group;
-    throw noSuch('group', id, []);
+  #find(id: string): ArrayRecord {
+    const array = this.#deps.arrays.find(id.toLowerCase());
+    if (array !== undefined) return array;
+    throw noSuch('array', id, []);
   }
 
-  #findForUpdate(caller: AuthenticatedCaller, id: string): GroupRecord {
-    const group = this.#find(id);
-    this.#deps.access.require(caller, 'array.manage', group);
-    return group;
+  #findForUpdate(caller: AuthenticatedCaller, id: string): ArrayRecord {
+    const array = this.#find(id);
+    this.#deps.access.require(caller, 'array.manage', array);
+    return array;
   }
 
-  #view(group: GroupRecord): GroupView {
+  #view(array: ArrayRecord): JobArrayView {
     const { dispatcher } = this.#deps.queue;
-    const progress = this.#deps.groups.progressOf(group);
+    const progress = this.#deps.arrays.progressOf(array);
     const { done, failed, cancelled } = progress;
-    const members = dispatcher.membersOf(group.id);
+    const members = dispatcher.membersOf(array.id);
     const running = members.filter(({ isPlaced }) => isPlaced).length;
     return {
-      id: group.id,
-      name: group.spec.name ?? null,
-      ...this.#stateOf(group, progress, running),
-      owner: group.owner,
-      command: group.spec.command,
-      count: group.count,
-      is_multi_node: group.spec.nodes !== undefined,
+      id: array.id,
+      name: array.spec.name ?? null,
+      ...this.#stateOf(array, progress, running),
+      owner: array.owner,
+      command: array.spec.command,
+      count: array.count,
+      is_multi_node: array.spec.nodes !== undefined,
       done,
       failed,
       cancelled,
       running,
-      max_running: group.maxRunning,
-      remaining_ms: this.#remainingMs(group, progress),
-      outputs_keyed_by: filesBy(group),
-      created_at: isoTime(group.createdAt),
+      max_running: array.maxRunning,
+      remaining_ms: this.#remainingMs(array, progress),
+      outputs_keyed_by: filesBy(array),
+      created_at: isoTime(array.createdAt),
       ended_at: isoTimeOrNull(progress.endedAt),
     };
   }
 
   #stateOf(
-    group: GroupRecord,
-    progress: GroupProgress,
+    array: ArrayRecord,
+    progress: ArrayProgress,
     running: number,
-  ): Pick<GroupView, 'state' | 'reason'> {
+  ): Pick<JobArrayView, 'state' | 'reason'> {
     const { failed, endedAt, next, cancelled } = progress;
-    const isStopped = isEnding(group, progress) && next < group.count;
+    const isStopped = isEnding(array, progress) && next < array.count;
     const why =
-      group.cancelReason ??
+      array.cancelReason ??
       progress.blockedBecause ??
       (isStopped ? 'stopped at the first failure' : null);
     if (endedAt === null) {
       if (running > 0) return { state: 'running', reason: why };
       const { queue, clock } = this.#deps;
-      const [rank] = group.spec.nodes === undefined ? [] : queue.dispatcher.membersOf(group.id);
+      const [rank] = array.spec.nodes === undefined ? [] : queue.dispatcher.membersOf(array.id);
       if (rank?.record.state === 'pending')
         return { state: 'queued', reason: why ?? rank.record.reason ?? 'waiting to retry' };
       const { summary } = queue.dispatcher.explain(
         clock.wallNow(),
-        elementSpec(group, Math.min(next, group.count - 1)),
-        rank?.record ?? { owner: group.owner },
+        elementSpec(array, Math.min(next, array.count - 1)),
+        rank?.record ?? { owner: array.owner },
       );
       return { state: 'queued', reason: why ?? summary };
     }
-    const state = endStateOf(group, progress);
+    const state = endStateOf(array, progress);
     if (state === 'completed') return { state, reason: null };
-    const counted = state === 'failed' ? `${failed} of ${group.count} failed` : null;
-    return { state, reason: why ?? counted ?? `${cancelled} of ${group.count} were cancelled` };
+    const counted = state === 'failed' ? `${failed} of ${array.count} failed` : null;
+    return { state, reason: why ?? counted ?? `${cancelled} of ${array.count} were cancelled` };
   }
 
-  #remainingMs({ count }: GroupRecord, progress: GroupProgress): number | null {
+  #remainingMs({ count }: ArrayRecord, progress: ArrayProgress): number | null {
     const { done, failed, cancelled, ended, since, endedAt } = progress;
     const passed = ended - since.ended;
     if (endedAt !== null || passed === 0) return null;
@@ -442,7 +442,7 @@ export class GroupOperations {
   }
 }
 
-function filesBy({ items, spec }: GroupRecord): GroupView['outputs_keyed_by'] {
+function filesBy({ items, spec }: ArrayRecord): JobArrayView['outputs_keyed_by'] {
   const { outputs = [], nodes } = spec;
   if (nodes !== undefined) return 'rank';
   if (items?.[0]?.node !== undefined) return 'node';
@@ -482,13 +482,13 @@ function invalid(message: string, details: string): MusterError {
   return new MusterError('INVALID_ARGUMENT', message, { details });
 }
 
-function hasEnded({ id }: GroupRecord): MusterError {
+function hasEnded({ id }: ArrayRecord): MusterError {
   return new MusterError('CONFLICT', `job array ${id} has already ended`, {
     suggestion: `to retry its failed tasks, run: muster tasks retry ${id}`,
   });
 }
 
-function nothingFailed({ id }: GroupRecord): MusterError {
+function nothingFailed({ id }: ArrayRecord): MusterError {
   return new MusterError('CONFLICT', 'there is nothing to retry', {
     details: `${id} has no failed or cancelled tasks`,
   });

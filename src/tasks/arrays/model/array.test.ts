@@ -5,15 +5,15 @@ import * as fc from '../../../../tests/support/properties.ts';
 import type { TaskState } from '../../model/states.ts';
 import { admitted } from '../../testing/admitted.ts';
 import {
+  type ArrayProgress,
+  type ArrayRecord,
+  ArrayTurn,
   type ElementMarks,
   elementsPerBlock,
-  type GroupProgress,
-  type GroupRecord,
-  GroupTurn,
   newProgress,
 } from './array.ts';
 
-function group(changes: Partial<GroupRecord> = {}): GroupRecord {
+function array(changes: Partial<ArrayRecord> = {}): ArrayRecord {
   return {
     id: 'g1',
     owner: 'local',
@@ -35,18 +35,18 @@ function group(changes: Partial<GroupRecord> = {}): GroupRecord {
 
 /** Drives an array tick by tick, and holds the state that the store would hold between ticks. */
 class ArrayHarness {
-  group: GroupRecord;
-  progress: GroupProgress = newProgress(0);
+  array: ArrayRecord;
+  progress: ArrayProgress = newProgress(0);
   readonly marks = new Map<number, ElementMarks>();
   /** Indexes of the elements that have an unfinished task. */
   readonly live = new Set<number>();
 
-  constructor(definition: GroupRecord) {
-    this.group = definition;
+  constructor(definition: ArrayRecord) {
+    this.array = definition;
   }
 
-  turn(work: (turn: GroupTurn) => void): void {
-    const turn = new GroupTurn(this.group, this.progress, (block) => this.marks.get(block));
+  turn(work: (turn: ArrayTurn) => void): void {
+    const turn = new ArrayTurn(this.array, this.progress, (block) => this.marks.get(block));
     work(turn);
     turn.settle(1);
     this.progress = turn.progress;
@@ -57,7 +57,7 @@ class ArrayHarness {
     let indexes: readonly number[] = [];
     this.turn((turn) => {
       turn.repeat(1);
-      const { first, step } = this.group;
+      const { first, step } = this.array;
       const members = { placed, waiting: this.live.size - placed };
       indexes = turn.start(members, 1).map((position) => first + position * step);
       for (const index of indexes) {
@@ -84,7 +84,7 @@ test('each element completes once and the counts agree, for any order of failure
   });
   fc.assert(
     fc.property(shape, steps, (definition, ends) => {
-      const harness = new ArrayHarness(group(definition));
+      const harness = new ArrayHarness(array(definition));
       const completed = new Set<number>();
       const endOne = (pick: number, state: TaskState) => {
         const index = [...harness.live][pick % harness.live.size];
@@ -95,7 +95,7 @@ test('each element completes once and the counts agree, for any order of failure
         completed.add(index);
       };
       const repeat = () => {
-        harness.group = { ...harness.group, repeats: harness.group.repeats + 1 };
+        harness.array = { ...harness.array, repeats: harness.array.repeats + 1 };
       };
       for (const { pick, end, repeats } of ends) {
         harness.start();
@@ -118,7 +118,7 @@ test('each element completes once and the counts agree, for any order of failure
 });
 
 test('an array does not end until every ended task is counted', () => {
-  const harness = new ArrayHarness(group({ count: 2 }));
+  const harness = new ArrayHarness(array({ count: 2 }));
   harness.start();
   harness.end(0, 'completed');
   // The other task has ended too, but its commit has not counted it yet.
@@ -128,7 +128,7 @@ test('an array does not end until every ended task is counted', () => {
 });
 
 test('the number of waiting tasks is bounded regardless of the array size', () => {
-  const harness = new ArrayHarness(group({ count: 1_000_000 }));
+  const harness = new ArrayHarness(array({ count: 1_000_000 }));
   assert.equal(harness.start().length, 1000);
   assert.equal(harness.start().length, 0);
   assert.equal(harness.start(600).length, 600);
@@ -136,13 +136,13 @@ test('the number of waiting tasks is bounded regardless of the array size', () =
 });
 
 test('fail-fast ends an array at the first failure, and a retry resumes it', () => {
-  const harness = new ArrayHarness(group({ failFast: true, maxRunning: 2 }));
+  const harness = new ArrayHarness(array({ failFast: true, maxRunning: 2 }));
   assert.deepEqual(harness.start(), [0, 1]);
   harness.end(0, 'failed');
   assert.deepEqual(harness.start(), []);
   harness.end(1, 'cancelled');
   assert.equal(harness.progress.endedAt, 1);
-  harness.group = { ...harness.group, repeats: 1 };
+  harness.array = { ...harness.array, repeats: 1 };
   assert.deepEqual(harness.start(), [0, 1]);
   assert.equal(harness.progress.endedAt, null);
 });

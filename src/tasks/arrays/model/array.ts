@@ -13,13 +13,13 @@ import type { RequestContext } from '../../../lib/request-context.ts';
 import type { AdmittedSpec } from '../../model/admitted-spec.ts';
 import type { TaskRecord } from '../../model/records.ts';
 import type { TaskSpec } from '../../model/spec.ts';
-import { type GroupItem, specOf } from './template.ts';
+import { type ArrayItem, specOf } from './template.ts';
 
 /**
  * The stored definition of a job array. Elements have positions from 0, and their tasks are created
  * on demand. Times are wall-clock milliseconds since 1970.
  */
-export interface GroupRecord extends Owned {
+export interface ArrayRecord extends Owned {
   readonly id: string;
   /** Template for the spec of every element, before its item is substituted. */
   readonly spec: AdmittedSpec;
@@ -30,7 +30,7 @@ export interface GroupRecord extends Owned {
   /** All indexes in ascending order, if they come from several ranges. `step` does not apply then. */
   readonly indexes?: readonly number[];
   /** Per-element data, or null if the elements differ only by index. */
-  readonly items: readonly GroupItem[] | null;
+  readonly items: readonly ArrayItem[] | null;
   /** The command is `[SHELL, '-c', SCRIPT]`, and the values of the items are passed to the script as data. */
   readonly isShell?: boolean;
   /** Size of `items` or `indexes` as JSON. */
@@ -50,7 +50,7 @@ export interface GroupRecord extends Owned {
 }
 
 /** The progress of a job array. It is updated in the same commit as the array's tasks. */
-export interface GroupProgress {
+export interface ArrayProgress {
   /** Position of the first element that has never had a task. */
   readonly next: number;
   /** Number of elements that are queued for a retry and have no new task yet. */
@@ -60,7 +60,7 @@ export interface GroupProgress {
   readonly cancelled: number;
   /** Number of tasks that have ended. A retried element counts once per task. */
   readonly ended: number;
-  /** Number of retry requests (`GroupRecord.repeats`) that have been applied. */
+  /** Number of retry requests (`ArrayRecord.repeats`) that have been applied. */
   readonly repeats: number;
   /** Whether the array's dependencies (`after`) are satisfied. */
   readonly isOpen: boolean;
@@ -73,15 +73,15 @@ export interface GroupProgress {
 
 /** Returns the owner's newest job array with this name. Other users can give theirs any name. */
 export function newestNamed(
-  groups: readonly GroupRecord[],
+  arrays: readonly ArrayRecord[],
   name: string,
   owner: string,
-): GroupRecord | undefined {
-  const named = groups.filter((group) => group.spec.name === name && group.owner === owner);
+): ArrayRecord | undefined {
+  const named = arrays.filter((array) => array.spec.name === name && array.owner === owner);
   return named.toSorted((a, b) => a.createdAt - b.createdAt).at(-1);
 }
 
-export function newProgress(at: number): GroupProgress {
+export function newProgress(at: number): ArrayProgress {
   const none = { next: 0, again: 0, done: 0, failed: 0, cancelled: 0, ended: 0, repeats: 0 };
   return { ...none, isOpen: false, blockedBecause: null, since: { at, ended: 0 }, endedAt: null };
 }
@@ -115,9 +115,9 @@ export interface LiveMembers {
 }
 
 /** Whether the array must start no more tasks: it is cancelled, blocked or has failed fast. */
-export function isEnding(group: GroupRecord, progress: GroupProgress): boolean {
-  const isCancelled = group.cancelReason !== null || progress.blockedBecause !== null;
-  return isCancelled || (group.failFast && progress.failed > 0);
+export function isEnding(array: ArrayRecord, progress: ArrayProgress): boolean {
+  const isCancelled = array.cancelReason !== null || progress.blockedBecause !== null;
+  return isCancelled || (array.failFast && progress.failed > 0);
 }
 
 /**
@@ -125,7 +125,7 @@ export function isEnding(group: GroupRecord, progress: GroupProgress): boolean {
  * element has a task, which waits for them. Once that task may run, `isOpen` is set and the other
  * tasks are created.
  */
-function awaitsDependencies({ spec }: GroupRecord, { isOpen }: GroupProgress): boolean {
+function awaitsDependencies({ spec }: ArrayRecord, { isOpen }: ArrayProgress): boolean {
   return spec.after !== undefined && !isOpen;
 }
 
@@ -135,7 +135,7 @@ export function indexOf({ first, step, indexes }: ArrayTemplate, position: numbe
 }
 
 /** Returns the position of the first element whose index is at least `index`. */
-export function positionOfIndex({ first, step, indexes }: GroupRecord, index: number): number {
+export function positionOfIndex({ first, step, indexes }: ArrayRecord, index: number): number {
   if (indexes === undefined) return Math.max(0, Math.ceil((index - first) / step));
   let [low, high] = [0, indexes.length];
   while (low < high) {
@@ -147,13 +147,13 @@ export function positionOfIndex({ first, step, indexes }: GroupRecord, index: nu
 }
 
 /** The fields of a job array that determine the specs of its elements. */
-export interface ArrayTemplate extends Omit<GroupRecord, 'id' | 'spec'> {
+export interface ArrayTemplate extends Omit<ArrayRecord, 'id' | 'spec'> {
   readonly spec: TaskSpec;
 }
 
 /** Returns the task spec of the element at a position. */
-export function elementSpec(group: ArrayTemplate, position: number): TaskSpec {
-  return specOf(group.spec, group.items?.[position], indexOf(group, position), group.isShell);
+export function elementSpec(array: ArrayTemplate, position: number): TaskSpec {
+  return specOf(array.spec, array.items?.[position], indexOf(array, position), array.isShell);
 }
 
 type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;
@@ -162,29 +162,29 @@ type EndedElement = Pick<TaskRecord, 'state' | 'attempt' | 'reason'>;
  * Accumulates the changes to one array during one scheduler tick. The caller stores `progress` and
  * `marks` afterwards.
  */
-export class GroupTurn {
-  readonly #group: GroupRecord;
+export class ArrayTurn {
+  readonly #array: ArrayRecord;
   readonly #marksOf: (block: number) => ElementMarks | undefined;
   /** The bitmaps that changed in this tick, by block number. */
   readonly marks = new Map<number, ElementMarks>();
-  progress: GroupProgress;
+  progress: ArrayProgress;
 
   constructor(
-    group: GroupRecord,
-    progress: GroupProgress,
+    array: ArrayRecord,
+    progress: ArrayProgress,
     marksOf: (block: number) => ElementMarks | undefined,
   ) {
-    this.#group = group;
+    this.#array = array;
     this.progress = progress;
     this.#marksOf = marksOf;
   }
 
   /** Applies a pending retry request by queueing all failed and cancelled elements again. */
   repeat(at: number): void {
-    const { repeats, count } = this.#group;
+    const { repeats, count } = this.#array;
     const { ended, failed, cancelled, again } = this.progress;
     if (repeats === this.progress.repeats) return;
-    if (this.#group.spec.nodes !== undefined) {
+    if (this.#array.spec.nodes !== undefined) {
       // Restart all ranks of a multi-node job, including those that have completed.
       this.progress = { ...newProgress(at), repeats, ended, since: { at, ended } };
       return;
@@ -213,15 +213,15 @@ export class GroupTurn {
    */
   start(
     { placed, waiting }: LiveMembers,
-    groupsCount: number,
+    arraysCount: number,
     grant = (requested: number) => requested,
   ): readonly number[] {
-    if (isEnding(this.#group, this.progress)) return [];
-    if (this.#group.spec.nodes !== undefined) return this.#startRanks(grant);
-    const share = Math.floor(waitingMax / Math.max(1, groupsCount));
+    if (isEnding(this.#array, this.progress)) return [];
+    if (this.#array.spec.nodes !== undefined) return this.#startRanks(grant);
+    const share = Math.floor(waitingMax / Math.max(1, arraysCount));
     const capacity = Math.max(arrayWaitingMin, Math.min(arrayWaitingMax, share)) - waiting;
-    const { count } = this.#group;
-    const max = awaitsDependencies(this.#group, this.progress) ? 1 : this.#group.maxRunning;
+    const { count } = this.#array;
+    const max = awaitsDependencies(this.#array, this.progress) ? 1 : this.#array.maxRunning;
     const allowed = (max ?? Number.POSITIVE_INFINITY) - placed - waiting;
     const { again, next } = this.progress;
     const requested = grant(Math.max(0, Math.min(capacity, allowed, again + count - next)));
@@ -233,7 +233,7 @@ export class GroupTurn {
 
   /** Creates all ranks of a multi-node job at once, even if the queue has become full. */
   #startRanks(grant: (requested: number) => number): readonly number[] {
-    const { count } = this.#group;
+    const { count } = this.#array;
     if (this.progress.next > 0) return [];
     grant(count);
     this.progress = { ...this.progress, next: count };
@@ -250,8 +250,8 @@ export class GroupTurn {
    * dependencies.
    */
   specOf(position: number): TaskSpec {
-    const spec = elementSpec(this.#group, position);
-    if (spec.after === undefined || awaitsDependencies(this.#group, this.progress)) return spec;
+    const spec = elementSpec(this.#array, position);
+    if (spec.after === undefined || awaitsDependencies(this.#array, this.progress)) return spec;
     const { after: _after, ...others } = spec;
     return others;
   }
@@ -260,7 +260,7 @@ export class GroupTurn {
     const taken: number[] = [];
     for (let block = 0; taken.length < count; block++) {
       // This limit is only a safeguard: `count` never exceeds the number of bits that are set.
-      if (block * elementsPerBlock >= this.#group.count) break;
+      if (block * elementsPerBlock >= this.#array.count) break;
       const marks = this.#marks(block);
       const found = setBits(marks.again, count - taken.length);
       if (found.length === 0) continue;
@@ -275,9 +275,9 @@ export class GroupTurn {
    * Records that an element's task has ended. Returns its rank in order of ending, starting at 1.
    */
   end(index: number, { state, attempt, reason }: EndedElement): number {
-    const position = positionOfIndex(this.#group, index);
+    const position = positionOfIndex(this.#array, index);
     const { done, failed, cancelled, ended } = this.progress;
-    const isFirst = awaitsDependencies(this.#group, this.progress);
+    const isFirst = awaitsDependencies(this.#array, this.progress);
     const counted = {
       ...this.progress,
       ended: ended + 1,
@@ -305,8 +305,8 @@ export class GroupTurn {
     const { next, again, done, failed, cancelled, endedAt } = this.progress;
     const live = next - again - done - failed - cancelled;
     if (endedAt !== null || live > 0) return;
-    const isAllStarted = next === this.#group.count && again === 0;
-    if (!isAllStarted && !isEnding(this.#group, this.progress)) return;
+    const isAllStarted = next === this.#array.count && again === 0;
+    if (!isAllStarted && !isEnding(this.#array, this.progress)) return;
     this.progress = { ...this.progress, endedAt: at };
   }
 

@@ -1,7 +1,7 @@
 /** The index ranges of a job array, in the syntax of Slurm's `--array`. */
 import { MusterError } from '../../../lib/errors.ts';
 import { taskLimits } from '../../limits.ts';
-import type { GroupRecord } from './array.ts';
+import type { ArrayRecord } from './array.ts';
 
 /** Both ends are inclusive. */
 export interface IndexRange {
@@ -37,11 +37,11 @@ export function parseArraySelection(text: string): ArraySelection | undefined {
  */
 export function indexesOf(
   ranges: readonly IndexRange[],
-): Pick<GroupRecord, 'count' | 'first' | 'step' | 'indexes' | 'listBytes'> {
+): Pick<ArrayRecord, 'count' | 'first' | 'step' | 'indexes' | 'listBytes'> {
   const count = ranges.reduce((sum, range) => sum + countOf(range), 0);
-  if (count > taskLimits.groupElementsMax) {
+  if (count > taskLimits.arrayElementsMax) {
     throw new MusterError('INVALID_ARGUMENT', 'the array has too many elements', {
-      details: `the array has ${count} elements; the limit is ${taskLimits.groupElementsMax}`,
+      details: `the array has ${count} elements; the limit is ${taskLimits.arrayElementsMax}`,
     });
   }
   const [only, ...others] = ranges;

@@ -14,7 +14,7 @@ import {
 } from './placeholders.ts';
 
 /** The data that is specific to one element of a job array. */
-export interface GroupItem {
+export interface ArrayItem {
   /** Replaces `{}` and its variants in the command and the output paths. */
   readonly text?: string;
   /** Alternative to `text` for any number of values, which positions such as `{2}` select from. */
@@ -29,7 +29,7 @@ export interface GroupItem {
 const valueOverheadLength = 48;
 
 /** Returns an upper bound for the length of the text that replaces one placeholder. */
-export function itemLength({ text = '', values }: GroupItem): number {
+export function itemLength({ text = '', values }: ArrayItem): number {
   return values?.reduce((sum, value) => sum + value.length + valueOverheadLength, 0) ?? text.length;
 }
 
@@ -69,7 +69,7 @@ function shellCommand(command: readonly string[], element: Element): string[] {
  */
 export function specOf(
   template: TaskSpec,
-  item: GroupItem | undefined,
+  item: ArrayItem | undefined,
   index: number,
   isShell = false,
 ): TaskSpec {

@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { GroupView } from '../../src/tasks/arrays/api.ts';
+import type { JobArrayView } from '../../src/tasks/arrays/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, useTestBed } from './support/test-bed.ts';
@@ -17,14 +17,14 @@ describe('job arrays', () => {
     [controller] = await bed.cluster(['controller', 'other']);
   });
 
-  const group = async (id: string) => await controller.json<GroupView>('groups', 'show', id);
+  const array = async (id: string) => await controller.json<JobArrayView>('arrays', 'show', id);
 
   test('a detached array survives a controller kill, and each element ends once', async () => {
     const script = 'echo $MUSTER_INDEX; test $MUSTER_INDEX != 30';
     const id = (
       await controller.expect('run', '--detach', '--array', '10-200:10', '--', 'sh', '-c', script)
     ).trim();
-    await until('some elements have ended', async () => (await group(id)).done > 2);
+    await until('some elements have ended', async () => (await array(id)).done > 2);
     await controller.kill();
     await controller.up();
     const { exitCode, stdout } = await controller.muster(['tasks', 'logs', id, '--follow']);
@@ -32,11 +32,11 @@ describe('job arrays', () => {
     const all = Array.from({ length: 20 }, (_, at) => String(10 * (at + 1)));
     const numbers = stdout.trim().split('\n');
     assert.deepEqual(numbers.toSorted(), all.toSorted());
-    const { state, count, done, failed } = await group(id);
+    const { state, count, done, failed } = await array(id);
     assert.deepEqual([state, count, done, failed], ['failed', 20, 19, 1]);
     await controller.expect('tasks', 'retry', id);
     await controller.expect('tasks', 'wait', id);
-    assert.equal((await controller.json<unknown[]>('tasks', 'list', '--group', id)).length, 21);
+    assert.equal((await controller.json<unknown[]>('tasks', 'list', '--array', id)).length, 21);
   });
 
   test("map keeps the input order, and uploads and fetches each element's files", async () => {
@@ -66,7 +66,7 @@ describe('job arrays', () => {
     assert.equal(stdout, 'n1\nn2\nn3\n');
     const { exitCode, stderr } = await controller.muster(['map', '--array', '1-3', 'echo {}']);
     assert.deepEqual([exitCode, /without \{\} placeholders/.test(stderr)], [2, true]);
-    const [newest] = await controller.json<GroupView[]>('groups', 'list');
+    const [newest] = await controller.json<JobArrayView[]>('arrays', 'list');
     const id = newest?.id ?? '';
     const fetched = await controller.muster(['fetch', id]);
     assert.deepEqual([fetched.exitCode, /only files declared/.test(fetched.stderr)], [6, true]);

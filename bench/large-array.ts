@@ -25,7 +25,7 @@ export async function run(): Promise<void> {
   const worker = fork(new URL('./noop-worker.ts', import.meta.url));
   worker.send(identity);
   await once(worker, 'message');
-  const { id } = await controller.client.submitGroup({
+  const { id } = await controller.client.submitArray({
     spec: { command: ['true'], requirements: { node: 'noop' } },
     array: { first: 1, last: elements },
   });
@@ -41,7 +41,7 @@ export async function run(): Promise<void> {
     await ended;
     controller = await startNode(host, { MUSTER_HOME: home });
   }
-  const { done, failed, cancelled } = await controller.client.request('GET /groups/:id', { id });
+  const { done, failed, cancelled } = await controller.client.request('GET /arrays/:id', { id });
   worker.send('count');
   const [distinct] = await once(worker, 'message');
   const seconds = ((performance.now() - startMs) / 1000).toFixed(0);
@@ -55,7 +55,7 @@ export async function run(): Promise<void> {
 
 async function until({ client }: BenchNode, id: string, count: number): Promise<void> {
   for (;;) {
-    const { done, ended_at: endedAt } = await client.request('GET /groups/:id', { id });
+    const { done, ended_at: endedAt } = await client.request('GET /arrays/:id', { id });
     if (done >= count || endedAt !== null) return;
     await new Promise((resolve) => setTimeout(resolve, 100));
   }

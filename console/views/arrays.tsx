@@ -3,7 +3,7 @@
 import { useSignal } from '@preact/signals';
 import { CircleX, Download } from 'lucide-preact';
 import { useEffect } from 'preact/hooks';
-import type { GroupResultView, GroupView } from '../../src/client/client.ts';
+import type { JobArrayResultView, JobArrayView } from '../../src/client/client.ts';
 import { commandText } from '../../src/lib/command-text.ts';
 import { request } from '../api/api.ts';
 import { decodeBase64 } from '../api/follow-stream.ts';
@@ -28,39 +28,39 @@ export function JobArrays() {
       <div class="title">
         <h1>Job arrays</h1>
       </div>
-      <Groups only={undefined} includesGroup={() => true} isPage />
+      <ArrayList only={undefined} includesArray={() => true} isPage />
     </main>
   );
 }
 
 /** One row per job array: the most recent arrays, or only the one that the task filter names. */
-export function Groups({
+export function ArrayList({
   only,
-  includesGroup,
+  includesArray,
   isPage = false,
 }: {
   /** The list has a page to itself, so it is expanded and has an empty state. */
   readonly isPage?: boolean;
   readonly only: string | undefined;
-  readonly includesGroup: (group: GroupView) => boolean;
+  readonly includesArray: (array: JobArrayView) => boolean;
 }) {
   const {
     data,
     error: loadError,
     refresh,
-  } = useLive(`groups ${only}`, async (abort) =>
+  } = useLive(`arrays ${only}`, async (abort) =>
     only === undefined
-      ? (await request('GET /groups', { page_size: newestMax }, { signal: abort })).items
-      : [await request('GET /groups/:id', { id: only }, { signal: abort })],
+      ? (await request('GET /arrays', { page_size: newestMax }, { signal: abort })).items
+      : [await request('GET /arrays/:id', { id: only }, { signal: abort })],
   );
   const { error, run } = useAction();
   const isExpanded = useSignal(isPage);
   // Sort unfinished arrays first.
-  const groups = (data.value ?? [])
-    .filter(includesGroup)
+  const arrays = (data.value ?? [])
+    .filter(includesArray)
     .toSorted((a, b) => Number(a.ended_at !== null) - Number(b.ended_at !== null));
   if (isPage && data.value === null) return <LoadingOrError error={loadError.value} />;
-  if (groups.length === 0) {
+  if (arrays.length === 0) {
     return isPage ? (
       <Empty title="No job arrays yet">
         <p>A job array runs one command for each index or item of a list.</p>
@@ -68,21 +68,21 @@ export function Groups({
       </Empty>
     ) : null;
   }
-  const hidden = isExpanded.value ? 0 : Math.max(0, groups.length - shownMax);
+  const hidden = isExpanded.value ? 0 : Math.max(0, arrays.length - shownMax);
   const act = (endpoint: 'cancel' | 'retry', id: string) =>
-    run(() => request(`POST /groups/:id/${endpoint}`, { id })).then(refresh);
+    run(() => request(`POST /arrays/:id/${endpoint}`, { id })).then(refresh);
   return (
-    <section class="rows groups" aria-label="Job arrays">
+    <section class="rows arrays" aria-label="Job arrays">
       <ErrorMessage error={error} />
       <ul>
-        {groups.slice(0, groups.length - hidden).map((group) => (
-          <GroupLine key={group.id} group={group} act={act} />
+        {arrays.slice(0, arrays.length - hidden).map((array) => (
+          <ArrayLine key={array.id} array={array} act={act} />
         ))}
       </ul>
       {only === undefined
         ? null
-        : groups.map(({ id, done, failed, cancelled, is_multi_node: isMultiNode }) => (
-            <GroupResults
+        : arrays.map(({ id, done, failed, cancelled, is_multi_node: isMultiNode }) => (
+            <ArrayResults
               key={id}
               id={id}
               ended={done + failed + cancelled}
@@ -104,29 +104,29 @@ export function Groups({
   );
 }
 
-function GroupLine({
-  group,
+function ArrayLine({
+  array,
   act,
 }: {
-  readonly group: GroupView;
+  readonly array: JobArrayView;
   readonly act: (endpoint: 'cancel' | 'retry', id: string) => Promise<void>;
 }) {
-  const { id, name, command, state, failed, remaining_ms: remainingMs } = group;
+  const { id, name, command, state, failed, remaining_ms: remainingMs } = array;
   const [endpoint, label] =
-    group.ended_at === null
+    array.ended_at === null
       ? (['cancel', 'Cancel'] as const)
-      : (['retry', group.is_multi_node ? 'Retry' : 'Retry unfinished'] as const);
+      : (['retry', array.is_multi_node ? 'Retry' : 'Retry unfinished'] as const);
   return (
     <li>
-      <a href={groupHref(id)} title={commandText(command)}>
+      <a href={arrayHref(id)} title={commandText(command)}>
         {sanitise(name ?? commandText(command))}{' '}
-        <span class="muted">{group.is_multi_node ? id : `array ${id}`}</span>
+        <span class="muted">{array.is_multi_node ? id : `array ${id}`}</span>
       </a>
       <span>
-        {group.is_multi_node ? (
-          `multi-node job, ${plural(group.count, 'rank')}`
+        {array.is_multi_node ? (
+          `multi-node job, ${plural(array.count, 'rank')}`
         ) : (
-          <GroupProgress group={group} />
+          <ArrayProgress array={array} />
         )}
         {failed === 0 ? null : (
           <span class="danger">
@@ -152,12 +152,12 @@ function GroupLine({
 }
 
 /** Returns the URL of a job array's task list. */
-export function groupHref(id: string): string {
-  return `/tasks${search({ q: `group:${id}`, page: null })}`;
+export function arrayHref(id: string): string {
+  return `/tasks${search({ q: `array:${id}`, page: null })}`;
 }
 
 /** A job array's progress bar. */
-export function GroupProgress({ group: { done, count: all } }: { readonly group: GroupView }) {
+export function ArrayProgress({ array: { done, count: all } }: { readonly array: JobArrayView }) {
   return (
     <>
       <progress value={done} max={all} aria-label="Progress" /> {count(done)} of {count(all)} done
@@ -166,7 +166,7 @@ export function GroupProgress({ group: { done, count: all } }: { readonly group:
 }
 
 /** The output and files of a job array's tasks, in completion order. */
-function GroupResults({
+function ArrayResults({
   id,
   ended,
   prefix,
@@ -176,13 +176,13 @@ function GroupResults({
   readonly prefix: string;
 }) {
   const isOpen = useSignal(false);
-  const results = useSignal<readonly GroupResultView[]>([]);
+  const results = useSignal<readonly JobArrayResultView[]>([]);
   const { error, isBusy, run } = useAction();
   const loadMore = () =>
     run(async () => {
       const last = results.value.at(-1);
       const after = last === undefined ? {} : { after: last.rank };
-      const { results: next } = await request('GET /groups/:id/results', { id, ...after });
+      const { results: next } = await request('GET /arrays/:id/results', { id, ...after });
       results.value = [...results.value, ...next];
     });
   useEffect(() => {
@@ -198,7 +198,7 @@ function GroupResults({
     >
       <Summary>Results</Summary>
       <p>
-        <a download="" href={`/api/v1/groups/${id}/archive`}>
+        <a download="" href={`/api/v1/arrays/${id}/archive`}>
           <Download aria-hidden="true" /> Download all
         </a>
       </p>
