@@ -114,7 +114,7 @@ class Candidate {
 }
 
 /** Starts three controllers and two workers, and runs an exclusive task on the first worker. */
-async function startCluster(seed: number) {
+function startCluster(seed: number) {
   const world = new World(seed);
   const store = new SimStore(world);
   const oracle = new Oracle(world, store);
@@ -122,15 +122,8 @@ async function startCluster(seed: number) {
   const candidates = [0, 1, 2].map(
     () => new Candidate(world, state, new Controller({ world, oracle, store, timing, faults })),
   );
-  /** The election is asynchronous, so its promises must settle between events. */
-  async function runFor(ms: number): Promise<void> {
-    const untilMs = world.nowMs + ms;
-    while (world.nowMs < untilMs) {
-      world.runUntil(untilMs, () => true);
-      for (let turn = 0; turn < 12; turn++) await Promise.resolve();
-    }
-  }
-  await runFor(2000);
+  const runFor = (ms: number) => world.runUntil(world.nowMs + ms);
+  runFor(2000);
   const leader = candidates.find(({ isLeader }) => isLeader);
   assert.ok(leader, 'no controller acquired the lease');
 
@@ -152,11 +145,11 @@ async function startCluster(seed: number) {
     return machine;
   };
   const near = addWorker('near', true);
-  await runFor(2000);
+  runFor(2000);
   leader.controller.submit([newRecord('task', { command, on_disconnect: 'exclusive' })]);
-  await runFor(2000);
+  runFor(2000);
   const far = addWorker('far', false);
-  await runFor(world.random.integer(2000, 9000));
+  runFor(world.random.integer(2000, 9000));
   const task = () => {
     const { state: taskState, nodeId, attempt } = store.tasks.get('task') ?? {};
     return [taskState, nodeId, attempt];
@@ -165,40 +158,40 @@ async function startCluster(seed: number) {
   return { store, leader, near, far, runFor, task };
 }
 
-async function partitionLeader(seed: number, ignoresTimeouts: boolean) {
-  const { leader, far, runFor, task } = await startCluster(seed);
+function partitionLeader(seed: number, ignoresTimeouts: boolean) {
+  const { leader, far, runFor, task } = startCluster(seed);
   Object.assign(leader, { isPartitioned: true, ignoresTimeouts });
   far.daemon?.link?.cut();
-  await runFor(300_000);
+  runFor(300_000);
   leader.isPartitioned = false;
-  await runFor(60_000);
+  runFor(60_000);
   return task();
 }
 
-test('an exclusive task does not run twice when the leader is partitioned together with its worker', async () => {
+test('an exclusive task does not run twice when the leader is partitioned together with its worker', () => {
   for (const seed of seedsOr(seeds, 100))
-    assert.deepEqual(await partitionLeader(seed, false), ['running', 'far', 2], `seed ${seed}`);
+    assert.deepEqual(partitionLeader(seed, false), ['running', 'far', 2], `seed ${seed}`);
 });
 
-test('the simulation detects a leader that keeps acknowledging heartbeats without its lease', async () => {
-  await assert.rejects(partitionLeader(1, true), {
+test('the simulation detects a leader that keeps acknowledging heartbeats without its lease', () => {
+  assert.throws(() => partitionLeader(1, true), {
     name: 'SimFailure',
     message: /exclusive|twice|two/,
   });
 });
 
-test('a leader that was frozen for 45 s commits nothing, and running work continues', async () => {
+test('a leader that was frozen for 45 s commits nothing, and running work continues', () => {
   for (const seed of seedsOr(seeds, 100)) {
-    const { store, leader, near, far, runFor, task } = await startCluster(seed);
+    const { store, leader, near, far, runFor, task } = startCluster(seed);
     const hosts = [leader.host, leader.controller.host];
     for (const host of hosts) host?.pause();
-    await runFor(8000);
+    runFor(8000);
     // The new leader's announcement makes the workers leave the frozen one.
     for (const { daemon } of [near, far]) daemon?.link?.cut();
-    await runFor(37_000);
+    runFor(37_000);
     for (const host of hosts) host?.resume(0);
     leader.controller.submit([newRecord('late', { command })]);
-    await runFor(120_000);
+    runFor(120_000);
     assert.equal(store.tasks.has('late'), false, `seed ${seed}`);
     assert.equal(leader.controller.isUp, false, `seed ${seed}`);
     assert.deepEqual(task(), ['running', 'near', 1], `seed ${seed}`);

@@ -1,9 +1,7 @@
 /** Simulates multi-node jobs: under random faults, and in scripted cases of starvation and deadlock. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { defaultTiming as timing } from '../../src/tasks/model/timing.ts';
-import { newRecord } from '../../src/tasks/testing/cluster.ts';
 import { seedsOr } from '../support/soak.ts';
 import { Controller } from './controller.ts';
 import { noFaults as faults } from './faults.ts';
@@ -36,23 +34,24 @@ function startCluster(seed: number, size: number) {
     return machine;
   });
   const runFor = (ms: number, isDone?: () => boolean) => world.runUntil(world.nowMs + ms, isDone);
-  const record = (id: string, runMs: number, spec: Partial<TaskSpec> = {}) => ({
-    ...newRecord(id, { command: commandOf({ runMs, exitCode: 0, onTerm: 'dies' }), ...spec }),
-    createdAt: controller.clock.wallNow(),
+  const specOf = (runMs: number) => ({
+    command: commandOf({ runMs, exitCode: 0, onTerm: 'dies' }),
   });
   /** Submits a job that needs whole machines, and returns a function that reads its ranks. */
   const submitJob = (id: string, nodes: number, runMs: number) => {
-    const ranks = Array.from({ length: nodes }, (_, index) => ({
-      ...record(`${id}-${index}`, runMs, { nodes, resources: { cpus: 2 } }),
-      group: { kind: 'array' as const, id, generation: 0, index },
-    }));
-    controller.submit(ranks);
-    return () => ranks.flatMap((rank) => store.tasks.get(rank.id) ?? []);
+    const spec = { ...specOf(runMs), nodes, resources: { cpus: 2 } };
+    controller.submitGang(
+      id,
+      Array.from({ length: nodes }, () => spec),
+    );
+    return () => [...store.tasks.values()].filter(({ group }) => group?.id === id);
   };
   /** Keeps more small tasks waiting than the cluster can run, so that no machine is ever empty by chance. */
   const flood = (count = 0) => {
     if (controller.isUp && store.activeCount < 6 * size)
-      controller.submit([record(`small-${count}`, world.random.integer(5000, 20_000))]);
+      controller.submit([
+        { id: `small-${count}`, spec: specOf(world.random.integer(5000, 20_000)) },
+      ]);
     world.after(200, () => flood(count + 1));
   };
   const restartController = () => {

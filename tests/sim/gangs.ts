@@ -1,9 +1,50 @@
-/** Checks the invariants of multi-node jobs in the simulation. */
+/** Submits multi-node jobs in the simulation, and checks their invariants. */
+
+import type { Step } from '../../src/platform/store/controller/collection.ts';
+import type {
+  NewMember,
+  ReconcileResult,
+  Reconciler,
+} from '../../src/tasks/controller/reconciler.ts';
 import type { TaskRecord } from '../../src/tasks/model/records.ts';
 import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
+import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { isTerminal } from '../../src/tasks/model/states.ts';
-import type { SimStore } from './store.ts';
+import type { Moment } from '../../src/tasks/model/timing.ts';
+import { admitted } from '../../src/tasks/testing/admitted.ts';
+import type { SimStore, TaskChanges } from './store.ts';
 import type { World } from './world.ts';
+
+/** Creates the ranks of multi-node jobs. Unlike a job array, it can give each rank a different command. */
+export class GangSubmitter implements Reconciler {
+  readonly #ranks: NewMember[] = [];
+  /** By job id. */
+  readonly #taskIds = new Map<string, string[]>();
+
+  /** Returns a list that receives the ids of the ranks in the next turn of the commit loop. */
+  add(id: string, specs: readonly TaskSpec[]): readonly string[] {
+    for (const [index, spec] of specs.entries()) {
+      const group = { kind: 'array', id, generation: 0, index } as const;
+      this.#ranks.push({ owner: 'local', spec: admitted(spec), group });
+    }
+    const taskIds: string[] = [];
+    this.#taskIds.set(id, taskIds);
+    return taskIds;
+  }
+
+  reconcile(): ReconcileResult {
+    return { start: this.#ranks.splice(0), stop: [], steps: [] };
+  }
+
+  stepsForBatch(_at: Moment, { inserts }: Batch): readonly Step[] {
+    for (const { id, group } of inserts) this.#taskIds.get(group?.id ?? '')?.push(id);
+    return [];
+  }
+
+  wakeAt(): number {
+    return Number.POSITIVE_INFINITY;
+  }
+}
 
 /**
  * Checks the state that each changed job will have in the store. Call it before the batch is applied.
@@ -12,7 +53,7 @@ import type { World } from './world.ts';
 export function checkGangs(
   world: World,
   store: SimStore,
-  { inserts, updates }: Batch,
+  { inserts, updates }: TaskChanges,
   isCancelRequested: (jobId: string) => boolean,
 ): void {
   const changed = [...inserts, ...updates].filter(({ spec }) => spec.nodes !== undefined);

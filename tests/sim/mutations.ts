@@ -21,7 +21,8 @@ const liveness = 'src/cluster/nodes/model/liveness.ts';
 const outbox = 'src/tasks/model/scheduler/outbox.ts';
 const after = 'src/tasks/model/scheduler/after-attempt.ts';
 const rules = 'src/tasks/model/placement/rules.ts';
-const controller = 'tests/sim/controller.ts';
+const queue = 'src/tasks/controller/queue.ts';
+const commitLoop = 'src/platform/store/controller/commit-loop.ts';
 
 export const mutations: readonly Mutation[] = [
   // Fencing
@@ -64,20 +65,20 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'assignments are sent before they are stored',
-    file: controller,
-    from: 'this.#sendAll(instance, batch.immediateSends);',
-    to: 'this.#sendAll(instance, [...batch.immediateSends, ...batch.sends]);',
+    file: queue,
+    from: 'this.#sendAll(batch.immediateSends);',
+    to: 'this.#sendAll([...batch.immediateSends, ...batch.sends]);',
   },
   {
     name: 'submissions are acknowledged before they are stored',
-    file: controller,
-    from: 'this.#committing = batch;',
-    to: 'this.#committing = batch;\n    for (const waiter of waiters.splice(0)) waiter.stored();',
+    file: commitLoop,
+    from: 'this.#waiters = [];',
+    to: 'for (const waiter of turnWaiters) waiter.resolve();\n        this.#waiters = [];',
   },
   {
     name: 'a batch is dropped after a failed commit',
-    file: controller,
-    from: 'instance.dispatcher.requeueBatch(batch);',
+    file: queue,
+    from: 'this.#observe(this.#dispatcher.requeueBatch(batch));',
     to: '',
   },
   {

@@ -8,7 +8,6 @@ import { taskLimits } from '../../src/tasks/limits.ts';
 import { addResources, noResources } from '../../src/tasks/model/placement/candidate.ts';
 import { demandOf } from '../../src/tasks/model/placement/demand.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
-import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { isTerminal } from '../../src/tasks/model/states.ts';
 import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
@@ -16,7 +15,7 @@ import type { Daemon } from './daemon.ts';
 import { checkGangs } from './gangs.ts';
 import type { Machine } from './machine.ts';
 import { detectionMsMax, killMsMax, type Process, watchdogMs } from './process.ts';
-import { type AttemptKey, keyOf, type SimStore } from './store.ts';
+import { type AttemptKey, keyOf, type SimStore, type TaskChanges } from './store.ts';
 import type { World } from './world.ts';
 
 /** Timers that were set before a suspend have all fired within this time after the resume. */
@@ -77,7 +76,7 @@ export class Oracle {
   }
 
   /** Call before the batch is applied to the store. */
-  commits(batch: Batch): void {
+  commits(batch: TaskChanges): void {
     for (const task of batch.inserts) {
       if (this.#rejected.has(task.id)) this.#world.fail(`${task.id} was rejected but is inserted`);
     }

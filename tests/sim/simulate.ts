@@ -138,9 +138,8 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
 /** Checks that no state remains in memory or on the members' disks. */
 function checkClean(world: World, chaos: Chaos, controller: Controller, store: SimStore): void {
   const { dispatcher } = controller;
-  if (!dispatcher || dispatcher.view.activeCount > 0)
-    world.fail('the dispatcher still holds tasks');
-  for (const node of dispatcher.view.nodes()) {
+  if (!dispatcher || dispatcher.activeCount > 0) world.fail('the dispatcher still holds tasks');
+  for (const node of dispatcher.nodes()) {
     const { milliCpus, memoryBytes } = node.reserved;
     if (node.attemptCount > 0 || milliCpus !== 0 || memoryBytes !== 0) {
       world.fail(`${node.id} still has reservations`);

@@ -1,15 +1,24 @@
 /** The simulated controller's durable store. */
+import type { NodeRecord } from '../../src/cluster/identity/model/node-record.ts';
+import type { Write } from '../../src/platform/store/ports.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
 import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
 import { isTerminal } from '../../src/tasks/model/states.ts';
 import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
 import type { World } from './world.ts';
 
-/** A stored cluster member. */
-export interface StoredMember {
-  readonly id: string;
-  readonly name: string;
-  readonly draining: boolean;
+/** The fields of a node's record that a simulation chooses. */
+export type StoredMember = Pick<NodeRecord, 'id' | 'name' | 'draining'>;
+
+/** The tasks and attempts in one commit. */
+export type TaskChanges = Pick<Batch, 'inserts' | 'updates' | 'attempts'>;
+
+export function taskChangesOf(writes: readonly Write[]): TaskChanges {
+  return {
+    inserts: writes.flatMap((write) => (write.kind === 'task.insert' ? write.task : [])),
+    updates: writes.flatMap((write) => (write.kind === 'task.update' ? write.task : [])),
+    attempts: writes.flatMap((write) => (write.kind === 'attempt.put' ? write.attempt : [])),
+  };
 }
 
 /**
@@ -19,7 +28,9 @@ export interface StoredMember {
 export class SimStore {
   readonly tasks = new Map<string, TaskRecord>();
   readonly attempts = new Map<string, AttemptRecord>();
-  readonly members = new Map<string, StoredMember>();
+  readonly members = new Map<string, NodeRecord>();
+  /** Documents by collection, then by id. */
+  readonly #collections = new Map<string, Map<string, unknown>>([['nodes', this.members]]);
   readonly #active = new Set<string>();
   readonly #world: World;
 
@@ -27,7 +38,13 @@ export class SimStore {
     this.#world = world;
   }
 
-  apply(batch: Batch): void {
+  apply(writes: readonly Write[]): void {
+    for (const write of writes) {
+      if (write.kind === 'document.delete') this.#collection(write.collection).delete(write.id);
+      if (write.kind === 'document.put')
+        this.#collection(write.collection).set(write.id, structuredClone(write.body));
+    }
+    const batch = taskChangesOf(writes);
     for (const task of batch.inserts) {
       if (this.tasks.has(task.id)) this.#world.fail(`task ${task.id} is inserted twice`);
       this.#put(task);
@@ -48,6 +65,16 @@ export class SimStore {
     }
   }
 
+  documents(collection: string): { readonly id: string; readonly body: unknown }[] {
+    return [...this.#collection(collection)].map(([id, body]) => ({ id, body }));
+  }
+
+  #collection(name: string): Map<string, unknown> {
+    const documents = this.#collections.get(name) ?? new Map<string, unknown>();
+    this.#collections.set(name, documents);
+    return documents;
+  }
+
   /** Returns all non-terminal tasks, oldest first. */
   activeTasks(): TaskRecord[] {
     const tasks: TaskRecord[] = [];
@@ -55,7 +82,7 @@ export class SimStore {
       const task = this.tasks.get(id);
       if (task) tasks.push({ ...task });
     }
-    return tasks.sort((a, b) => (a.id < b.id ? -1 : 1));
+    return tasks;
   }
 
   get activeCount(): number {
@@ -64,6 +91,8 @@ export class SimStore {
 
   #put(task: TaskRecord): void {
     this.#assertIntegerTimes(task.id, task.notBefore, task.startedAt, task.endedAt);
+    const { id, attempt, state, nodeId } = task;
+    this.#world.note('controller', `stored: ${id}/${attempt} ${state} ${nodeId ?? ''}`);
     this.tasks.set(task.id, task);
     if (isTerminal(task.state)) this.#active.delete(task.id);
     else this.#active.add(task.id);

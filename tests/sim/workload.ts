@@ -1,7 +1,5 @@
 /** Generates the simulation's workload. */
 import { makeTaskId } from '../../src/lib/ids.ts';
-import { priorityOf } from '../../src/tasks/model/placement/demand.ts';
-import { newTask, type TaskRecord } from '../../src/tasks/model/records.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import type { Controller } from './controller.ts';
 import { mustWait } from './mirror.ts';
@@ -56,9 +54,7 @@ export class Workload {
    */
   cancelStuckTasks(goneNodeId: string | null): void {
     const nodes = (spec: TaskSpec) =>
-      this.#controller.dispatcher?.view
-        .nodesFor(spec, 'local')
-        .filter(({ id }) => id !== goneNodeId);
+      this.#controller.dispatcher?.nodesFor(spec, 'local').filter(({ id }) => id !== goneNodeId);
     for (const { id, spec, nodeId } of this.#store.activeTasks()) {
       const isWaiting = mustWait(spec) && nodeId === goneNodeId;
       const lacksNodes = spec.nodes !== undefined && (nodes(spec)?.length ?? 0) < spec.nodes;
@@ -75,33 +71,22 @@ export class Workload {
       this.#controller.cancel(random.pick(active).id);
     }
     if (active.length > 100) return;
-    if (this.#hasGangs && random.chance(0.4)) return this.#controller.submit(this.#gang());
+    if (this.#hasGangs && random.chance(0.4)) return this.#submitGang();
     const count = random.chance(0.7) ? 1 : random.integer(2, 10);
     const spec = this.#spec();
-    this.#controller.submit(Array.from({ length: count }, () => this.#record(spec)));
+    this.#controller.submit(Array.from({ length: count }, () => ({ id: this.#newId(), spec })));
   }
 
   /** Each rank gets a different command, so that the ranks end at different times and in different ways. */
-  #gang(): TaskRecord[] {
+  #submitGang(): void {
     const nodes = this.#world.random.integer(1, 3);
     const spec = { ...this.#spec(), nodes };
-    const id = `g${this.#sequence + 1}`;
-    return Array.from({ length: nodes }, (_, index) => ({
-      ...this.#record({ ...spec, command: this.#spec().command }),
-      group: { kind: 'array' as const, id, generation: 0, index },
-    }));
+    const ranks = Array.from({ length: nodes }, () => ({ ...spec, command: this.#spec().command }));
+    this.#controller.submitGang(`g${++this.#sequence}`, ranks);
   }
 
-  #record(spec: TaskSpec): TaskRecord {
-    this.#sequence += 1;
-    const wallMs = this.#controller.clock.wallNow();
-    return newTask({
-      id: makeTaskId(wallMs, this.#sequence, 0),
-      owner: 'local',
-      spec,
-      priority: priorityOf(spec),
-      createdAt: wallMs,
-    });
+  #newId(): string {
+    return makeTaskId(this.#controller.clock.wallNow(), ++this.#sequence, 0);
   }
 
   #spec(): TaskSpec {

@@ -1,6 +1,7 @@
 /**
  * The discrete-event core of the simulation: virtual time, the event queue and the failure trace.
  */
+import { drainMicrotasks } from 'bun:jsc';
 import { Heap } from '../../src/lib/heap.ts';
 import { Random } from '../../src/lib/testing/random.ts';
 
@@ -43,6 +44,8 @@ export class World {
   readonly #trace: { readonly atMs: number; readonly actor: string; readonly action: string }[] =
     [];
   #noteCount = 0;
+  /** Errors from asynchronous code, which cannot throw into `runUntil`. */
+  readonly #errors: unknown[] = [];
 
   constructor(seed: number) {
     this.random = new Random(seed);
@@ -72,16 +75,34 @@ export class World {
     );
   }
 
+  /** Fails the run at the end of the current event. */
+  abort(error: unknown): void {
+    this.#errors.push(error);
+  }
+
+  /** Lets asynchronous work continue between events, and fails the run if the work rejects. */
+  spawn(work: Promise<unknown>): void {
+    work.catch((error: unknown) => this.abort(error));
+  }
+
+  /** Runs asynchronous code until all of it waits for an event. No virtual time passes. */
+  settle(): void {
+    drainMicrotasks();
+    if (this.#errors.length > 0) throw this.#errors[0];
+  }
+
   /**
    * Runs events until `untilMs`, or until `isDone`, which is checked after each event. Returns
    * whether it is done.
    */
   runUntil(untilMs: number, isDone: () => boolean = () => false): boolean {
+    this.settle();
     for (let event = this.#events.peek(); event && event.atMs <= untilMs; ) {
       this.#events.pop();
       if (!event.cancelled) {
         this.nowMs = event.atMs;
         event.run();
+        this.settle();
         if (isDone()) return true;
       }
       event = this.#events.peek();

@@ -24,6 +24,7 @@ import { type DataOf, type LinkMessage } from '../../platform/link/model/message
 import type { Step } from '../../platform/store/controller/collection.ts';
 import {
   CommitLoop,
+  type CommitLoopDeps,
   type StoreHealth,
   type Turn,
 } from '../../platform/store/controller/commit-loop.ts';
@@ -169,6 +170,10 @@ export class Queue implements NodeTracker {
      * commit loop. If absent, the errors are thrown.
      */
     failed?: (error: unknown) => void;
+    /** Lets the simulator run the commit loop in virtual time. */
+    defer?: CommitLoopDeps['defer'];
+    /** Lets the simulator check the dispatcher's inputs and decisions. */
+    createDispatcher?: (...args: ConstructorParameters<typeof Dispatcher>) => Dispatcher;
   }) {
     this.#nodes = deps.nodeDirectory;
     this.#links = deps.links;
@@ -182,7 +187,8 @@ export class Queue implements NodeTracker {
     // The sequence number is part of the prefix of a task id. Start it at a random value, so that
     // prefixes do not repeat after a restart.
     this.#sequence = deps.random.uint32() % 2 ** 20;
-    this.#dispatcher = new Dispatcher(
+    const { createDispatcher = (...args) => new Dispatcher(...args) } = deps;
+    this.#dispatcher = createDispatcher(
       deps.timing,
       deps.volumes?.locations,
       deps.ownerOf,
@@ -201,6 +207,7 @@ export class Queue implements NodeTracker {
     this.#loop = new CommitLoop({
       store: deps.store,
       clock: deps.clock,
+      defer: deps.defer,
       turn: () => this.#turn(),
       wakeAt: () => this.#wakeAt(),
       wake: () => this.#input({ type: 'tick' }),

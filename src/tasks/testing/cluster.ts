@@ -313,7 +313,11 @@ function formatMessage({ message_type, data }: OutgoingMessage): string {
 }
 
 /** Returns all attempts that ended in a batch, including those derived from completed tasks. */
-export function endedAttempts({ attempts, inserts, updates }: Batch): readonly AttemptRecord[] {
+export function endedAttempts({
+  attempts,
+  inserts,
+  updates,
+}: Pick<Batch, 'attempts' | 'inserts' | 'updates'>): readonly AttemptRecord[] {
   return [
     ...attempts,
     ...[...inserts, ...updates].flatMap((task) => completingAttempt(task) ?? []),

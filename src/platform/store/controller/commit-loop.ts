@@ -30,6 +30,8 @@ export interface StoreHealth {
 export interface CommitLoopDeps {
   readonly store: Store;
   readonly clock: Clock;
+  /** Calls `run` at the end of this event loop iteration. Default: `setImmediate`. */
+  readonly defer?: ((run: () => void) => void) | undefined;
   /** Processes pending input and returns the resulting writes. */
   turn(): Turn;
   /** Returns the next deadline on the monotonic clock, or null if there is none. */
@@ -117,8 +119,9 @@ export class CommitLoop {
     if (this.#isRunning || this.#isStopped) return;
     this.#isRunning = true;
     this.#cancelTimer();
+    const { defer = setImmediate } = this.#deps;
     this.#idle = new Promise((resolve) => {
-      setImmediate(() => {
+      defer(() => {
         void this.#run().finally(resolve);
       });
     });
