@@ -85,6 +85,16 @@ describe('the host network', () => {
     }
   });
 
+  test('turning on --auth keeps a replica that has its own network', async () => {
+    const server = ['--port', 'http', '--', 'python3', '-m', 'http.server', '$PORT'];
+    const listTasks = () => laptop.expect('tasks', 'list', '--quiet');
+    await laptop.expect('deploy', 'app', '--on', 'desktop', ...server);
+    const before = await listTasks();
+    await laptop.expect('services', 'update', 'app', '--auth');
+    assert.equal(await listTasks(), before);
+    await laptop.expect('services', 'remove', 'app', '--yes');
+  });
+
   test('a node that cannot create a network does not give a submitter its own', async () => {
     await restart(laptop, { MUSTER_WORKER_MIN_ROLE: 'submitter' });
     await desktop.expect('run', '--on', 'laptop', '--', 'true');

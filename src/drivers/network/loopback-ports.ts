@@ -66,6 +66,10 @@ export class LoopbackPorts implements LocalPorts {
     return !(await isPortTaken('0.0.0.0', port)) && !(await isPortTaken('::', port));
   }
 
+  isMapped(port: number): boolean {
+    return this.#networks.has(port);
+  }
+
   async #findFree(others?: ReadonlySet<number>): Promise<number> {
     for (let tries = 0; tries < triesMax; tries++) {
       const port = firstPort + (this.#random.uint32() % portCount);

@@ -108,6 +108,8 @@ export interface LocalPorts {
   ): Promise<Readonly<Record<string, number>>>;
   /** Whether a program could listen on this TCP port on all addresses of the machine. */
   isFree(port: number): Promise<boolean>;
+  /** Whether this node maps the port into the network namespace of an attempt. */
+  isMapped(port: number): boolean;
   /**
    * Returns an error message if a process that does not belong to the attempt in `directory` holds
    * one of the ports. Otherwise returns null.

@@ -47,12 +47,10 @@ import {
   checkPublishedPorts,
   publishedPortsOf,
 } from '../model/published-ports.ts';
-import { desiredReplicaCount, replicasOf } from '../model/replicas.ts';
+import { desiredReplicaCount, isExposed, type Replica, replicasOf } from '../model/replicas.ts';
 import {
   earlierVersions,
-  type GroupMember,
   gatewaySettingsOf,
-  lacksIsolation,
   replicaSpec,
   replicaSpecs,
   rolledBack,
@@ -579,10 +577,9 @@ export class ServiceOperations {
     const problems = named
       ? hosts.publicNames(named).flatMap((it) => acme.problemOf(it) ?? [])
       : [];
-    const isIsolating = dispatcher
-      .membersOf(service.id)
-      .some(({ record, isUnreachable }) => !isUnreachable && lacksIsolation(service, record.spec));
-    const status = stateOf({ ...service, replicas }, this.#members(service), isIsolating);
+    const members = this.#members(service);
+    const isIsolating = members.some((one) => !one.isUnreachable && isExposed(service, one));
+    const status = stateOf({ ...service, replicas }, members, isIsolating);
     const isPending = status.state === 'starting' || status.state === 'updating';
     const waitReason = isPending
       ? this.#deps.services.waitReason(service, dispatcher, this.#now())
@@ -648,7 +645,7 @@ export class ServiceOperations {
   /**
    * The service's replicas. For a queued replica, `reason` explains why it has not been scheduled.
    */
-  #members({ id }: ServiceRecord): readonly GroupMember[] {
+  #members({ id }: ServiceRecord): readonly Replica[] {
     const { dispatcher } = this.#deps.queue;
     const moment = this.#now();
     return replicasOf(dispatcher, id, moment).map((member) => {

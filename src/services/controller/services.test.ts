@@ -2,10 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
 import { noChangedGroups } from '../../tasks/controller/reconciler.ts';
+import { defaultPolicy } from '../../tasks/model/placement/node-policy.ts';
 import { newTask } from '../../tasks/model/records.ts';
 import { QueueSlotBudget, queueCapacityFor } from '../../tasks/model/scheduler/active-tasks.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
@@ -17,7 +19,7 @@ import { Services } from './services.ts';
 
 const groupId = '0123456789abcdef';
 const stepMs = 500;
-const features = ['volumes'];
+const features = ['volumes', 'ports'];
 
 /** Runs one service on nodes that start and stop replicas without delay. */
 class ServiceCluster {
@@ -68,6 +70,15 @@ class ServiceCluster {
       mayCreateVolumes: () => true,
     });
     await this.#services.start();
+  }
+
+  /** Turns on `--auth` in the store, and starts a reconciler that reads it. */
+  async requireSignIn(): Promise<void> {
+    // `start` stored this record.
+    const stored = (await this.#store.document('services', 'web')) as ServiceRecord;
+    const body = { ...stored, gateway: { ...defaultGatewaySettings, auth: {} } };
+    await this.#store.commit([{ kind: 'document.put', collection: 'services', id: 'web', body }]);
+    await this.startReconciler();
   }
 
   join(node: string): void {
@@ -240,3 +251,33 @@ test('a node that keeps failing must stay online for longer before replicas move
   });
   assert.deepEqual(readyAfterReturn, ['ab', 'ab', 'aa']);
 });
+
+for (const [when, canIsolate, hasOwnNetwork, stopped] of [
+  ['keeps a replica that has its own network', true, true, []],
+  ['keeps a replica on an older node that can isolate it', true, undefined, []],
+  ['stops a replica on an older node that cannot isolate it', false, undefined, ['r1']],
+  ['stops a replica that started before its node could isolate it', true, false, ['r1']],
+] as const) {
+  test(`a service that requires a sign-in ${when}`, async () => {
+    const service = await ServiceCluster.start(['a'], 1, { ports: { http: {} } });
+    const readiness = {
+      is_ready: true,
+      ports: { http: 20_000 },
+      ...(hasOwnNetwork !== undefined && { has_own_network: hasOwnNetwork }),
+    };
+    const policy = {
+      ...defaultPolicy,
+      host_network: 'everyone' as const,
+      network_features: canIsolate ? ['ports' as const] : [],
+    };
+    service.cluster.register('a', { features, policy });
+    service.run(1000);
+    const attempts = [{ task_id: 'r1', attempt: 1, state: 'running' as const, readiness }];
+    service.cluster.register('a', { features, policy, attempts });
+    service.run(10_000);
+    assert.equal(service.ready, 'a');
+    await service.requireSignIn();
+    service.run(1000);
+    assert.deepEqual(service.stopped, stopped);
+  });
+}

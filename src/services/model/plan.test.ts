@@ -25,7 +25,7 @@ const updated = (service: ServiceRecord) =>
 function replica(taskId: string, overrides: Partial<Replica> = {}): Replica {
   return {
     ...{ taskId, generation: 1, state: 'running', spec: web.spec, nodeId: 'a', slot: 'a' },
-    ...{ isReady: true, isStopping: false, mustMove: false, wasLost: false },
+    ...{ isReady: true, isStopping: false, mustMove: false, wasLost: false, hasOwnNetwork: false },
     ...{ failures: 0, reason: null, ageMs: 60_000, readyInMs: 0, refusedVolumePaths: [] },
     ...overrides,
   };

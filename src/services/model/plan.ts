@@ -21,6 +21,7 @@ import { addImageVolumes } from './image-volumes.ts';
 import { notRebalancing, type Rebalancing, rebalance } from './rebalancer.ts';
 import {
   homeNodeOf,
+  isExposed,
   type ObservedProject,
   type ObservedService,
   type Replica,
@@ -32,7 +33,6 @@ import {
   type GroupMember,
   gatewaySettingsOf,
   isFailing,
-  lacksIsolation,
   reconcile,
   reconcileEach,
   replicaNumberOf,
@@ -302,8 +302,7 @@ function withReasons(
     wantedCountOf(service) > 0
       ? 'the replica is no longer needed'
       : `the service was ${service.isAsleep ? 'idle' : 'stopped'}`;
-  // The node's current features do not show which network a running replica got when it started.
-  const exposed = replicas.filter((one) => !one.isStopping && lacksIsolation(service, one.spec));
+  const exposed = replicas.filter((one) => !one.isStopping && isExposed(service, one));
   return [
     ...stop.map((taskId) => ({ taskId, reason })),
     ...exposed.map(({ taskId }) => ({

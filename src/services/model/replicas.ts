@@ -2,6 +2,7 @@
 
 import { refusedVolumePaths } from '../../drivers/images/model/declared-volumes.ts';
 import { describeExit } from '../../tasks/model/outcome.ts';
+import { chooseLevel, chooseNetwork } from '../../tasks/model/placement/node-policy.ts';
 import { place } from '../../tasks/model/placement/place.ts';
 import { pinOf } from '../../tasks/model/placement/selector.ts';
 import { reportsReadiness } from '../../tasks/model/port-spec.ts';
@@ -13,6 +14,7 @@ import type { Moment } from '../../tasks/model/timing.ts';
 import type { SpreadTargets } from './rebalancer.ts';
 import {
   type GroupMember,
+  lacksIsolation,
   remainingMinReadyMs,
   replicaSpec,
   type ServiceCount,
@@ -27,6 +29,8 @@ export interface Replica extends GroupMember {
   readonly nodeId: string | null;
   /** The replica has lost an attempt with its node. */
   readonly wasLost: boolean;
+  /** The current attempt runs in its own network namespace. */
+  readonly hasOwnNetwork: boolean;
   /** The time until a serving replica has run long enough to count as ready, or else 0. */
   readonly readyInMs: number;
   /** The `VOLUME` paths of the image for which a node has refused the replica. */
@@ -121,6 +125,7 @@ export function replicasOf(
       spec: record.spec,
       nodeId: record.nodeId,
       wasLost: record.losses > 0,
+      hasOwnNetwork: isPlaced && hasOwnNetwork(tasks, task),
       readyInMs: task.isServing
         ? remainingMinReadyMs(record, at.wallMs, task.readiness?.lacks_check)
         : 0,
@@ -146,6 +151,26 @@ function isUsable(
     record.cancelReason === null &&
     remainingMinReadyMs(record, wallMs, readiness?.lacks_check) === 0
   );
+}
+
+/**
+ * The node's features may have changed since a placed replica started, so they decide only until the node
+ * reports the replica's network.
+ */
+function hasOwnNetwork(
+  tasks: DispatcherView,
+  { record, readiness, demand }: Readonly<ActiveTask>,
+): boolean {
+  if (readiness?.has_own_network !== undefined) return readiness.has_own_network;
+  const node = tasks.node(record.nodeId ?? '');
+  if (node === undefined) return false;
+  const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
+  return chooseNetwork(demand.network, level, node.policy.network_features) !== 'host';
+}
+
+/** Whether clients could bypass the service's sign-in or reach a restricted port through this replica. */
+export function isExposed(service: ServiceRecord, replica: Replica): boolean {
+  return !replica.hasOwnNetwork && lacksIsolation(service, replica.spec);
 }
 
 function needsSubstitute(tasks: DispatcherView, task: Readonly<ActiveTask>): boolean {

@@ -367,7 +367,7 @@ export type ServiceState = (typeof serviceStates)[number];
 
 /**
  * Derives a service's state, the reason for it and the ready count from its replicas.
- * @param isIsolating Whether a replica for which `lacksIsolation` is true has not ended yet.
+ * @param isIsolating Whether a replica for which `isExposed` is true has not ended yet.
  */
 export function stateOf(
   service: ServiceRecord,

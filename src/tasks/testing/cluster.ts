@@ -35,6 +35,7 @@ export interface Registration {
   readonly drivers?: readonly string[];
   readonly features?: readonly string[];
   readonly isolationLevels?: readonly IsolationLevel[];
+  readonly policy?: DataOf<'register'>['policy'];
   readonly attempts?: DataOf<'register'>['attempts'];
 }
 
@@ -58,6 +59,7 @@ export function registration(overrides: Registration = {}): DataOf<'register'> {
     drivers: [...(overrides.drivers ?? ['exec'])],
     ...(overrides.features && { features: [...overrides.features] }),
     isolation_levels: overrides.isolationLevels?.map(levelNumber) ?? [0, 1, 2],
+    ...(overrides.policy && { policy: overrides.policy }),
     attempts: overrides.attempts ?? [],
     heartbeat_ms: 5000,
     addresses: [],

@@ -97,8 +97,21 @@ class HealthWatch {
       is_ready: isReady,
       ...(isUnhealthy && { is_unhealthy: true }),
       ...(this.#lacksCheck && { lacks_check: true }),
+      has_own_network: this.#hasOwnNetwork(),
       ports: { ...this.#attempt.assignment.ports },
       ...(problem !== null && { reason: problem.slice(0, 1000) }),
+    });
+  }
+
+  /**
+   * On the host network, a program listens on the host port itself. A container engine maps ports without
+   * this node, so only a port with a fixed number shows that mapping.
+   */
+  #hasOwnNetwork(): boolean {
+    const { spec, ports = {} } = this.#attempt.assignment;
+    return Object.entries(ports).some(([name, port]) => {
+      const number = spec.ports?.[name]?.number;
+      return number === undefined ? this.#deps.ports.isMapped(port) : number !== port;
     });
   }
 
