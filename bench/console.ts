@@ -2,7 +2,7 @@
 import { join } from 'node:path';
 import { type Browser, type CDPSession, chromium, type Page } from 'playwright-core';
 import { buildConsole } from '../tools/console/build-console.ts';
-import { type Fleet, startFleet } from './support/fleet.ts';
+import { type SimulatedCluster, startSimulatedCluster } from './support/simulated-cluster.ts';
 
 const nodes = 254;
 const gpusPerNode = 8;
@@ -16,40 +16,40 @@ const windowMs = 15_000;
  */
 export async function run(): Promise<void> {
   await buildConsole(join(import.meta.dirname, '..', 'dist', 'console'));
-  const fleet = await startFleet({ nodes, gpusPerNode });
+  const cluster = await startSimulatedCluster({ nodes, gpusPerNode });
   const browser = await chromium.launch({
     executablePath: process.env.CHROMIUM ?? '/usr/bin/chromium',
     chromiumSandbox: false,
     args: ['--disable-quic', '--no-first-run', '--disable-background-networking'],
   });
   try {
-    await measure(fleet, browser);
+    await measure(cluster, browser);
   } finally {
     await browser.close();
-    await fleet.stop();
+    await cluster.stop();
   }
 }
 
-async function measure(fleet: Fleet, browser: Browser): Promise<void> {
+async function measure(cluster: SimulatedCluster, browser: Browser): Promise<void> {
   await sleep(settleMs);
-  const idle = await serverCpuPercent(fleet);
+  const idle = await serverCpuPercent(cluster);
   console.log(`server without a viewer: ${idle.toFixed(1)} % of a core`);
   const context = await browser.newContext({
     ignoreHTTPSErrors: true,
     viewport: { width: 1440, height: 900 },
   });
   const page = await context.newPage();
-  const origin = `https://127.0.0.1:${fleet.port}`;
+  const origin = `https://127.0.0.1:${cluster.port}`;
   // Sign in first. The cache is disabled below, so the measured load is cold.
-  await page.goto(origin + fleet.signinPath);
+  await page.goto(origin + cluster.signinPath);
   const network = await context.newCDPSession(page);
   await network.send('Network.enable');
   await network.send('Network.setCacheDisabled', { cacheDisabled: true });
-  await firstLoad(page, network, `${origin}/fleet`);
+  await firstLoad(page, network, `${origin}/hardware`);
   await sleep(settleMs);
   const received = countBytes(network);
   const frames = countFrames(page);
-  const watched = await serverCpuPercent(fleet);
+  const watched = await serverCpuPercent(cluster);
   const { perSecond, worstMs } = await frames;
   console.log(`${perSecond.toFixed(1)} frames/s, longest pause ${worstMs.toFixed(0)} ms`);
   console.log(`${(received() / windowMs).toFixed(1)} kB/s to the viewer`);
@@ -107,10 +107,10 @@ async function countFrames(page: Page): Promise<{ perSecond: number; worstMs: nu
 }
 
 /** Returns the server's CPU usage over `windowMs`, in percent of one core. */
-async function serverCpuPercent(fleet: Fleet): Promise<number> {
-  const before = await fleet.usage();
+async function serverCpuPercent(cluster: SimulatedCluster): Promise<number> {
+  const before = await cluster.usage();
   await sleep(windowMs);
-  const after = await fleet.usage();
+  const after = await cluster.usage();
   return (100 * (after.cpuMs - before.cpuMs)) / windowMs;
 }
 

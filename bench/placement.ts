@@ -134,7 +134,7 @@ class Cluster {
     for (let index = 0; index < nodes; index++) {
       const nodeId = `n${index}`;
       const member = { id: nodeId, name: nodeId, draining: false, price: (index % 10) / 1000 };
-      this.#handle({ type: 'member', member });
+      this.#handle({ type: 'enrolled', node: member });
       this.#handle({ type: 'register', nodeId, session: 1, data });
       this.#handle({ type: 'ping', nodeId, roundTripMs: 1 + index / 100 });
     }

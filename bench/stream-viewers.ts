@@ -1,8 +1,8 @@
-/** Benchmark of the device event stream. */
+/** Benchmark of the node event stream. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { connect } from 'node:tls';
-import { startFleet } from './support/fleet.ts';
+import { startSimulatedCluster } from './support/simulated-cluster.ts';
 
 const nodes = 254;
 const settleMs = 5000;
@@ -15,7 +15,7 @@ const windowMs = 10_000;
  */
 export async function run(): Promise<void> {
   for (const gpusPerNode of [0, 8]) {
-    const fleet = await startFleet({ nodes, gpusPerNode });
+    const cluster = await startSimulatedCluster({ nodes, gpusPerNode });
     for (const { viewers, isPacked } of [
       { viewers: 0, isPacked: false },
       { viewers: 1, isPacked: true },
@@ -23,13 +23,13 @@ export async function run(): Promise<void> {
       { viewers: 1000, isPacked: false },
     ]) {
       const child = fork(import.meta.filename);
-      const viewing: Viewing = { port: fleet.port, key: fleet.key, viewers, isPacked };
+      const viewing: Viewing = { port: cluster.port, key: cluster.key, viewers, isPacked };
       child.send(viewing);
       await once(child, 'message');
-      const before = await fleet.usage();
+      const before = await cluster.usage();
       child.send('begin');
       const [figures] = await once(child, 'message');
-      const after = await fleet.usage();
+      const after = await cluster.usage();
       child.kill();
       const cpu = (100 * (after.cpuMs - before.cpuMs)) / windowMs;
       const memory = `${Math.round(after.residentBytes / 2 ** 20)} MiB`;
@@ -40,7 +40,7 @@ export async function run(): Promise<void> {
       // The child process (below) sends only this type.
       if (viewers > 0) print(figures as Figures);
     }
-    await fleet.stop();
+    await cluster.stop();
   }
 }
 

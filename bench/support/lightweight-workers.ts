@@ -1,4 +1,4 @@
-/** The process that runs all workers of the `large-fleet` benchmark. Their attempts never end. */
+/** The process that runs all workers of the `large-cluster` benchmark. Their attempts never end. */
 import { hash } from 'node:crypto';
 import { setTimeout as delay } from 'node:timers/promises';
 import { canonicalText } from '../../src/cluster/identity/model/restricted-nodes.ts';
@@ -12,7 +12,7 @@ import { defaultPolicy } from '../../src/tasks/model/placement/node-policy.ts';
 import { registration } from '../../src/tasks/testing/cluster.ts';
 
 /** The first IPC message. The process replies to every later one with its status. */
-export interface LightweightFleet {
+export interface LightweightWorkers {
   readonly host: string;
   readonly keyPem: string;
   readonly caPem: string;
@@ -20,7 +20,7 @@ export interface LightweightFleet {
 }
 
 const status = { connected: 0, launched: 0, cancelled: 0, receivedBytes: 0 };
-export type LightweightFleetStatus = Readonly<typeof status>;
+export type LightweightWorkersStatus = Readonly<typeof status>;
 
 const clock = createSystemClock();
 const random = createSystemRandom();
@@ -29,8 +29,8 @@ const [cpus, memoryBytes] = [8, 2 ** 35];
 const metrics = { cpu_usage: 3, memory_usage: 20, disk_usage: 40, uptime_s: 1000 };
 
 function startWorker(
-  { host, keyPem, caPem }: LightweightFleet,
-  { id, certificatePem }: LightweightFleet['nodes'][number],
+  { host, keyPem, caPem }: LightweightWorkers,
+  { id, certificatePem }: LightweightWorkers['nodes'][number],
 ): void {
   const executor = new Executor({
     capacity: { milliCpus: 1000 * cpus, memoryBytes },
@@ -90,17 +90,17 @@ function startWorker(
   link.start();
 }
 
-async function startAll(fleet: LightweightFleet): Promise<void> {
-  for (const [index, node] of fleet.nodes.entries()) {
-    startWorker(fleet, node);
+async function startAll(enrolled: LightweightWorkers): Promise<void> {
+  for (const [index, node] of enrolled.nodes.entries()) {
+    startWorker(enrolled, node);
     // Real machines do not start at the same moment.
     while (index - status.connected > 50) await delay(20);
   }
 }
 
 if (import.meta.main) {
-  process.once('message', (fleet: LightweightFleet) => {
+  process.once('message', (enrolled: LightweightWorkers) => {
     process.on('message', () => process.send?.(status));
-    void startAll(fleet);
+    void startAll(enrolled);
   });
 }

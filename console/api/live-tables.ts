@@ -187,7 +187,7 @@ class LiveStream implements FollowedTables {
 }
 
 /** A GPU and its node. A node without GPUs has one row with a null `gpu`. */
-export interface FleetRow {
+export interface HardwareRow {
   readonly node: ListedNodeView;
   readonly gpu: ListedGpuView | null;
 }
@@ -196,7 +196,7 @@ export interface FleetRow {
 export interface LiveNodePage {
   readonly nodes: readonly ListedNodeView[];
   /** The matching GPUs of `nodes`, in the same order. */
-  readonly rows: readonly FleetRow[];
+  readonly rows: readonly HardwareRow[];
   readonly totals: NodeListTotals;
   /** See `LiveTables`. */
   readonly knownBy: string | null;
@@ -226,8 +226,8 @@ export function useNodePage(query: Partial<NodeListQuery>): {
   return { data: { nodes: sorted, rows, totals, knownBy }, error: error.value };
 }
 
-/** Subscribes to the totals of the whole fleet, which every page of a node list includes. */
-export function useFleetTotals(): Pick<LiveNodePage, 'totals' | 'knownBy'> | null {
+/** Subscribes to the totals of the whole cluster, which every page of a node list includes. */
+export function useNodeTotals(): Pick<LiveNodePage, 'totals' | 'knownBy'> | null {
   return useNodePage({ page_size: 1 }).data;
 }
 

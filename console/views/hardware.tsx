@@ -1,5 +1,5 @@
 /** The Hardware tab of the Nodes page. */
-import { type FleetRow, useFleetTotals } from '../api/live-tables.ts';
+import { type HardwareRow, useNodeTotals } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Empty, ErrorMessage, LoadingOrError } from '../components/feedback.tsx';
 import { ListBar, QuickFilters } from '../components/list-bar.tsx';
@@ -7,29 +7,29 @@ import { Pages } from '../components/pages.tsx';
 import { isNarrow, Table } from '../components/table.tsx';
 import { viewState } from '../components/view-state.ts';
 import { kilobits, plural } from '../model/format.ts';
-import { columnsWithoutGpus, fleetColumns } from './fleet-columns.tsx';
-import { fleetQuickFilters } from './fleet-row.ts';
+import { columnsWithoutGpus, hardwareColumns } from './hardware-columns.tsx';
+import { hardwareQuickFilters } from './hardware-row.ts';
 import { AddNodeButton } from './invite.tsx';
 import { NodeCards } from './node-cards.tsx';
 import { useNodeList } from './node-list.ts';
 import { NodePanel } from './node-panel.tsx';
 import { NodeTabs } from './node-tabs.tsx';
 
-const keyOf = ({ node, gpu }: FleetRow) => `${node.id}/${gpu?.id ?? ''}`;
-const groupOf = ({ node }: FleetRow) => node.id;
-const hrefOf = ({ node }: FleetRow) => `/hardware/${node.id}${search({ tab: null })}`;
+const keyOf = ({ node, gpu }: HardwareRow) => `${node.id}/${gpu?.id ?? ''}`;
+const groupOf = ({ node }: HardwareRow) => node.id;
+const hrefOf = ({ node }: HardwareRow) => `/hardware/${node.id}${search({ tab: null })}`;
 
 /** Quick filters are shown only for clusters with at least this many nodes. */
 const quickFiltersMinNodes = 10;
 
 /** The measurements of each node, with one row per GPU. */
 export function Hardware({ nodeId }: { readonly nodeId: string | undefined }) {
-  const columns = useFleetTotals()?.totals.gpus === 0 ? columnsWithoutGpus : fleetColumns;
+  const columns = useNodeTotals()?.totals.gpus === 0 ? columnsWithoutGpus : hardwareColumns;
   const view = viewState('hardware', columns);
   const { data, error, problem } = useNodeList('hardware', view);
   if (data === null) return <LoadingOrError error={error} />;
   const { rows, totals } = data;
-  const quickFilters = totals.nodes < quickFiltersMinNodes ? [] : fleetQuickFilters(totals);
+  const quickFilters = totals.nodes < quickFiltersMinNodes ? [] : hardwareQuickFilters(totals);
   const selected = nodeId === undefined ? undefined : rows.find(isRowOfNode(nodeId));
   return (
     <>
@@ -85,6 +85,6 @@ export function Hardware({ nodeId }: { readonly nodeId: string | undefined }) {
   );
 }
 
-function isRowOfNode(nodeId: string): (row: FleetRow) => boolean {
+function isRowOfNode(nodeId: string): (row: HardwareRow) => boolean {
   return ({ node }) => node.id === nodeId || node.name === nodeId;
 }

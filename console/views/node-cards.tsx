@@ -3,10 +3,10 @@
 import { TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import { isDiskFull } from '../../src/cluster/inventory/model/node-columns.ts';
-import type { FleetRow } from '../api/live-tables.ts';
+import type { HardwareRow } from '../api/live-tables.ts';
 import { celsius, percent, sanitise } from '../model/format.ts';
-import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './fleet-columns.tsx';
-import { freeCapacityText, memoryShare, temperatureLevel } from './fleet-row.ts';
+import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './hardware-columns.tsx';
+import { freeCapacityText, memoryShare, temperatureLevel } from './hardware-row.ts';
 
 /** One card per node, with a line for each GPU. */
 export function NodeCards({
@@ -14,8 +14,8 @@ export function NodeCards({
   hrefOf,
 }: {
   /** The filtered rows, which are grouped by node. */
-  readonly rows: readonly FleetRow[];
-  readonly hrefOf: (row: FleetRow) => string;
+  readonly rows: readonly HardwareRow[];
+  readonly hrefOf: (row: HardwareRow) => string;
 }) {
   const nodes = [...Map.groupBy(rows, ({ node }) => node.id).values()];
   return (
@@ -40,9 +40,9 @@ export function NodeCards({
                 </span>
               )}
             </p>
-            {first.gpu === null ? null : <Device row={{ node, gpu: null }} />}
+            {first.gpu === null ? null : <Processor row={{ node, gpu: null }} />}
             {[first, ...others].map((row) => (
-              <Device key={row.gpu?.id} row={row} />
+              <Processor key={row.gpu?.id} row={row} />
             ))}
           </li>
         );
@@ -52,14 +52,14 @@ export function NodeCards({
 }
 
 /** Shows a GPU and its users. For a row without a GPU, shows the system memory instead. */
-function Device({ row }: { readonly row: FleetRow }) {
+function Processor({ row }: { readonly row: HardwareRow }) {
   const { node, gpu } = row;
   const share = gpu === null ? node.memory_usage : memoryShare(gpu);
   const temperature = gpu === null ? node.temperature : gpu.temperature;
   if (gpu === null && node.memory_usage === null) return null;
   if (gpu?.used_by.length === 0) {
     return (
-      <div class="device">
+      <div class="processor">
         <Line left={modelOf(gpu)}>
           <GpuUsers {...row} />
         </Line>
@@ -67,7 +67,7 @@ function Device({ row }: { readonly row: FleetRow }) {
     );
   }
   return (
-    <div class="device">
+    <div class="processor">
       <Line left={gpu === null ? 'RAM' : modelOf(gpu)}>
         {memoryText(row)} GiB
         {temperature === null ? null : (

@@ -23,7 +23,7 @@ import {
   size,
 } from '../model/format.ts';
 import { arrayHref } from './arrays.tsx';
-import { userText } from './fleet-row.ts';
+import { userText } from './hardware-row.ts';
 import { NodeCharts } from './node-charts.tsx';
 import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';

@@ -6,7 +6,7 @@ import { gpuStatusOf, isDiskFull, isDown } from '../../src/cluster/inventory/mod
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import {
-  type FleetRow,
+  type HardwareRow,
   type LiveNodePage,
   status,
   useNodePage,
@@ -16,8 +16,8 @@ import { LoadingOrError } from '../components/feedback.tsx';
 import { NodeState, State } from '../components/state.tsx';
 import { count, duration, ownerName, percent, sanitise, size } from '../model/format.ts';
 import { ArrayProgress, arrayHref } from './arrays.tsx';
-import { GpuUsers, modelOf } from './fleet-columns.tsx';
-import { warningsOf } from './fleet-row.ts';
+import { GpuUsers, modelOf } from './hardware-columns.tsx';
+import { warningsOf } from './hardware-row.ts';
 import { AddNodeButton } from './invite.tsx';
 import { runtimeMs, titleOf } from './task-columns.tsx';
 
@@ -136,7 +136,7 @@ function Attention({ totals }: Totals) {
 function Gpus({ totals }: Totals) {
   const query = { list: 'hardware', filter: 'gpu>=0', sort: '-use' } as const;
   const gpus = useNodePage({ ...query, page_size: listRowsMax }).data?.rows ?? [];
-  const isUsed = (row: FleetRow) => Number(gpuStatusOf(row) === 'used');
+  const isUsed = (row: HardwareRow) => Number(gpuStatusOf(row) === 'used');
   const shown = gpus.toSorted((a, b) => isUsed(b) - isUsed(a)).slice(0, listRowsMax);
   return (
     <Card title="GPUs">

@@ -7,7 +7,7 @@ import { useEffect } from 'preact/hooks';
 import type { NodeListTotals, StatusView } from '../../src/client/client.ts';
 import { ApiError, call, isSignedOut, lostSince, request } from '../api/api.ts';
 import { isDrawerOpen, listenToKeys, shortcuts } from '../api/keyboard.ts';
-import { status as liveStatus, useFleetTotals, useStatus } from '../api/live-tables.ts';
+import { status as liveStatus, useNodeTotals, useStatus } from '../api/live-tables.ts';
 import { segments } from '../api/location.ts';
 import {
   areNotificationsOn,
@@ -165,10 +165,10 @@ function Help({ onClose }: { readonly onClose: () => void }) {
 
 /** A banner that shows when the connection was lost and which data is stale. */
 function ConnectionBanner() {
-  const fleet = useFleetTotals();
+  const nodes = useNodeTotals();
   if (lostSince.value === null) return null;
   const since = new Date(lostSince.value).toLocaleTimeString();
-  const knownBy = fleet?.knownBy ?? null;
+  const knownBy = nodes?.knownBy ?? null;
   return (
     <div class="lost" role="alert">
       <TriangleAlert aria-hidden="true" />{' '}
@@ -221,13 +221,13 @@ function SignedOut() {
 function ClusterSummary() {
   useStatus();
   const status = liveStatus.value;
-  const fleet = useFleetTotals();
-  if (fleet === null && status === null)
+  const nodes = useNodeTotals();
+  if (nodes === null && status === null)
     return <div class="cluster-summary muted">Connecting…</div>;
   return (
     <div class="cluster-summary" role="group" aria-label="Cluster summary">
       {status === null ? null : <b class="cluster wide">{sanitise(status.cluster.name)}</b>}
-      {fleet === null ? null : <NodeSummary totals={fleet.totals} />}
+      {nodes === null ? null : <NodeSummary totals={nodes.totals} />}
       {status === null ? null : <TaskSummary status={status} />}
     </div>
   );

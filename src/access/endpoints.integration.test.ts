@@ -16,7 +16,7 @@ import { type Action, rules } from './model/rules.ts';
 
 const { cluster, client } = await startCluster();
 const { modules } = cluster;
-const { nodeId } = cluster.member;
+const { nodeId } = cluster.joined;
 
 async function callerWith(name: string, role: ApiRole, user?: string) {
   const request = { name, role, expiresInMs: null, ...(user && { user, isPersonal: true }) };

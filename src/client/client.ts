@@ -28,8 +28,8 @@ export type {
 } from '../cluster/enrolment/api.ts';
 export type { MemberView } from '../cluster/gossip/api.ts';
 export type {
-  DeviceGpuView,
-  DeviceView,
+  InventoryGpuView,
+  InventoryNodeView,
   ListedGpuView,
   ListedNodeView,
   NodeListTotals,
@@ -98,7 +98,7 @@ export type { UsageReportView } from '../tasks/usage/api.ts';
 export { type ConnectOptions, connect } from './connect.ts';
 export { describeFile, type OnBytes, saveOutput, uploadFile } from './files.ts';
 export type { FollowedEvent, FollowOptions, NodeLogQuery } from './follow.ts';
-export type { FollowedDevices } from './follow-devices.ts';
+export type { FollowedNodes } from './follow-nodes.ts';
 export { type CallOptions, RemoteError } from './functions.ts';
 export type {
   LogQuery,

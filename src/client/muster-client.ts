@@ -23,7 +23,7 @@ import {
   type NodeLogQuery,
   readNodeLog,
 } from './follow.ts';
-import { type FollowedDevices, followDevices } from './follow-devices.ts';
+import { type FollowedNodes, followNodes } from './follow-nodes.ts';
 import type { CallOptions, Functions } from './functions.ts';
 import { type ReconnectOptions, reconnecting } from './reconnecting.ts';
 import { ClusterMemory } from './remote-memory.ts';
@@ -201,8 +201,13 @@ export class MusterClient {
    * Yields the current nodes and GPUs, and again after every change. Nodes sample their metrics
    * more often while a client is subscribed.
    */
-  followDevices(options: ReconnectOptions = {}): AsyncGenerator<FollowedDevices> {
-    return followDevices(this.#transport, '/stream/nodes', options);
+  followNodes(options: ReconnectOptions = {}): AsyncGenerator<FollowedNodes> {
+    return followNodes(this.#transport, '/stream/nodes', options);
+  }
+
+  /** @deprecated Use `followNodes`. */
+  followDevices(options: ReconnectOptions = {}): AsyncGenerator<FollowedNodes> {
+    return this.followNodes(options);
   }
 
   /** Submits a job array. Resolves once it is on stable storage. */

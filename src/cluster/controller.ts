@@ -8,7 +8,7 @@ import type { Alerts } from '../observability/alerts/controller/alerts.ts';
 import type { Operations } from '../platform/http/api/endpoint.ts';
 import type { Retention } from '../tasks/controller/retention.ts';
 import type { Uploads } from '../tasks/controller/uploads.ts';
-import type { NodeStatus } from '../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../tasks/model/scheduler/scheduler-node.ts';
 import type { TaskState } from '../tasks/model/states.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
 import type { ClusterView, ControllerView, cluster as endpoints, StatusView } from './api.ts';

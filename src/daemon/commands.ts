@@ -16,7 +16,7 @@ import type { DiscoveryView } from '../cluster/discovery/api.ts';
 import { readMachineFacts } from '../cluster/doctor/machine-facts.ts';
 import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
 import { type DoctorTools, runDoctorChecks as examineMachine } from '../cluster/doctor/node.ts';
-import { assertNotMember, readMembershipStatus } from '../cluster/identity/membership-file.ts';
+import { assertNotJoined, readMembershipStatus } from '../cluster/identity/membership-file.ts';
 import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
@@ -96,7 +96,7 @@ export async function discover(
 ): Promise<DiscoveryView> {
   const args = readArguments(argv);
   const home = ownHome();
-  if (!args.isNewIdentity) await assertNotMember(home);
+  if (!args.isNewIdentity) await assertNotJoined(home);
   const config = await readConfig(home, args);
   await using scanner = startScanner();
   const { body } = await scanner.call('discover', { home, config });
@@ -139,13 +139,13 @@ export async function runDiagnostics(queryNode: DoctorTools['queryNode']): Promi
   const store = textOf(config, 'store');
   const findStore = () => (isPostgresUrl(store) ? null : storePath(store, home));
   const tools: DoctorTools = {
-    readLocalMember: async () => readMembershipStatus(home, await readMachineIds(process.env)),
-    stateProblem: (localMember) =>
+    readJoinedNode: async () => readMembershipStatus(home, await readMachineIds(process.env)),
+    stateProblem: (joined) =>
       stateProblem(
         home,
         findStore,
-        localMember?.membership.node.roles,
-        (localMember?.membership.controllers.length ?? 0) > 1,
+        joined?.membership.node.roles,
+        (joined?.membership.controllers.length ?? 0) > 1,
       ),
     etcdProblem: async () =>
       isPostgresUrl(store) ? null : await etcdVersion().then(() => null, toMusterError),

@@ -84,7 +84,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     );
     const readStored = () => readMembership(home, identity);
     const stored = isJoining
-      ? await (await import('../cluster/enrolment/node.ts')).assertNotMember(readStored(), wallNow)
+      ? await (await import('../cluster/enrolment/node.ts')).assertNotJoined(readStored(), wallNow)
       : await readStored();
     if (isEphemeral(config) && (stored || join === null)) throw notNewWorker(config);
     const isController = stored?.node.roles.includes('controller') ?? join === null;
@@ -104,7 +104,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
     // Open the store now only on a single controller. With several, it is opened later, and the node
     // keeps working if that fails.
     const store = isController && (stored?.controllers.length ?? 1) === 1 ? await open() : null;
-    const membership = stored ?? (await becomeMember(options, machine, identity, store));
+    const membership = stored ?? (await createOrJoinCluster(options, machine, identity, store));
     const context = await contextOf(options, machine, identity, membership);
     const { https, gossip, link } = context.ports;
     // Port 0 means any free port.
@@ -143,7 +143,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
 }
 
 /** Creates a new cluster or joins an existing one. */
-async function becomeMember(
+async function createOrJoinCluster(
   { home, config, join, log, report }: StartOptions,
   machine: NodeDeps,
   identity: NodeIdentity,

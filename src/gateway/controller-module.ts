@@ -119,10 +119,10 @@ export function gatewayModule(
   const gateways = new Gateways({ links: gatewayLinks, clock, nameOf, isService });
 
   const relay = context.createRelay({
-    memberOf(certificate) {
+    authenticateNode(certificate) {
       const peer = readPeerCertificate(certificate);
-      const isMember = peer.ok && enrolment.authoriseLink(peer.value);
-      return isMember ? enrolment.node(peer.value.nodeId) : undefined;
+      const isEnrolled = peer.ok && enrolment.authoriseLink(peer.value);
+      return isEnrolled ? enrolment.node(peer.value.nodeId) : undefined;
     },
     newId: () => toHex(context.random.bytes(16)),
     request(nodeId, relayId) {
@@ -166,7 +166,7 @@ export function gatewayModule(
     },
     onRegister: secrets,
     // Resend the secrets when a member changes, because the node may have become trusted.
-    onMemberChanged({ id, state }) {
+    onNodeChanged({ id, state }) {
       if (state === 'removed') relay.close(id);
       for (const message of secrets()) links.get(id)?.send(message);
     },

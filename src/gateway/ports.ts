@@ -60,7 +60,7 @@ export interface Relay {
 
 export interface RelayDeps {
   /** Returns the active member with this verified certificate. */
-  memberOf(certificate: PeerCertificate): NodeRecord | undefined;
+  authenticateNode(certificate: PeerCertificate): NodeRecord | undefined;
   /** Returns an id that cannot be guessed. */
   newId(): string;
   /** Sends a `relay_request`. Returns false if the node is not connected. */

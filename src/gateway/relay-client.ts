@@ -7,7 +7,7 @@ import { dialTls } from '../lib/net/dial-tls.ts';
 import { readHead } from '../lib/net/read-head.ts';
 import { splice } from '../lib/net/splice.ts';
 import type { Endpoint } from '../lib/ports/network.ts';
-import { memberTlsOptions } from '../platform/link/tls/connection.ts';
+import { nodeTlsOptions } from '../platform/link/tls/connection.ts';
 import type { ControllerTarget } from '../tasks/ports/controller-client.ts';
 import {
   relayConnectedLine,
@@ -22,7 +22,7 @@ export async function dialRelay(
   credentials: TlsCredentials,
   greeting: `to ${string}` | `accept ${string}`,
 ): Promise<TLSSocket> {
-  const options = { ...memberTlsOptions(credentials, nodeId), ALPNProtocols: [relayProtocol] };
+  const options = { ...nodeTlsOptions(credentials, nodeId), ALPNProtocols: [relayProtocol] };
   const socket = await dialTls({ ...options, ...to }, proxy);
   socket.setNoDelay(true).setKeepAlive(true, 15_000);
   socket.write(`${greeting}\n`);

@@ -13,7 +13,7 @@ async function contactedFor(fields: Partial<NodeRecord>): Promise<readonly strin
   const contacted: string[] = [];
   const relay = new RelayServer(new ManualClock(), {
     // The relay reads no other fields.
-    memberOf: () => ({ id: 'initiator', ...fields }) as NodeRecord,
+    authenticateNode: () => ({ id: 'initiator', ...fields }) as NodeRecord,
     newId: () => 'id',
     request(nodeId) {
       contacted.push(nodeId);

@@ -25,7 +25,9 @@ export class RelayServer implements Relay {
   }
 
   accept(socket: TLSSocket): boolean {
-    const node = socket.authorized ? this.#deps.memberOf(socket.getPeerCertificate()) : undefined;
+    const node = socket.authorized
+      ? this.#deps.authenticateNode(socket.getPeerCertificate())
+      : undefined;
     if (node === undefined) return false;
     this.#sockets.set(socket, node.id);
     socket.once('close', () => {

@@ -57,7 +57,7 @@ export function memoryModule(
       replica_placement_request: (request, nodeId) => memory.backupFor(request, nodeId),
       region_access_request: (request, nodeId) => memory.accessFor(request, nodeId),
     },
-    onMemberChanged({ state }) {
+    onNodeChanged({ state }) {
       if (state !== 'removed') return;
       replicas
         .forget((id) => enrolment.node(id)?.state === 'active')

@@ -55,7 +55,7 @@ export function poolsModule(
     },
     addEndpoints: (endpoints) =>
       endpoints.add(poolEndpoints, poolOperations(pools, { ...deps, clock }, access)),
-    onMemberChanged: (node) => pools.onMemberChanged(node),
+    onNodeChanged: (node) => pools.onNodeChanged(node),
   };
   return { ...module, pools };
 }

@@ -109,7 +109,7 @@ export function servicesModule(
     },
     linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
     onRegister: routesFor,
-    onMemberChanged: ({ id }) => sendRoutes(id),
+    onNodeChanged: ({ id }) => sendRoutes(id),
   };
   return { ...module, services };
 }

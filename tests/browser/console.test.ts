@@ -156,7 +156,7 @@ test('shows and edits lending rules, and rejects invalid ones in the form', asyn
 });
 
 test('columns and sort order are stored in the URL and apply to the CSV export', async () => {
-  await page.goto(`${muster.origin}/fleet`);
+  await page.goto(`${muster.origin}/hardware`);
   await page.getByText('Columns', { exact: true }).click();
   await page.getByLabel('Available', { exact: true }).uncheck();
   await page.getByRole('columnheader', { name: /^Node/ }).getByRole('button').click();
@@ -275,7 +275,7 @@ test('a firing alert appears in the top bar and can be acknowledged and silenced
   await page.getByRole('button', { name: 'Save' }).click();
   await rule.getByText('above 0 tasks').waitFor();
   await muster.muster('run', '--detach', '--name', evil, '--', 'false');
-  await page.goto(`${muster.origin}/fleet`);
+  await page.goto(`${muster.origin}/hardware`);
   await page.getByRole('link', { name: '1 alert' }).click();
   await page.getByRole('heading', { name: 'Alerts' }).waitFor();
   const firing = page.getByRole('region', { name: 'Firing' });
@@ -300,7 +300,7 @@ test('a firing alert appears in the top bar and can be acknowledged and silenced
 test('the theme toggle switches between light and dark and persists', async () => {
   const readTheme = `[getComputedStyle(document.body).backgroundColor, localStorage['muster.theme']]`;
   await page.emulateMedia({ colorScheme: 'dark' });
-  await page.goto(`${muster.origin}/fleet`);
+  await page.goto(`${muster.origin}/hardware`);
   await page.getByRole('button', { name: 'Switch to light theme' }).click();
   await page.reload();
   const dark = page.getByRole('button', { name: 'Switch to dark theme' });
@@ -368,7 +368,7 @@ test('the first load is at most 150 kB, with no content security policy violatio
   fresh.on('response', (response) => {
     if (!response.url().includes('/api/')) responses.push(response.allHeaders());
   });
-  await fresh.goto(`${muster.origin}/fleet`, { waitUntil: 'networkidle' });
+  await fresh.goto(`${muster.origin}/hardware`, { waitUntil: 'networkidle' });
   const sizes = (await Promise.all(responses)).map((headers) =>
     Number(headers['content-length'] ?? 0),
   );

@@ -90,9 +90,9 @@ export async function startDemoCluster() {
       temperature: gpu.temperature,
     }));
     const isFirst = name === machines[0]?.name;
-    const member = isFirst ? cluster.member : await cluster.join(name);
+    const joined = isFirst ? cluster.joined : await cluster.join(name);
     if (isFirst) await post('/nodes/first/name', { name });
-    const worker = new TestWorker(cluster, member, {
+    const worker = new TestWorker(cluster, joined, {
       heartbeat_ms: 600_000,
       hardware_specs: {
         cpu_cores: cpus,
@@ -124,7 +124,7 @@ export async function startDemoCluster() {
     const system_metrics = { cpu_usage, memory_usage, disk_usage, temperature };
     const sample = { system_metrics, gpus: gpuMetrics };
     worker.reportMetrics(sample);
-    cluster.metrics.record(member.nodeId, sample);
+    cluster.metrics.record(joined.nodeId, sample);
   }
   return {
     cluster,

@@ -85,7 +85,7 @@ test('a rejected stream shows the error and is retried until it succeeds', async
       body: JSON.stringify(errorBody),
     }),
   );
-  await page.goto(`${controller.origin}/fleet`);
+  await page.goto(`${controller.origin}/hardware`);
   await page.getByText('too many clients are streaming this list').waitFor();
   await page.unroute('**/stream/node-list*');
   await page.getByText('2 of 2').waitFor();
@@ -117,7 +117,7 @@ test('logs and events streamed through a worker resume after a controller restar
   await controller.muster('tasks', 'cancel', id);
 });
 
-test('without a controller, a node shows its local view of the fleet and later recovers', async () => {
+test('without a controller, a node shows its local view of the cluster and later recovers', async () => {
   const link = (await controller.signinLink()).replace(controller.origin, second.origin);
   await page.goto(link);
   await page.goto(`${second.origin}/nodes`);

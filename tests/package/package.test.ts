@@ -95,7 +95,7 @@ describe('the npm package, installed into an empty directory', () => {
       const page = await read(`https://${bind}:7443/`);
       const [script] = /\/console\/[^"]+\.js/.exec(page) ?? [];
       assert.ok(script !== undefined, page);
-      assert.match(await read(`https://${bind}:7443${script}`), /fleet/);
+      assert.match(await read(`https://${bind}:7443${script}`), /hardware/);
     });
   });
 });

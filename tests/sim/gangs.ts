@@ -2,7 +2,7 @@
 
 import type { Step } from '../../src/platform/store/controller/collection.ts';
 import type {
-  NewMember,
+  NewGroupTask,
   ReconcileResult,
   Reconciler,
 } from '../../src/tasks/controller/reconciler.ts';
@@ -17,7 +17,7 @@ import type { World } from './world.ts';
 
 /** Creates the ranks of multi-node jobs. Unlike a job array, it can give each rank a different command. */
 export class GangSubmitter implements Reconciler {
-  readonly #ranks: NewMember[] = [];
+  readonly #ranks: NewGroupTask[] = [];
   /** By job id. */
   readonly #taskIds = new Map<string, string[]>();
 

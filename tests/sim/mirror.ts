@@ -174,8 +174,8 @@ export class Mirror {
       }
       return;
     }
-    if (input.type === 'member') {
-      const { id, draining } = input.member;
+    if (input.type === 'enrolled') {
+      const { id, draining } = input.node;
       const known = this.observations.get(id);
       if (known?.removed) Object.assign(known, { gossip: 'unknown', gossipMs: nowMs });
       if (known) Object.assign(known, { removed: false, draining });

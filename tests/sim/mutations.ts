@@ -15,8 +15,8 @@ export interface Mutation {
 const dispatcher = 'src/tasks/model/scheduler/dispatcher.ts';
 const tasks = 'src/tasks/model/scheduler/active-tasks.ts';
 const executor = 'src/tasks/model/executor.ts';
-const node = 'src/tasks/model/scheduler/fleet-node.ts';
-const fleet = 'src/tasks/model/scheduler/fleet.ts';
+const node = 'src/tasks/model/scheduler/scheduler-node.ts';
+const nodeSet = 'src/tasks/model/scheduler/node-set.ts';
 const liveness = 'src/cluster/nodes/model/liveness.ts';
 const outbox = 'src/tasks/model/scheduler/outbox.ts';
 const after = 'src/tasks/model/scheduler/after-attempt.ts';
@@ -169,12 +169,12 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'after a restart, attempts on removed nodes are marked lost immediately',
     file: dispatcher,
-    from: 'node.removed = true;\n      this.#fleet.sweepBefore(at.nowMs);',
-    to: 'node.removed = true;\n      node.leaseUntilMs = at.nowMs - 60_000;\n      this.#fleet.sweepBefore(at.nowMs);',
+    from: 'node.removed = true;\n      this.#nodes.sweepBefore(at.nowMs);',
+    to: 'node.removed = true;\n      node.leaseUntilMs = at.nowMs - 60_000;\n      this.#nodes.sweepBefore(at.nowMs);',
   },
   {
     name: 'a readmitted node is treated as a new node',
-    file: fleet,
+    file: nodeSet,
     from: 'if (existing) {',
     to: 'if (false) {',
   },
@@ -205,7 +205,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'no sweep is scheduled for lease expiry',
     file: dispatcher,
-    from: 'this.#fleet.sweepBefore(lostAtMs);',
+    from: 'this.#nodes.sweepBefore(lostAtMs);',
     to: '',
   },
   {
@@ -402,7 +402,7 @@ export const mutations: readonly Mutation[] = [
   {
     name: 'gossip verdicts trigger no sweep',
     file: dispatcher,
-    from: 'for (const node of this.#fleet.values()) apply(node);\n    this.#sweep(at);',
-    to: 'for (const node of this.#fleet.values()) apply(node);',
+    from: 'for (const node of this.#nodes.values()) apply(node);\n    this.#sweep(at);',
+    to: 'for (const node of this.#nodes.values()) apply(node);',
   },
 ];

@@ -153,7 +153,7 @@ export const backEdges: readonly BackEdge[] = [
     imports: [
       'tasks/controller/retention.ts',
       'tasks/controller/uploads.ts',
-      'tasks/model/scheduler/fleet-node.ts',
+      'tasks/model/scheduler/scheduler-node.ts',
       'tasks/node/worker.ts',
     ],
   },

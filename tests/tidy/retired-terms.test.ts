@@ -18,6 +18,13 @@ test('retired terms are found in identifiers and file names', () => {
   assert.equal(messages('', 'src/memory-door.ts').length, 1);
 });
 
+test('retired names of job arrays and nodes are reported, but Unix groups and GPU devices are not', () => {
+  for (const name of ['GroupRecord', 'muster groups list', 'DeviceView', 'FleetNode']) {
+    assert.equal(messages(name).length, 1, name);
+  }
+  assert.deepEqual(messages('killGroup(gpuDevice, MemberView)'), []);
+});
+
 test('longer words and marked legacy names are accepted', () => {
   assert.deepEqual(messages('We recommend an outdoor constructor.'), []);
   assert.deepEqual(messages('const { folders } = stored; // legacy name'), []);

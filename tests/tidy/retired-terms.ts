@@ -9,6 +9,7 @@ const replacements: Readonly<Record<string, string>> = {
   anew: '"again", "restart" or "recreate"',
   anybody: 'the subject, such as "any client"',
   door: '"server", "listener", "endpoint" or "port"',
+  fleet: '"cluster" or "nodes"',
   folder: '"directory"',
   mend: '"fix"',
   patience: '"timeout"',
@@ -22,21 +23,34 @@ const replacements: Readonly<Record<string, string>> = {
   workshop: '"worker dependencies"',
 };
 
-/** Names that other projects define, or that stored data contains. */
-const fixedNames = /\bnew Visitor\b|\bVisitor\b(?=.*'oxc-parser')|\bsecretsFolder\b/g;
+/** Retired identifiers whose words have other valid meanings, such as a Unix group or a GPU device. */
+const identifiers: readonly (readonly [pattern: RegExp, replacement: string])[] = [
+  [/\b(?:Group(?:Record|View|Result\w*|Progress|Operations)|isGroupId)\b/, '"job array"'],
+  [/\b(?:submit|show|follow|fetch|waitFor)Group\b|\bmuster groups\b/, '"job array"'],
+  [/\b(?:Device(?:View|GpuView|Operations)|[fF]ollow(?:ed)?Devices)\b/, '"node"'],
+  [/\b(?:TestMember|MemberRenew\w+|onMemberChanged)\b/, '"node"'],
+  [/\b(?:GroupMember|NewMember)\b/, '"task" or "replica"'],
+];
+
+/** Names that other projects define, or that stored data and old URLs contain. */
+const fixedNames =
+  /\bnew Visitor\b|\bVisitor\b(?=.*'oxc-parser')|\bsecretsFolder\b|\/fleet\b(?![-.])|\bFleet line\b/g;
 
 /** Files that must quote retired words. */
 const exemptFiles =
-  /^(docs\/migrating\/pre-release\.md|package-lock\.json)$|retired-terms|\.txt$|\/fixtures\//;
+  /^(docs\/(migrating\/pre-release|reference\/compatibility)\.md|CHANGELOG\.md|package-lock\.json)$|retired-terms|\.txt$|\/fixtures\//;
 
-/** Finds retired words. A line that needs one, to read old data for example, says "legacy name". */
+/**
+ * Finds retired words. A line that needs one, to read old data for example, says "legacy name" or follows
+ * a `@deprecated` comment.
+ */
 export function retiredTerms(files: readonly SourceFile[]): readonly Finding[] {
   return files
     .filter(({ path }) => !exemptFiles.test(path))
     .flatMap(({ path, text }) => [
       ...messagesFor(path).map((message) => ({ path, line: 1, message: `file name: ${message}` })),
-      ...text.split('\n').flatMap((line, index) => {
-        if (line.includes('legacy name')) return [];
+      ...text.split('\n').flatMap((line, index, lines) => {
+        if (line.includes('legacy name') || lines[index - 1]?.includes('@deprecated')) return [];
         return messagesFor(line).map((message) => ({ path, line: index + 1, message }));
       }),
     ]);
@@ -45,9 +59,14 @@ export function retiredTerms(files: readonly SourceFile[]): readonly Finding[] {
 function messagesFor(text: string): readonly string[] {
   // Splits camelCase, snake_case and kebab-case names into words.
   const words = text.replace(fixedNames, '').match(/[A-Z]?[a-z]+|[A-Z]+(?![a-z])/g) ?? [];
-  return words.flatMap((word) => {
+  const retiredWords = words.flatMap((word) => {
     const singular = word.toLowerCase().replace(/(?<!about)s$/, '');
     if (!Object.hasOwn(replacements, singular)) return [];
     return [`"${word}" is a retired term: use ${replacements[singular]}`];
   });
+  const retiredNames = identifiers.flatMap(([pattern, replacement]) => {
+    const [name] = pattern.exec(text) ?? [];
+    return name === undefined ? [] : [`"${name}" is a retired name: use ${replacement}`];
+  });
+  return [...retiredWords, ...retiredNames];
 }

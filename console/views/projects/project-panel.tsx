@@ -22,7 +22,7 @@ interface ProjectProps {
 }
 
 const tabs = [
-  ['services', 'Services', Members],
+  ['services', 'Services', ProjectServices],
   ['log', 'Logs', Logs],
   ['volumes', 'Volumes', ProjectVolumes],
 ] as const;
@@ -154,7 +154,7 @@ function Remove({
   );
 }
 
-function Members({ project: { services } }: ProjectProps) {
+function ProjectServices({ project: { services } }: ProjectProps) {
   return (
     <>
       <PlainTable

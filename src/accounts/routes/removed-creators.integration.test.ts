@@ -132,8 +132,8 @@ test('a key cannot remove the key that created it, but can remove itself', async
 });
 
 test('removing a node revokes the credentials that its local users created', async () => {
-  const member = await cluster.join('nas', 'admin');
-  const nodeClient = new TestClient(cluster.apiServer, member.credentials);
+  const joined = await cluster.join('nas', 'admin');
+  const nodeClient = new TestClient(cluster.apiServer, joined.credentials);
   const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': 'admin' };
   const post = async (path: string, json: object) => {
     const response = await nodeClient.call('POST', path, { headers, json });

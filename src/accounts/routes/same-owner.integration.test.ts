@@ -46,10 +46,10 @@ async function newKey(name: string, user?: string, role = 'submitter'): Promise<
 }
 
 async function newNode(name: string, localRole: 'submitter' | 'admin' = 'submitter') {
-  const member = await cluster.join(name, localRole);
-  const { apiServer, socketPath } = await testForwardingServer(cluster, member);
+  const joined = await cluster.join(name, localRole);
+  const { apiServer, socketPath } = await testForwardingServer(cluster, joined);
   const root = socketCaller(socketPath);
-  const group = socketCaller(testGroup(cluster.home, member.nodeId.slice(0, 4)).path);
+  const group = socketCaller(testGroup(cluster.home, joined.nodeId.slice(0, 4)).path);
   cleanups.push(() => apiServer.stop());
   return { root, group };
 }
@@ -91,7 +91,7 @@ test('a personal key uses remote memory as its user, like the tasks that it subm
   const request = { name: 'of-mia', role: 'submitter', user: 'mia' };
   const { key }: { key: string } = await admin(201, 'POST keys', request);
   const { auth_request: authenticate } = cluster.modules.memory.linkHandlers ?? {};
-  assert.deepEqual(await authenticate?.({ key }, cluster.member.nodeId), { name: 'user:mia' });
+  assert.deepEqual(await authenticate?.({ key }, cluster.joined.nodeId), { name: 'user:mia' });
 });
 
 test("a key or node that only has a user's name owns nothing of that user", async () => {
@@ -148,7 +148,7 @@ test('a controller maps only to an admin, and is never locked out', async () => 
   const volume = {
     name: 'nb',
     owner: 'node:gpu',
-    nodeId: cluster.member.nodeId,
+    nodeId: cluster.joined.nodeId,
     createdAt: Date.now(),
   };
   await cluster.modules.volumes.volumes.place(volume);

@@ -44,7 +44,7 @@ const unknown: ProbeResult = {
 };
 
 /** This node's identity and cluster membership, as read from the data directory. */
-interface LocalMember {
+interface JoinedNode {
   readonly identity: Pick<NodeIdentity, 'nodeId' | 'tlsKeyPem'>;
   readonly membership: JoinAnswer;
 }
@@ -65,12 +65,12 @@ interface KnownPeer {
  */
 export interface DoctorTools {
   /** Reads the identity and membership. `problem` holds the error if they cannot be read. */
-  readLocalMember(): Promise<{
-    readonly localMember: LocalMember | null;
+  readJoinedNode(): Promise<{
+    readonly joined: JoinedNode | null;
     readonly problem: unknown;
   }>;
   /** Returns the error that would prevent a start from this data directory, or null. */
-  stateProblem(localMember: LocalMember | null): Promise<MusterError | null>;
+  stateProblem(joined: JoinedNode | null): Promise<MusterError | null>;
   /** Returns why etcd is unusable, or null if it is usable or the store does not need it. */
   etcdProblem(): Promise<MusterError | null>;
   readMachine(
@@ -89,7 +89,7 @@ export interface DoctorTools {
 /** The input of `gatherNetwork`, as plain data. */
 export interface NetworkQuery {
   readonly live: Omit<RunningNodeView, 'refusal'> | null;
-  readonly localMember: LocalMember | null;
+  readonly joined: JoinedNode | null;
   /** The gossip snapshot (the saved member list). */
   readonly snapshotText: string;
 }
@@ -116,21 +116,20 @@ export async function runDoctorChecks(
   tools: DoctorTools,
 ): Promise<DoctorReport> {
   const live = await tools.queryNode();
-  const { localMember, problem: readError } = await tools.readLocalMember();
+  const { joined, problem: readError } = await tools.readJoinedNode();
   // A follower that cannot open its store keeps running as a worker, and the leader lists it as offline.
   const isRunningNormally =
-    live && !live.offlineControllerIds.includes(localMember?.identity.nodeId ?? '');
-  const found =
-    readError ?? (isRunningNormally ? live.refusal : await tools.stateProblem(localMember));
+    live && !live.offlineControllerIds.includes(joined?.identity.nodeId ?? '');
+  const found = readError ?? (isRunningNormally ? live.refusal : await tools.stateProblem(joined));
   const problem = found && identityProblem(found);
   const [machineFacts, clock, network, controllers] = await Promise.all([
-    gatherMachine(machine, tools, localMember, {
+    gatherMachine(machine, tools, joined, {
       isDaemonRunning: live !== null,
       identityProblem: problem,
     }),
-    gatherClock(machine, tools, localMember),
-    probeUntilSettled(machine, tools, live, localMember),
-    gatherControllers(tools, live, localMember),
+    gatherClock(machine, tools, joined),
+    probeUntilSettled(machine, tools, live, joined),
+    gatherControllers(tools, live, joined),
   ]);
   return diagnose({
     machine: machineFacts,
@@ -138,20 +137,20 @@ export async function runDoctorChecks(
     network,
     outage: live?.outage ?? null,
     controllers,
-    outbound: outboundOf(machine, localMember),
+    outbound: outboundOf(machine, joined),
   });
 }
 
-function outboundOf({ config }: Pick<NodeDeps, 'config'>, localMember: LocalMember | null) {
-  return (localMember && outboundCauseOf(config, localMember.membership)) ?? undefined;
+function outboundOf({ config }: Pick<NodeDeps, 'config'>, joined: JoinedNode | null) {
+  return (joined && outboundCauseOf(config, joined.membership)) ?? undefined;
 }
 
 async function gatherControllers(
   tools: DoctorTools,
   live: RunningNodeView | null,
-  localMember: LocalMember | null,
+  joined: JoinedNode | null,
 ): Promise<ControllerFacts | undefined> {
-  const { controllers = [], node } = localMember?.membership ?? {};
+  const { controllers = [], node } = joined?.membership ?? {};
   if (controllers.length <= 1) return undefined;
   const etcdProblem = node?.roles.includes('controller') ? await tools.etcdProblem() : null;
   return { etcdProblem, warnings: live?.controllerWarnings ?? [] };
@@ -169,12 +168,12 @@ function identityProblem(error: unknown): IdentityProblem {
 async function gatherMachine(
   { config }: NodeDeps,
   tools: DoctorTools,
-  localMember: LocalMember | null,
+  joined: JoinedNode | null,
   known: Pick<MachineFacts, 'isDaemonRunning' | 'identityProblem'>,
 ): Promise<MachineFacts> {
-  const isController = localMember?.membership.node.roles.includes('controller') ?? true;
+  const isController = joined?.membership.node.roles.includes('controller') ?? true;
   const facts = await tools.readMachine(isController);
-  const isOutbound = facts.portableSystem ?? outboundOf({ config }, localMember);
+  const isOutbound = facts.portableSystem ?? outboundOf({ config }, joined);
   const servers = [
     'https',
     ...(isOutbound ? [] : (['gossip'] as const)),
@@ -194,7 +193,7 @@ async function gatherMachine(
 async function gatherClock(
   { config, clock, localAddresses }: NodeDeps,
   tools: DoctorTools,
-  localMember: LocalMember | null,
+  joined: JoinedNode | null,
 ): Promise<ClockFacts> {
   const unresponsiveServers: string[] = [];
   const answers: ClockFacts['responses'][number][] = [];
@@ -207,7 +206,7 @@ async function gatherClock(
       }
     }),
   );
-  const { node, certificate_pem: pem, ca_pem: ca } = localMember?.membership ?? {};
+  const { node, certificate_pem: pem, ca_pem: ca } = joined?.membership ?? {};
   const names = node && ca ? lanNames(node.name, localAddresses.domain()) : [];
   return {
     now: clock.wallNow(),
@@ -226,18 +225,18 @@ async function probeUntilSettled(
   { clock, snapshot }: NodeDeps,
   tools: DoctorTools,
   initial: RunningNodeView | null,
-  member: LocalMember | null,
+  stored: JoinedNode | null,
 ): Promise<NetworkFacts> {
   // The snapshot may be readable only by the daemon's user.
   const snapshotText = await snapshot.read().catch(() => '');
-  const localMember = member && {
-    identity: { nodeId: member.identity.nodeId, tlsKeyPem: member.identity.tlsKeyPem },
-    membership: member.membership,
+  const joined = stored && {
+    identity: { nodeId: stored.identity.nodeId, tlsKeyPem: stored.identity.tlsKeyPem },
+    membership: stored.membership,
   };
   const deadline = clock.now() + multicastWaitMs;
   for (let live = initial; ; live = await tools.queryNode()) {
     const isLast = clock.now() >= deadline;
-    const facts = await tools.probeNetwork({ live, localMember, snapshotText });
+    const facts = await tools.probeNetwork({ live, joined, snapshotText });
     const lacksMulticast = facts.peers.some(
       ({ probeResponse, inboundBeacons, outboundBeacons }) =>
         probeResponse !== 'no' &&
@@ -252,26 +251,26 @@ async function probeUntilSettled(
 export async function gatherNetwork(
   machine: NodeDeps,
   tools: NetworkTools,
-  { live, localMember, snapshotText }: NetworkQuery,
+  { live, joined, snapshotText }: NetworkQuery,
 ): Promise<NetworkFacts> {
   const snapshot = new Snapshot(snapshotText, true);
-  const localNode = live?.members.find(({ node_id: id }) => id === localMember?.identity.nodeId);
+  const localNode = live?.members.find(({ node_id: id }) => id === joined?.identity.nodeId);
   const localAddress = splitHostPort(localNode?.address ?? '') ?? null;
   const advertised = localAddress?.host ?? machine.localAddresses.reachable()[0] ?? null;
   const known =
-    live === null ? peersFromFiles(snapshot, localMember) : peersFromMembers(live, localNode);
+    live === null ? peersFromFiles(snapshot, joined) : peersFromMembers(live, localNode);
   // Without access to the node's credentials, the doctor cannot probe peers on its behalf.
-  const isOutsider = live !== null && localMember === null;
-  const peers = isOutsider || outboundOf(machine, localMember) ? [] : known.slice(0, peersMax);
-  const credentials = localMember && credentialsOf(localMember.identity, localMember.membership);
+  const isOutsider = live !== null && joined === null;
+  const peers = isOutsider || outboundOf(machine, joined) ? [] : known.slice(0, peersMax);
+  const credentials = joined && credentialsOf(joined.identity, joined.membership);
   const [{ network, clusters }, answers, servers] = await Promise.all([
     live === null
-      ? listenPassively(machine, localMember, peers.length)
+      ? listenPassively(machine, joined, peers.length)
       : { network: live.network, clusters: [] },
-    localMember === null || advertised === null
+    joined === null || advertised === null
       ? new Map<string, ProbeResult>()
       : probe(machine, {
-          localMember,
+          joined,
           peers,
           host: advertised,
           gossipPort: localAddress?.port ?? null,
@@ -281,12 +280,12 @@ export async function gatherNetwork(
   ]);
   return {
     interfaces: network.interfaces,
-    advertised: localMember === null ? null : advertised,
+    advertised: joined === null ? null : advertised,
     advertisedProblem: advertised === null ? null : await tools.whyUnreachable(advertised),
     isContainerNetwork: await tools.isContainerNetwork(),
     areBeaconsEnabled: network.enabled,
     clusters:
-      live === null && localMember === null
+      live === null && joined === null
         ? clusters.map(({ name, address }) => `${name} at ${address}`)
         : null,
     duplicateAddress: network.duplicate_address,
@@ -327,12 +326,9 @@ function peersFromMembers(
 }
 
 /** Lists the members in the gossip snapshot and the controllers in the stored membership. */
-function peersFromFiles(
-  { alive }: Snapshot,
-  localMember: LocalMember | null,
-): readonly KnownPeer[] {
-  if (localMember === null) return [];
-  const { membership, identity } = localMember;
+function peersFromFiles({ alive }: Snapshot, joined: JoinedNode | null): readonly KnownPeer[] {
+  if (joined === null) return [];
+  const { membership, identity } = joined;
   const peers = new Map<string, KnownPeer>();
   for (const controller of membership.controllers) {
     const https = splitHostPort(controller.https);
@@ -372,21 +368,21 @@ function peerFacts(
 async function probe(
   { config, clock, random, freePort, datagrams, keyRing, nonces }: NodeDeps,
   options: {
-    readonly localMember: LocalMember;
+    readonly joined: JoinedNode;
     readonly peers: readonly KnownPeer[];
     readonly host: string;
     readonly gossipPort: number | null;
     readonly queryTime: number;
   },
 ): Promise<ReadonlyMap<string, ProbeResult>> {
-  const { localMember, peers, host, gossipPort, queryTime } = options;
+  const { joined, peers, host, gossipPort, queryTime } = options;
   try {
     const port = await freePort(host);
     const gossip = new GossipProbe({
       datagrams: datagrams({ host, port }),
       wire: {
         label: new Uint8Array(0),
-        keyRing: keyRing(gossipKeys(config, localMember.membership)),
+        keyRing: keyRing(gossipKeys(config, joined.membership)),
         encryptionVersion: 1,
         compress: false,
         makeNonce: nonces(),
@@ -394,8 +390,8 @@ async function probe(
       clock,
       random,
       self: {
-        name: localMember.membership.node.name,
-        nodeId: localMember.identity.nodeId,
+        name: joined.membership.node.name,
+        nodeId: joined.identity.nodeId,
         address: { host, port },
         gossipPort,
       },
@@ -405,7 +401,7 @@ async function probe(
       name,
       address: { host: at, port: to },
     }));
-    const { name } = localMember.membership.node;
+    const { name } = joined.membership.node;
     const localNode =
       gossipPort === null ? [] : [{ name, address: { host, port: gossipPort }, isOwn: true }];
     return await gossip.probe([...localNode, ...targets]);

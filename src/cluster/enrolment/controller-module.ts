@@ -26,7 +26,7 @@ export interface EnrolmentAdapters {
 interface EnrolmentDeps {
   readonly ca: ClusterCa;
   readonly programs: ExecutableOperations;
-  onMemberChanged(node: NodeRecord): void;
+  onNodeChanged(node: NodeRecord): void;
   later(): {
     readonly identities: Identities;
     readonly services: Services;
@@ -39,7 +39,7 @@ export function enrolmentModule(
   deps: EnrolmentDeps,
 ) {
   const { store, clock, random, log, cluster, lanProbe } = context;
-  const { ca, programs, onMemberChanged, later } = deps;
+  const { ca, programs, onNodeChanged, later } = deps;
   const enrolment = new Enrolment({
     store,
     authority: ca,
@@ -54,7 +54,7 @@ export function enrolmentModule(
     stableName: context.stableName,
     mayInvite: (creator) => later().identities.mayInvite(creator),
     onRequest: context.onJoinRequest,
-    onChanged: onMemberChanged,
+    onChanged: onNodeChanged,
   });
 
   /** Lists the controllers, this one first. */

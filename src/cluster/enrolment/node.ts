@@ -299,7 +299,7 @@ function sha256(data: Uint8Array): Uint8Array {
  * is not currently valid (renewal needs a control link) or its membership file is corrupt. The
  * cluster recognises the node by its identity key.
  */
-export async function assertNotMember(
+export async function assertNotJoined(
   membership: Promise<JoinAnswer | undefined>,
   wallNow: number,
 ): Promise<undefined> {

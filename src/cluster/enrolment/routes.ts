@@ -30,8 +30,8 @@ import {
   JoinByCode,
   JoinPoll,
   JoinReveal,
-  MemberRenewal,
-  MemberRenewed,
+  NodeRenewal,
+  NodeRenewed,
 } from './model/join-messages.ts';
 
 /** Adds the hand-written routes of enrolment. */
@@ -52,7 +52,7 @@ export function addEnrolmentRoutes(
   api((scope) => {
     renewalRoute(scope, join, failedSignins);
     joinRoutes(scope, join, guardCode);
-    routesForMembers(scope, programs);
+    routesForNodes(scope, programs);
     routesForInvited(scope, join, guardCode);
   });
   app.get(
@@ -153,8 +153,8 @@ function renewalRoute(app: App, join: JoinOperations, failedSignins: FailedSigni
           'public',
           'For a node that cannot connect because its certificate is invalid. Authenticates by identity key.',
         ),
-        body: MemberRenewal,
-        response: jsonResponses(200, MemberRenewed),
+        body: NodeRenewal,
+        response: jsonResponses(200, NodeRenewed),
       },
     },
     async (request) => {
@@ -176,7 +176,7 @@ const Invitation = Type.Object(
   closed,
 );
 
-function routesForMembers(app: App, programs: ExecutableOperations): void {
+function routesForNodes(app: App, programs: ExecutableOperations): void {
   app.get(
     '/executables/:platform/file',
     {

@@ -78,7 +78,7 @@ export function gossipModule(
       await keyRotation.start();
     },
     stop: () => keyRotation.stop(),
-    onMemberChanged({ state, hasNoGossipKey }) {
+    onNodeChanged({ state, hasNoGossipKey }) {
       if (state === 'removed' && !hasNoGossipKey) keyRotation.begin();
     },
   };

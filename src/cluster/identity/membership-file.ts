@@ -57,21 +57,19 @@ export async function readMembership(
 }
 
 /**
- * Reads the identity and membership without changing anything. `localMember` is null if the machine is
+ * Reads the identity and membership without changing anything. `joined` is null if the machine is
  * not in a cluster or the files cannot be read. In the latter case, `problem` holds the error.
  */
 export async function readMembershipStatus(home: string, machineIds: MachineIds) {
-  const none = { localMember: null, problem: null };
+  const none = { joined: null, problem: null };
   try {
     // Check first, because `openIdentity` would create a missing identity.
     if (!(await exists(identityDirectory(home)))) return none;
     const { identity } = await openIdentity(home, machineIds);
     const membership = await readMembership(home, identity);
-    return membership === undefined
-      ? none
-      : { localMember: { identity, membership }, problem: null };
+    return membership === undefined ? none : { joined: { identity, membership }, problem: null };
   } catch (error) {
-    return { localMember: null, problem: error };
+    return { joined: null, problem: error };
   }
 }
 
@@ -98,8 +96,8 @@ export async function forgetMembership(home: string): Promise<void> {
   }
 }
 
-/** Rejects with CONFLICT if the data directory already belongs to a cluster member. */
-export async function assertNotMember(home: string): Promise<void> {
+/** Rejects with CONFLICT if the data directory already belongs to a cluster node. */
+export async function assertNotJoined(home: string): Promise<void> {
   if (!(await exists(membershipPath(home)))) return;
   throw new MusterError('CONFLICT', 'this node is already a member of a cluster', {
     suggestion: 'start the node with `muster up`, or give the new node another MUSTER_HOME',

@@ -7,7 +7,7 @@ import { named } from '../../platform/http/api/endpoint.ts';
 import { LiveTable } from '../../platform/http/model/live-table.ts';
 import { Node, type NodeView, nodeColumns } from '../nodes/api.ts';
 import type { Trend } from './model/node-columns.ts';
-import { type FleetTotals, type NodePage, noTotals } from './model/node-list.ts';
+import { type NodePage, type NodeTotals, noTotals } from './model/node-list.ts';
 import { Gpu } from './model/schemas.ts';
 
 /** A task or process that uses a GPU. */
@@ -18,7 +18,7 @@ const GpuUser = Type.Object({
 });
 export type GpuUserView = Wire<typeof GpuUser>;
 
-const DeviceGpu = Type.Object({
+const InventoryGpu = Type.Object({
   id: Gpu.properties.id,
   model: Type.String(),
   uuid: nullable(Type.String()),
@@ -36,24 +36,24 @@ const DeviceGpu = Type.Object({
     description: 'the tasks that have reserved the GPU, followed by other processes',
   }),
 });
-export type DeviceGpuView = Wire<typeof DeviceGpu>;
+export type InventoryGpuView = Wire<typeof InventoryGpu>;
 
 /** A machine and its GPUs. */
-export const Device = named(
-  'Device',
-  Type.Object({ ...Node.properties, gpus: Type.Array(DeviceGpu) }),
+export const InventoryNode = named(
+  'InventoryNode',
+  Type.Object({ ...Node.properties, gpus: Type.Array(InventoryGpu) }),
 );
-export type DeviceView = Wire<typeof Device>;
+export type InventoryNodeView = Wire<typeof InventoryNode>;
 
 /** A GPU as a separate row in `/stream/nodes`. */
-export interface LiveGpuView extends DeviceGpuView {
+export interface LiveGpuView extends InventoryGpuView {
   readonly node_id: string;
 }
 
 /** The names of all fields of `LiveGpuView`. */
 export const gpuColumns = [
   'node_id',
-  ...Object.keys(DeviceGpu.properties),
+  ...Object.keys(InventoryGpu.properties),
 ] as (keyof LiveGpuView)[]; // The keys come from the schema.
 
 /** A row of the `nodes` table in `/stream/node-list`. */
@@ -69,14 +69,14 @@ export interface ListedGpuView extends LiveGpuView {
 }
 
 /** The only row of the `totals` table. Only `total_items` depends on the filter. */
-export interface NodeListTotals extends FleetTotals {
+export interface NodeListTotals extends NodeTotals {
   readonly total_items: number;
 }
 
 /** Creates the empty tables of `/stream/node-list`. */
 export function nodeListTables() {
   // The keys come from an object of that type.
-  const totalNames = Object.keys(noTotals) as (keyof FleetTotals)[];
+  const totalNames = Object.keys(noTotals) as (keyof NodeTotals)[];
   return {
     nodes: new LiveTable<ListedNodeView>([...nodeColumns, 'position', 'trend'], ({ id }) => id),
     gpus: new LiveTable<ListedGpuView>(
@@ -89,13 +89,13 @@ export function nodeListTables() {
 
 /** Returns the rows of each table in `nodeListTables`. */
 export function nodeListRows(
-  { devices, total }: NodePage<DeviceView>,
-  totals: FleetTotals,
+  { nodes, total }: NodePage<InventoryNodeView>,
+  totals: NodeTotals,
   trendOf: (nodeId: string) => Trend,
 ) {
   return {
-    nodes: devices.map((node, position) => ({ ...node, position, trend: trendOf(node.id) })),
-    gpus: devices.flatMap((node) => liveGpus(node).map((gpu, position) => ({ ...gpu, position }))),
+    nodes: nodes.map((node, position) => ({ ...node, position, trend: trendOf(node.id) })),
+    gpus: nodes.flatMap((node) => liveGpus(node).map((gpu, position) => ({ ...gpu, position }))),
     totals: [{ ...totals, total_items: total }],
   };
 }
@@ -104,7 +104,7 @@ export function nodeListRows(
 const memoryStepBytes = 16 << 20;
 
 /** @param holders The tasks that have reserved the GPU. */
-export function gpuView(gpu: Gpu, holders: readonly GpuUserView[]): DeviceGpuView {
+export function gpuView(gpu: Gpu, holders: readonly GpuUserView[]): InventoryGpuView {
   const { id, model, uuid, state = 'ok', pcie } = gpu;
   return {
     id,
@@ -129,7 +129,7 @@ function externalProcesses({ processes = [] }: Gpu): readonly GpuUserView[] {
 }
 
 /** Returns the GPUs of a node as separate rows. */
-export function liveGpus({ id, gpus }: DeviceView): readonly LiveGpuView[] {
+export function liveGpus({ id, gpus }: InventoryNodeView): readonly LiveGpuView[] {
   return gpus.map((gpu) => ({ ...gpu, node_id: id }));
 }
 

@@ -10,16 +10,16 @@ import { SharedFeeds } from '../../platform/http/controller/shared-feeds.ts';
 import { type FrameFollower, LiveTable } from '../../platform/http/model/live-table.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { type TaskRecord, taskTitle } from '../../tasks/model/records.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../tasks/model/scheduler/scheduler-node.ts';
 import { type NodeView, nodeColumns } from '../nodes/api.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { NodeMetrics } from '../nodes/controller/metrics.ts';
 import { nodeView } from '../nodes/controller/operations.ts';
 import {
-  type DeviceView,
   type GpuUserView,
   gpuColumns,
   gpuView,
+  type InventoryNodeView,
   type LiveGpuView,
   liveGpus,
   nodeListRows,
@@ -27,9 +27,9 @@ import {
   roundToStep,
 } from './api.ts';
 import type { Trend } from './model/node-columns.ts';
-import { compileNodeList, fleetTotals, type NodeListQuery, noTotals } from './model/node-list.ts';
+import { compileNodeList, type NodeListQuery, nodeTotals, noTotals } from './model/node-list.ts';
 
-export interface DeviceOperationsDeps {
+export interface InventoryOperationsDeps {
   readonly nodeDirectory: NodeDirectory;
   /** Returns an unfinished task. */
   taskOf(taskId: string): Readonly<TaskRecord> | undefined;
@@ -40,19 +40,19 @@ export interface DeviceOperationsDeps {
 }
 
 /**
- * Cached device list. It is valid until the scheduler's node state changes (`version`) or `untilMs`
+ * Cached node list. It is valid until the scheduler's node state changes (`version`) or `untilMs`
  * passes.
  */
-interface CachedDevices {
-  readonly devices: readonly DeviceView[];
+interface CachedNodes {
+  readonly nodes: readonly InventoryNodeView[];
   readonly version: number;
   readonly untilMs: number;
 }
 const cacheTtlMs = 250;
 
 /**
- * The node lists share one reading of the fleet for this long per node (3 s with 10,000 nodes), so
- * that their share of the controller's CPU time does not grow with the fleet.
+ * The node lists share one reading of the cluster for this long per node (3 s with 10,000 nodes), so
+ * that their share of the controller's CPU time does not grow with the cluster.
  */
 const readingTtlMsPerNode = 0.3;
 /** A node list is not selected again for this multiple of the time that its last selection took. */
@@ -62,20 +62,20 @@ const trendPoints = 30;
 const trendTtlMs = 5000;
 
 /** Serves the nodes and their GPUs as a live feed. */
-export class DeviceOperations {
-  readonly #deps: DeviceOperationsDeps;
+export class InventoryOperations {
+  readonly #deps: InventoryOperationsDeps;
   readonly #feed: LiveFeed;
   readonly #subscriberQuota = new CallerQuota(taskLimits.liveFollowersMax);
   readonly counts: LiveCounts = { readers: 0, gaps: 0 };
-  #cache: CachedDevices = { devices: [], version: -1, untilMs: 0 };
-  /** The device list that the live feed last read. */
-  #live: readonly DeviceView[] = [];
-  #reading = { devices: this.#live, totals: fleetTotals([]), untilMs: 0 };
+  #cache: CachedNodes = { nodes: [], version: -1, untilMs: 0 };
+  /** The node list that the live feed last read. */
+  #live: readonly InventoryNodeView[] = [];
+  #reading = { nodes: this.#live, totals: nodeTotals([]), untilMs: 0 };
   #trends = { byKey: new Map<string, Trend>(), untilMs: 0 };
   /** Live pages of the node lists. */
   readonly lists: SharedFeeds<NodeListQuery>;
 
-  constructor(deps: DeviceOperationsDeps) {
+  constructor(deps: InventoryOperationsDeps) {
     this.#deps = deps;
     const nodes = new LiveTable<NodeView>(nodeColumns, ({ id }) => id);
     const gpus = new LiveTable<LiveGpuView>(gpuColumns, (gpu) => `${gpu.node_id}/${gpu.id}`);
@@ -98,7 +98,7 @@ export class DeviceOperations {
   }
 
   /**
-   * Streams a snapshot of the fleet, followed by changes (see `LiveFeed.follow`). Nodes report
+   * Streams a snapshot of the cluster, followed by changes (see `LiveFeed.follow`). Nodes report
    * metrics more often while any client is subscribed.
    */
   async follow(
@@ -115,16 +115,16 @@ export class DeviceOperations {
     const metric = query.list === 'hardware' ? 'gpu_utilization' : 'cpu_usage';
     const trendOf = (nodeId: string) => this.#trendOf(nodeId, metric);
     const select = compileNodeList(query, trendOf);
-    let rows = nodeListRows({ devices: [], total: 0 }, noTotals, trendOf);
-    let selectedFrom: readonly DeviceView[] | undefined;
+    let rows = nodeListRows({ nodes: [], total: 0 }, noTotals, trendOf);
+    let selectedFrom: readonly InventoryNodeView[] | undefined;
     let pausedUntilMs = 0;
     const refresh = () => {
       if (clock.now() < pausedUntilMs) return rows;
-      const { devices, totals } = this.#sharedReading();
-      if (devices === selectedFrom) return rows;
+      const { nodes, totals } = this.#sharedReading();
+      if (nodes === selectedFrom) return rows;
       const startMs = clock.now();
-      rows = nodeListRows(select(devices), totals, trendOf);
-      selectedFrom = devices;
+      rows = nodeListRows(select(nodes), totals, trendOf);
+      selectedFrom = nodes;
       pausedUntilMs = startMs + pauseFactor * (clock.now() - startMs);
       return rows;
     };
@@ -141,9 +141,9 @@ export class DeviceOperations {
   #sharedReading() {
     const nowMs = this.#deps.clock.now();
     if (nowMs >= this.#reading.untilMs) {
-      const devices = this.#watchAll();
-      const untilMs = nowMs + readingTtlMsPerNode * devices.length;
-      this.#reading = { devices, totals: fleetTotals(devices), untilMs };
+      const nodes = this.#watchAll();
+      const untilMs = nowMs + readingTtlMsPerNode * nodes.length;
+      this.#reading = { nodes, totals: nodeTotals(nodes), untilMs };
     }
     return this.#reading;
   }
@@ -163,19 +163,19 @@ export class DeviceOperations {
     return trend;
   }
 
-  /** Returns all devices. The same objects are returned while the cache is valid. */
-  #all(): readonly DeviceView[] {
+  /** Returns all nodes. The same objects are returned while the cache is valid. */
+  #all(): readonly InventoryNodeView[] {
     const { nodeDirectory, clock } = this.#deps;
     const { version } = nodeDirectory;
     const nowMs = clock.now();
     if (version !== this.#cache.version || nowMs >= this.#cache.untilMs) {
-      const devices = nodeDirectory
+      const nodes = nodeDirectory
         .list()
-        .map((node) => deviceView(node, this.#userOf))
+        .map((node) => inventoryNodeView(node, this.#userOf))
         .toSorted((a, b) => compareNames(a.name, b.name));
-      this.#cache = { devices, version, untilMs: nowMs + cacheTtlMs };
+      this.#cache = { nodes, version, untilMs: nowMs + cacheTtlMs };
     }
-    return this.#cache.devices;
+    return this.#cache.nodes;
   }
 
   /** Returns the name and owner of a task that holds a GPU. */
@@ -185,16 +185,16 @@ export class DeviceOperations {
     return { task_id: taskId, name: taskId.slice(0, 8), owner: null, ...known };
   };
 
-  #read(): readonly DeviceView[] {
+  #read(): readonly InventoryNodeView[] {
     this.#live = this.#watchAll();
     return this.#live;
   }
 
-  /** Returns all devices, and requests frequent metrics from them. */
-  #watchAll(): readonly DeviceView[] {
-    const devices = this.#all();
-    this.#deps.metrics.watchAll(devices.map(({ id }) => id));
-    return devices;
+  /** Returns all nodes, and requests frequent metrics from them. */
+  #watchAll(): readonly InventoryNodeView[] {
+    const nodes = this.#all();
+    this.#deps.metrics.watchAll(nodes.map(({ id }) => id));
+    return nodes;
   }
 }
 
@@ -202,7 +202,10 @@ export class DeviceOperations {
 const lastSeenStepMs = 5000;
 
 /** Builds the view of a node and its GPUs, with rounded metrics. */
-export function deviceView(node: NodeStatus, userOf: (taskId: string) => GpuUserView): DeviceView {
+export function inventoryNodeView(
+  node: NodeStatus,
+  userOf: (taskId: string) => GpuUserView,
+): InventoryNodeView {
   const view = nodeView(node);
   return {
     ...view,

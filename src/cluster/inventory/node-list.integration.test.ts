@@ -47,7 +47,7 @@ async function page(query: string) {
 const namesOf = ({ rows }: TableMirror<ListedNodeView>) =>
   rows.toSorted((a, b) => a.position - b.position).map(({ name }) => name);
 
-test('the size of a page does not depend on the size of the fleet', async () => {
+test('the size of a page does not depend on the size of the cluster', async () => {
   for (const list of ['allocation', 'hardware']) {
     const { nodes, totals, bytes } = await page(`list=${list}&page_size=50`);
     assert.equal(nodes.rows.length, 50);
@@ -56,7 +56,7 @@ test('the size of a page does not depend on the size of the fleet', async () => 
   }
 });
 
-test('the filter and the sort order apply to the whole fleet', async () => {
+test('the filter and the sort order apply to the whole cluster', async () => {
   const { nodes, totals } = await page('filter=rack:7&sort=-name&page_size=2&page=2');
   assert.deepEqual(namesOf(nodes), ['spare-9707', 'spare-9607']);
   assert.deepEqual([totals?.nodes, totals?.total_items], [spares + 1, 100]);

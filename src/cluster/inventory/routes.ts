@@ -5,16 +5,16 @@ import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed, listQueryFields } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';
 import {
-  deviceStreamPath,
   LiveQuery,
   lastIdOf,
   liveFields,
+  nodeStreamPath,
   sendLive,
 } from '../../platform/http/live-stream.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import { contentResponses, pageFields, routeMetadata } from '../../platform/http/route-schema.ts';
 import { taskLimits } from '../../tasks/limits.ts';
-import type { DeviceOperations } from './controller.ts';
+import type { InventoryOperations } from './controller.ts';
 import type { inventoryModule } from './controller-module.ts';
 import { nodeListNames } from './model/node-columns.ts';
 
@@ -37,14 +37,14 @@ export function addInventoryRoutes(
   { app, stopping }: RouteContext,
   { operations }: ReturnType<typeof inventoryModule>,
 ): void {
-  deviceStream(app, operations, stopping);
+  nodeStream(app, operations, stopping);
   nodeListStream(app, operations, stopping);
 }
 
 /** Registers `/stream/nodes`, which streams changes to the nodes and their GPUs. */
-function deviceStream(app: App, devices: DeviceOperations, stopping: AbortSignal): void {
+function nodeStream(app: App, nodes: InventoryOperations, stopping: AbortSignal): void {
   app.get(
-    deviceStreamPath,
+    nodeStreamPath,
     {
       schema: {
         ...routeMetadata(
@@ -62,14 +62,14 @@ function deviceStream(app: App, devices: DeviceOperations, stopping: AbortSignal
     async (request, reply) => {
       const { limit: framesMax = Number.POSITIVE_INFINITY } = request.query;
       return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
-        devices.follow(authenticatedCaller(request.caller), lastIdOf(request), follower, signal),
+        nodes.follow(authenticatedCaller(request.caller), lastIdOf(request), follower, signal),
       );
     },
   );
 }
 
 /** Registers `/stream/node-list`, which streams changes to one page of nodes. */
-function nodeListStream(app: App, { lists }: DeviceOperations, stopping: AbortSignal): void {
+function nodeListStream(app: App, { lists }: InventoryOperations, stopping: AbortSignal): void {
   app.get(
     nodeListPath,
     {

@@ -64,7 +64,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
     });
   }
 
-  /** What every member needs to know about the cluster. */
+  /** What every node needs to know about the cluster. */
   const clusterInfo = (): ClusterFacts => ({ ...settings(), ...restrictedNodes() });
 
   const restrictedNodes = () => ({
@@ -126,7 +126,7 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       const isCurrent = (sent?.sha256 ?? publishRestrictedNodes()) === sha256;
       return [clusterInfoFor(nodeId, isCurrent ? settings() : clusterInfo())];
     },
-    onMemberChanged(node) {
+    onNodeChanged(node) {
       const previous = nodeDirectory.live(node.id);
       const isUntrusted = previous?.isUntrusted ?? false;
       const isChanged =

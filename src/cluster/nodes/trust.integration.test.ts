@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { after, test } from 'node:test';
 import { connect } from 'node:tls';
 import { until } from '../../../tests/support/until.ts';
-import { type TestMember, testForwardingServer } from '../../daemon/testing/cluster.ts';
+import { type JoinedNode, testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { registration } from '../../daemon/testing/worker.ts';
 import { testCertificates } from '../../gateway/testing/gateways.ts';
@@ -28,15 +28,15 @@ const call = (method: string, path: string, json?: object, key = admin) =>
 class Liar {
   readonly received: LinkMessage[] = [];
   readonly http: TestClient;
-  readonly member: TestMember;
+  readonly joined: JoinedNode;
   readonly #link;
 
-  constructor(member: TestMember, name?: string) {
-    this.member = member;
-    this.http = new TestClient(cluster.apiServer, member.credentials);
+  constructor(joined: JoinedNode, name?: string) {
+    this.joined = joined;
+    this.http = new TestClient(cluster.apiServer, joined.credentials);
     after(() => this.http.close());
     this.#link = cluster.link({
-      peerNodeId: member.nodeId,
+      peerNodeId: joined.nodeId,
       address: '127.0.0.9',
       backlogBytes: 0,
       write: (line) => this.#receive(JSON.parse(line)),
@@ -74,7 +74,7 @@ class Liar {
   send<Kind extends MessageType>(kind: Kind, data: DataOf<Kind>): string {
     const id = randomUUID();
     const envelope = {
-      sender_id: this.member.nodeId,
+      sender_id: this.joined.nodeId,
       target_id: cluster.controller.id,
       message_id: id,
     };
@@ -122,7 +122,7 @@ const nodeOf = (taskId: string) => cluster.queue.dispatcher.task(taskId)?.nodeId
 test('an untrusted node gains no role or name from what it reports', async () => {
   // A change to the record waits for the rename that the registration requested.
   await call('POST', 'nodes/borrowed/drain', { enabled: false });
-  const node: NodeView = (await call('GET', `nodes/${borrowed.member.nodeId}`)).json.data;
+  const node: NodeView = (await call('GET', `nodes/${borrowed.joined.nodeId}`)).json.data;
   assert.deepEqual(
     [node.name, node.trusted, node.roles, node.gateway_port],
     ['borrowed', false, ['worker', 'memory'], null],
@@ -180,7 +180,7 @@ test('an untrusted node gets only work that opts in and has no secrets, volumes 
     await call('POST', `tasks/${id}/cancel`, {});
   }
   assert.equal(borrowed.all('task_assign'), '[]');
-  assert.equal(nodeOf(await submit({ allow_untrusted: true })), borrowed.member.nodeId);
+  assert.equal(nodeOf(await submit({ allow_untrusted: true })), borrowed.joined.nodeId);
 });
 
 test('an untrusted node can fetch only the inputs, stdin and image of its own work', async () => {
@@ -220,7 +220,7 @@ test('an untrusted node gets no service certificates, custom certificates or pub
 });
 
 test('clients reject the certificate of an untrusted node, and it cannot forward credentials', async (t) => {
-  const { apiServer, socketPath } = await testForwardingServer(cluster, borrowed.member);
+  const { apiServer, socketPath } = await testForwardingServer(cluster, borrowed.joined);
   const [careless, local] = [new TestClient(apiServer), new TestClient(socketPath)];
   t.after(async () => {
     await Promise.all([careless.close(), local.close()]);
@@ -256,7 +256,7 @@ test('an untrusted node holds only regions that opt in, and no replicas', async 
   const owner = `key:${cluster.modules.accounts.keys.find(admin)?.name}`;
   const backupOf = (node: Liar) =>
     node.request('replica_placement_request', {
-      handle: node.member.nodeId.slice(0, 16),
+      handle: node.joined.nodeId.slice(0, 16),
       owner,
       size_bytes: 1,
     });
@@ -325,7 +325,7 @@ test('untrust stops work that requires trust, withholds its data and revokes loc
   assert.match((await call('GET', 'audit')).text, /node\.untrust/);
 
   await call('POST', 'nodes/laptop/trust', { trusted: true });
-  assert.equal(nodeOf(await submit(sensitive)), node.member.nodeId);
+  assert.equal(nodeOf(await submit(sensitive)), node.joined.nodeId);
 });
 
 test('a trusted ephemeral worker gets no gateway keys or public routes', async () => {

@@ -117,7 +117,7 @@ export class ClusterCa implements Authority {
     return { ...firstCa(this.#cluster.caFingerprint), ...this.#cluster };
   }
 
-  /** The CA information that is sent to every member. */
+  /** The CA information that is sent to every node. */
   get facts(): Required<Pick<ClusterFacts, 'ca_pem' | 'former_cas'>> {
     return caFacts(this.state, this.certificatePem);
   }

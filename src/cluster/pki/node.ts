@@ -12,7 +12,7 @@ import {
   type ClusterFacts,
   type ControllerAddress,
   type JoinAnswer,
-  MemberRenewed,
+  NodeRenewed,
 } from '../enrolment/model/join-messages.ts';
 import { cleanNodeName } from '../identity/model/node-id.ts';
 import {
@@ -242,7 +242,7 @@ export class NodeCertificate {
       try {
         const body = { node_id: identity.nodeId, ...request };
         const response = await joinClient(https).send('renew', body, credentials().caPem);
-        if (matches(MemberRenewed, response)) return response.certificate_pem;
+        if (matches(NodeRenewed, response)) return response.certificate_pem;
         problem = new MusterError('UNAVAILABLE', 'unexpected response from the controller');
       } catch (error) {
         problem = toMusterError(error);
@@ -294,7 +294,7 @@ function namesOf(
   isLeader: boolean,
 ): readonly string[] {
   const { node } = membership();
-  // Only the leader, which certifies itself, can add its host name. It grants other members only their
+  // Only the leader, which certifies itself, can add its host name. It grants other nodes only their
   // cluster-assigned name.
   const names = new Set([node.name, ...(isLeader ? [cleanNodeName(localAddresses.hostName)] : [])]);
   const domain = localAddresses.domain();

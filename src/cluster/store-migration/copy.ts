@@ -73,10 +73,10 @@ export async function copyStore(job: CopyJob, clock: Clock): Promise<ContentsSum
 }
 
 async function readController({ home, machineIds }: CopyJob): Promise<Controller> {
-  const { localMember, problem } = await readMembershipStatus(home, machineIds);
+  const { joined, problem } = await readMembershipStatus(home, machineIds);
   if (problem instanceof Error) throw problem;
-  if (!localMember?.membership.node.roles.includes('controller')) throw notAController(home);
-  return { nodeId: localMember.identity.nodeId, clusterId: localMember.membership.cluster.id };
+  if (!joined?.membership.node.roles.includes('controller')) throw notAController(home);
+  return { nodeId: joined.identity.nodeId, clusterId: joined.membership.cluster.id };
 }
 
 export function notAController(home: string): MusterError {

@@ -128,8 +128,8 @@ export function createControllerModules(
   const joining = enrolmentModule(context, {
     ca,
     programs: install.operations,
-    onMemberChanged(node) {
-      for (const module of list) module.onMemberChanged?.(node);
+    onNodeChanged(node) {
+      for (const module of list) module.onNodeChanged?.(node);
     },
     later: () => ({ identities, services: services.services, clusterInfo: nodes.clusterInfo }),
   });

@@ -154,7 +154,7 @@ export function serveController(options: ControllerServerOptions): ServedApp {
     authenticator: new Authenticator({
       clock,
       failedSignins,
-      peers: new Peers((certificate) => joining.enrolment.memberOf(certificate)),
+      peers: new Peers((certificate) => joining.enrolment.authenticateNode(certificate)),
       identities: accounts.identities,
       refused: (source, what) => void accounts.signin.recordInvalidCredential(source, what),
     }),

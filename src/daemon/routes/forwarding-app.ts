@@ -9,7 +9,7 @@ import { pipeline } from 'node:stream/promises';
 import { TLSSocket } from 'node:tls';
 import type { FastifyReply, FastifyRequest } from 'fastify';
 import { NodeListParameters, nodeListPath } from '../../cluster/inventory/routes.ts';
-import type { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
+import type { KnownNodes } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
@@ -29,7 +29,7 @@ import {
   localRoleHeader,
   relayResponse,
 } from '../../platform/http/forwarder.ts';
-import { deviceStreamPath } from '../../platform/http/live-stream.ts';
+import { nodeStreamPath } from '../../platform/http/live-stream.ts';
 import type { LiveListEvent } from '../../platform/http/model/live-table.ts';
 import { rateLimitedHeader } from '../../platform/http/model/rate-limit.ts';
 import {
@@ -52,8 +52,8 @@ interface ForwardingAppDeps extends AppDeps {
   /** Endpoints that this node serves to local callers, so that they work without a controller. */
   readonly localFallback: EndpointDispatcher;
   readonly ownLog: LocalLogOperations;
-  /** The devices to show while no controller is reachable. */
-  readonly fleet: KnownFleet;
+  /** The nodes to show while no controller is reachable. */
+  readonly knownNodes: KnownNodes;
   readonly console: ConsoleFiles;
   authorities(): ClusterAuthorities;
   readonly stopping: AbortSignal;
@@ -91,16 +91,16 @@ function forwardRest(app: App, deps: ForwardingAppDeps): void {
     const caller = deps.authenticator.caller(request.raw);
     return await sendOwnLog(deps.ownLog, caller, request, { reply, stopping: deps.stopping });
   });
-  app.get(deviceStreamPath, options, async (request, reply) => {
+  app.get(nodeStreamPath, options, async (request, reply) => {
     const forwardRequest = () => forward(deps, request, reply);
-    const snapshot = () => deps.fleet.snapshot();
-    return await sendDevices({ snapshot, callers, forwardRequest }, request, reply);
+    const snapshot = () => deps.knownNodes.snapshot();
+    return await sendNodes({ snapshot, callers, forwardRequest }, request, reply);
   });
   const schema = { querystring: NodeListParameters };
   app.get(nodeListPath, { ...options, schema }, async (request, reply) => {
     const forwardRequest = () => forward(deps, request, reply);
-    const snapshot = () => deps.fleet.listSnapshot(request.query);
-    return await sendDevices({ snapshot, callers, forwardRequest }, request, reply);
+    const snapshot = () => deps.knownNodes.listSnapshot(request.query);
+    return await sendNodes({ snapshot, callers, forwardRequest }, request, reply);
   });
   for (const { route: at } of deps.localFallback.endpoints()) {
     const [, path = ''] = at.split(' ');
@@ -183,12 +183,12 @@ async function forwardUpgrade(
 }
 
 /**
- * Reconnection delay that is sent to the browser with this node's fallback device list. The browser
+ * Reconnection delay that is sent to the browser with this node's fallback node list. The browser
  * then keeps reconnecting, and gets the live stream once a controller is reachable.
  */
 const retryMs = 3000;
 
-interface KnownDevicesDeps {
+interface FallbackDeps {
   /** Returns this node's own view of the requested list. */
   snapshot(): LiveListEvent;
   readonly callers: KnownCallers;
@@ -200,11 +200,11 @@ interface KnownDevicesDeps {
 }
 
 /**
- * Forwards the request for the device event stream. If no controller is reachable, sends a snapshot
- * of the devices that this node knows instead.
+ * Forwards the request for the node event stream. If no controller is reachable, sends a snapshot
+ * of the nodes that this node knows instead.
  */
-async function sendDevices(
-  { snapshot, callers, forwardRequest }: KnownDevicesDeps,
+async function sendNodes(
+  { snapshot, callers, forwardRequest }: FallbackDeps,
   request: FastifyRequest,
   reply: FastifyReply,
 ): Promise<FastifyReply> {
@@ -237,7 +237,7 @@ const validForMs = 8 * 3600 * 1000;
 /**
  * The credentials that a controller recently accepted through this node, stored in memory as
  * hashes. This node cannot verify credentials, so while no controller is reachable, it shows its
- * fallback device list only to remote callers that are recorded here.
+ * fallback node list only to remote callers that are recorded here.
  */
 export class KnownCallers {
   readonly #clock: Clock;

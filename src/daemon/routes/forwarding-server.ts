@@ -4,7 +4,7 @@ import { promotion } from '../../cluster/controllers/api.ts';
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import type { MeasuredMachine } from '../../cluster/discovery/model/descriptor.ts';
 import { type MemberView, members } from '../../cluster/gossip/api.ts';
-import { KnownFleet } from '../../cluster/nodes/node/known-nodes.ts';
+import { KnownNodes } from '../../cluster/nodes/node/known-nodes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import { principalId } from '../../lib/principals.ts';
@@ -90,7 +90,7 @@ export function createForwardingServer(options: ForwardingServerOptions): ApiSer
         .add(members, memberOperations(options))
         .add(network, networkOperations(options)),
       ownLog: new LocalLogOperations(options.nodeLog),
-      fleet: new KnownFleet({
+      knownNodes: new KnownNodes({
         ...options,
         untrustedNodes: () => options.credentials().untrustedNodes ?? [],
       }),

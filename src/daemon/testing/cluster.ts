@@ -60,7 +60,7 @@ export interface TestCluster {
   readonly caPem: string;
   readonly credentials: TlsCredentials;
   /** The controller's own node. */
-  readonly member: TestMember;
+  readonly joined: JoinedNode;
   readonly controller: ControllerView;
   /** The calls that the fake daemon has received. */
   readonly hostCalls: string[];
@@ -70,13 +70,13 @@ export interface TestCluster {
   /** Creates an API key with the role. */
   key(role: ApiRole): Promise<string>;
   /** Enrols a new node. */
-  join(name: string, localRole?: LocalRole, isUntrusted?: boolean): Promise<TestMember>;
+  join(name: string, localRole?: LocalRole, isUntrusted?: boolean): Promise<JoinedNode>;
   /** Enrols a trusted ephemeral worker. */
-  joinEphemeral(name: string): Promise<TestMember>;
+  joinEphemeral(name: string): Promise<JoinedNode>;
   stop(): Promise<void>;
 }
 
-export interface TestMember {
+export interface JoinedNode {
   readonly nodeId: string;
   readonly membership: JoinAnswer;
   readonly credentials: TlsCredentials;
@@ -168,7 +168,7 @@ export async function testCluster(options: TestClusterOptions = {}): Promise<Tes
     log,
     caPem: membership.ca_pem,
     credentials,
-    member: { nodeId: membership.node.id, membership, credentials },
+    joined: { nodeId: membership.node.id, membership, credentials },
     controller: { id: membership.node.id, name: 'first', ...address },
     hostCalls,
     console: consoleFiles,
@@ -200,7 +200,7 @@ export function testGroup(home: string, name = '') {
 /** Starts the API server of a member that is not a controller. */
 export async function testForwardingServer(
   cluster: TestCluster,
-  member: TestMember,
+  joined: JoinedNode,
   controllers: () => readonly ForwardTarget[] = () => [cluster.controller],
   at: { readonly host?: string; readonly port?: number; readonly failover?: Failover } = {},
 ): Promise<{
@@ -208,7 +208,7 @@ export async function testForwardingServer(
   readonly socketPath: string;
   readonly hostCalls: string[];
 }> {
-  const socketPath = join(cluster.home, `${member.nodeId.slice(0, 8)}.sock`);
+  const socketPath = join(cluster.home, `${joined.nodeId.slice(0, 8)}.sock`);
   const hostCalls: string[] = [];
   const apiServer = createForwardingServer({
     clock: createSystemClock(),
@@ -216,16 +216,16 @@ export async function testForwardingServer(
     host: at.host ?? '127.0.0.1',
     port: at.port ?? 0,
     socketPath,
-    group: { ...testGroup(cluster.home, member.nodeId.slice(0, 4)), nodeId: member.nodeId },
-    credentials: () => member.credentials,
-    authorities: () => member.membership,
+    group: { ...testGroup(cluster.home, joined.nodeId.slice(0, 4)), nodeId: joined.nodeId },
+    credentials: () => joined.credentials,
+    authorities: () => joined.membership,
     console: cluster.console,
     channels: new WebSocketAcceptor(createSystemClock()),
     daemon: hostOf(hostCalls),
     members: () => [testMember],
     network: () => testNetwork,
     nodeLog: testNodeLog,
-    self: () => ({ id: member.nodeId, name: 'self' }),
+    self: () => ({ id: joined.nodeId, name: 'self' }),
     measured: () => null,
     controllers,
     ...(at.failover && {
@@ -242,7 +242,7 @@ async function joined(
   applicant: Applicant,
   localRole: LocalRole | undefined,
   isUntrusted: boolean,
-): Promise<TestMember> {
+): Promise<JoinedNode> {
   const addresses = ['127.0.0.1:7443'];
   const { code } = await controller.enrolment.createJoinCode(
     { addresses, isUntrusted, ...(localRole && { localRole }) },

@@ -11,7 +11,7 @@ import {
   type OutgoingMessage,
 } from '../../platform/link/model/messages.ts';
 import type { AttemptOutcome } from '../../tasks/model/outcome.ts';
-import type { TestCluster, TestMember } from './cluster.ts';
+import type { JoinedNode, TestCluster } from './cluster.ts';
 
 export const registration: DataOf<'register'> = {
   link_version: linkVersion,
@@ -52,7 +52,7 @@ let sessions = 0;
 export class TestWorker {
   readonly http: TestClient;
   readonly #cluster: TestCluster;
-  readonly #member: TestMember;
+  readonly #joined: JoinedNode;
   readonly #sent: OutgoingMessage[] = [];
   readonly #changes = new Notifier();
   readonly #registration: DataOf<'register'>;
@@ -60,13 +60,13 @@ export class TestWorker {
 
   constructor(
     cluster: TestCluster,
-    member: TestMember,
+    joined: JoinedNode,
     overrides: Partial<DataOf<'register'>> = {},
   ) {
     this.#cluster = cluster;
-    this.#member = member;
+    this.#joined = joined;
     this.#registration = { ...registration, ...overrides };
-    this.http = new TestClient(cluster.apiServer, member.credentials);
+    this.http = new TestClient(cluster.apiServer, joined.credentials);
     this.connect();
   }
 
@@ -77,14 +77,14 @@ export class TestWorker {
       this.#changes.notify();
     };
     const session = { id: this.#session, address: '127.0.0.1', send, close: () => undefined };
-    const { nodeId } = this.#member;
+    const { nodeId } = this.#joined;
     assert.ok(
       this.#cluster.nodeDirectory.register(nodeId, session, { ...this.#registration, attempts }),
     );
   }
 
   disconnect(): void {
-    this.#cluster.nodeDirectory.disconnect(this.#member.nodeId, this.#session);
+    this.#cluster.nodeDirectory.disconnect(this.#joined.nodeId, this.#session);
   }
 
   /** Waits for the next message of this type from the controller. */
@@ -168,15 +168,15 @@ export class TestWorker {
 
   #send(outgoing: OutgoingMessage): void {
     const envelope = {
-      sender_id: this.#member.nodeId,
+      sender_id: this.#joined.nodeId,
       target_id: this.#cluster.controller.id,
       message_id: randomUUID(),
       timestamp: '',
     };
     const message: LinkMessage = { ...envelope, ...outgoing };
     const { nodeDirectory, links } = this.#cluster;
-    if (links.handleResponse(this.#member.nodeId, message)) return;
-    nodeDirectory.message(this.#member.nodeId, this.#session, message);
+    if (links.handleResponse(this.#joined.nodeId, message)) return;
+    nodeDirectory.message(this.#joined.nodeId, this.#session, message);
   }
 }
 

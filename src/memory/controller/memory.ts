@@ -22,7 +22,7 @@ import type { DataOf, LinkResponse } from '../../platform/link/model/messages.ts
 import { requiresTrust } from '../../platform/link/model/untrusted.ts';
 import { parseNodeSelector } from '../../tasks/model/placement/selector.ts';
 import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../tasks/model/scheduler/scheduler-node.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { memory as endpoints, MemoryAccessView, NodeMemoryView } from '../api.ts';
 import { memoryLimits } from '../limits.ts';
@@ -115,8 +115,8 @@ export class Memory {
       return { name: owner };
     }
     const node = nodeId === undefined ? undefined : this.#deps.record(nodeId);
-    const isMember = node?.state === 'active' && node.localRole !== 'none';
-    if (isMember && hasRole(node.localRole, 'submitter')) return { name: `node:${node.name}` };
+    const isEnrolled = node?.state === 'active' && node.localRole !== 'none';
+    if (isEnrolled && hasRole(node.localRole, 'submitter')) return { name: `node:${node.name}` };
     throw new MusterError('PERMISSION_DENIED', 'the caller is not allowed to use remote memory', {
       suggestion:
         'an admin can create an API key with: muster keys create --role submitter --name NAME',

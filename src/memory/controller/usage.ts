@@ -4,7 +4,7 @@ import { compareNames } from '../../lib/compare-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { LinkResponse } from '../../platform/link/model/messages.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../tasks/model/scheduler/scheduler-node.ts';
 
 /** A node that does not respond within this time is left out. */
 const reportTimeoutMs = 3000;

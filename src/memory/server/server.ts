@@ -293,8 +293,8 @@ export class MemoryServer {
         return;
       }
       const peer = readPeerCertificate(tls?.verifiedCertificate);
-      const isMember = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
-      if (isMember) requestCluster({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
+      const isEnrolled = peer.ok && !this.#removedNodes.includes(peer.value.nodeId);
+      if (isEnrolled) requestCluster({ kind: 'node', nodeId: peer.value.nodeId }, onResult);
       else done(memoryErrors.DENIED);
     };
     return {

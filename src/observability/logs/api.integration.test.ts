@@ -52,8 +52,8 @@ test('a forwarded request for /node/logs refers to the node that received it', a
 });
 
 test('a node serves its own log on the local socket, even without a controller', async () => {
-  const member = await cluster.join('alone');
-  const { apiServer: server, socketPath } = await testForwardingServer(cluster, member, () => []);
+  const joined = await cluster.join('alone');
+  const { apiServer: server, socketPath } = await testForwardingServer(cluster, joined, () => []);
   const local = new TestClient(socketPath);
   try {
     const response = await local.call('GET', '/api/v1/node/logs?level=warn');

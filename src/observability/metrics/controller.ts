@@ -16,7 +16,7 @@ import { requestDurationBounds } from '../../memory/model/request-stats.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
 import type { Services } from '../../services/controller/services.ts';
 import { serviceCounts } from '../../services/model/replicas.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../tasks/model/scheduler/scheduler-node.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
 import { alertRuleNames } from '../alerts/model/rules.ts';

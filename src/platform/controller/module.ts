@@ -46,5 +46,5 @@ export interface ControllerModule extends Lifecycle {
   /** Called when a node registers on its control link. Returns the messages to send to the node. */
   onRegister?(nodeId: string, registration: DataOf<'register'>): readonly OutgoingMessage[];
   /** Called after a node has been added, changed or removed in the store. */
-  onMemberChanged?(node: NodeRecord): void;
+  onNodeChanged?(node: NodeRecord): void;
 }

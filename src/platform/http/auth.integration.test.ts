@@ -271,9 +271,9 @@ function mayCall(needs: string, identity: string): boolean {
 }
 
 test('every route admits exactly the callers with the required role', async () => {
-  const member = await cluster.join('matrix');
+  const joined = await cluster.join('matrix');
   const local = autoClose(new TestClient(`${cluster.home}/muster.sock`));
-  const node = autoClose(new TestClient(cluster.apiServer, member.credentials));
+  const node = autoClose(new TestClient(cluster.apiServer, joined.credentials));
   const keys = new Map<string, string>();
   for (const role of apiRoles) keys.set(role, await cluster.key(role));
   for (const [method, path, needs, json] of routes) {
@@ -512,8 +512,8 @@ test('cross-site requests with a session cookie cannot change anything', async (
 });
 
 test('a removed node is rejected even on an existing connection', async () => {
-  const member = await cluster.join('leaver');
-  const node = autoClose(new TestClient(cluster.apiServer, member.credentials));
+  const joined = await cluster.join('leaver');
+  const node = autoClose(new TestClient(cluster.apiServer, joined.credentials));
   assert.equal((await node.call('GET', `/api/v1/blobs/${hash}`)).status, 404);
   const key = await cluster.key('admin');
   const removed = await client.call('DELETE', '/api/v1/nodes/leaver', { key });
@@ -550,8 +550,8 @@ test('forwarding headers are ignored without a node certificate', async () => {
 
 test('the role that a node claims for its local users is capped at its local role', async () => {
   const call = async (localRole: 'none' | 'viewer' | 'operator' | 'admin', claimed: string) => {
-    const member = await cluster.join(`voucher-${localRole}`, localRole);
-    const node = autoClose(new TestClient(cluster.apiServer, member.credentials));
+    const joined = await cluster.join(`voucher-${localRole}`, localRole);
+    const node = autoClose(new TestClient(cluster.apiServer, joined.credentials));
     const headers = { 'x-muster-forwarded-for': 'local', 'x-muster-local': claimed };
     const submitted = await node.call('POST', '/api/v1/tasks', { headers, json: spec });
     const keys = await node.call('GET', '/api/v1/keys', { headers });
@@ -566,8 +566,8 @@ test('the role that a node claims for its local users is capped at its local rol
 });
 
 test('a forwarded anonymous request does not get the permissions of the node', async () => {
-  const member = await cluster.join('passer');
-  const node = autoClose(new TestClient(cluster.apiServer, member.credentials));
+  const joined = await cluster.join('passer');
+  const node = autoClose(new TestClient(cluster.apiServer, joined.credentials));
   const headers = { 'x-muster-forwarded-for': '192.0.2.7' };
   assert.equal((await node.call('GET', `/api/v1/blobs/${hash}`, { headers })).status, 401);
   assert.equal((await node.call('POST', '/internal/streams/x', { headers })).status, 401);

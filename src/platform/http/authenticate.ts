@@ -311,11 +311,11 @@ export type NodeOfCertificate = (certificate: PeerCertificate) => NodeRecord;
 
 /** Maps connections to nodes by their client certificates. */
 export class Peers {
-  readonly #memberOf: NodeOfCertificate;
+  readonly #authenticateNode: NodeOfCertificate;
   readonly #verified = new WeakMap<Socket, VerifiedPeer | null>();
 
-  constructor(memberOf: NodeOfCertificate) {
-    this.#memberOf = memberOf;
+  constructor(authenticateNode: NodeOfCertificate) {
+    this.#authenticateNode = authenticateNode;
   }
 
   /**
@@ -331,7 +331,7 @@ export class Peers {
     }
     if (peer === null) return null;
     if (wallNow >= peer.notAfter) throw untrusted('CERT_HAS_EXPIRED');
-    return this.#memberOf(peer.certificate);
+    return this.#authenticateNode(peer.certificate);
   }
 }
 

@@ -35,9 +35,9 @@ let skippedMs = 0;
 
 before(async () => {
   cluster = await testCluster();
-  const member = await cluster.join('frozen');
-  const { nodeId, credentials } = member;
-  worker = new TestWorker(cluster, member);
+  const joined = await cluster.join('frozen');
+  const { nodeId, credentials } = joined;
+  worker = new TestWorker(cluster, joined);
   const server = createServer({ key: credentials.keyPem, cert: credentials.certificatePem }, () => {
     frozenRequests += 1;
   });

@@ -21,8 +21,8 @@ import { connect as connectClient } from '../../client/connect.ts';
 import { readSse } from '../../client/sse.ts';
 import { audit } from '../../cluster/enrolment/testing/cluster.ts';
 import {
+  type JoinedNode,
   type TestCluster,
-  type TestMember,
   testCluster,
   testForwardingServer,
   testGroup,
@@ -36,7 +36,7 @@ import type { ApiServer } from './server.ts';
 import { TestClient } from './testing/client.ts';
 
 let cluster: TestCluster;
-let member: TestMember;
+let joined: JoinedNode;
 let apiServer: ApiServer;
 let hostCalls: string[];
 let socketPath: string;
@@ -49,12 +49,12 @@ let key: string;
 
 before(async () => {
   cluster = await testCluster();
-  member = await cluster.join('pi', 'operator');
-  const forwarding = await testForwardingServer(cluster, member);
+  joined = await cluster.join('pi', 'operator');
+  const forwarding = await testForwardingServer(cluster, joined);
   ({ apiServer, hostCalls, socketPath } = forwarding);
   client = new TestClient(apiServer);
   local = new TestClient(socketPath);
-  worker = new TestWorker(cluster, member);
+  worker = new TestWorker(cluster, joined);
   key = await cluster.key('operator');
 });
 after(async () => {
@@ -75,7 +75,7 @@ test('an API key works on a non-controller node', async () => {
 });
 
 test('group socket users are distinguished from the root user of the node', async () => {
-  const group = new TestClient(testGroup(cluster.home, member.nodeId.slice(0, 4)).path);
+  const group = new TestClient(testGroup(cluster.home, joined.nodeId.slice(0, 4)).path);
   const groupUser: IdentityView = (await group.call('GET', '/api/v1/session')).json.data;
   const root: IdentityView = (await local.call('GET', '/api/v1/session')).json.data;
   assert.deepEqual([groupUser.actor, groupUser.role], ['node:pi/group', 'submitter']);
@@ -272,7 +272,7 @@ test('node-local endpoints reject remote clients, even with an admin key', async
 
 test('if no controller is reachable, the error lists each one and why it failed', async () => {
   const https = '127.0.0.1:1';
-  const nowhere = await testForwardingServer(cluster, member, () => [{ id: 'x', https }]);
+  const nowhere = await testForwardingServer(cluster, joined, () => [{ id: 'x', https }]);
   const caller = new TestClient(nowhere.apiServer);
   const answer = await caller.call('POST', '/api/v1/tasks', { key, json: spec });
   assert.deepEqual([answer.status, answer.json['error_code']], [503, 'UNAVAILABLE']);
@@ -285,7 +285,7 @@ test('if no controller is reachable, the error lists each one and why it failed'
 
 test('the next controller is tried with the same body', async () => {
   const targets = () => [{ id: cluster.controller.id, https: '127.0.0.1:1' }, cluster.controller];
-  const second = await testForwardingServer(cluster, member, targets);
+  const second = await testForwardingServer(cluster, joined, targets);
   const caller = new TestClient(second.apiServer);
   const json = { ...spec, name: 'second', queue_if_unsatisfiable: true };
   const answer = await caller.call('POST', '/api/v1/tasks', { key, json });
@@ -326,7 +326,7 @@ test('a slow controller is skipped, unless it is the last one', async () => {
 
 test('no request is sent to another node at the address of a controller', async () => {
   const impostor = () => [{ id: cluster.controller.id, https: `127.0.0.1:${apiServer.port}` }];
-  const deceived = await testForwardingServer(cluster, member, impostor);
+  const deceived = await testForwardingServer(cluster, joined, impostor);
   const caller = new TestClient(deceived.apiServer);
   const answer = await caller.call('GET', '/api/v1/status', { key });
   assert.equal(answer.status, 503);
@@ -362,7 +362,7 @@ test('a forwarded body cannot be smuggled as a request of the forwarding node', 
   // A TCP server's address is an AddressInfo.
   const { port } = controller.address() as AddressInfo;
   const { id } = cluster.controller;
-  const between = await testForwardingServer(cluster, member, () => [
+  const between = await testForwardingServer(cluster, joined, () => [
     { id, https: `127.0.0.1:${port}` },
   ]);
   const caller = new TestClient(between.apiServer);
@@ -387,7 +387,7 @@ test('a forwarded body cannot be smuggled as a request of the forwarding node', 
 });
 
 test('a smuggled request is rejected and closes its connection', async () => {
-  const { keyPem, certificatePem, caPem: ca } = member.credentials;
+  const { keyPem, certificatePem, caPem: ca } = joined.credentials;
   const { port } = cluster.apiServer;
   const anyone = { checkServerIdentity: () => undefined };
   const node = { ...anyone, key: keyPem, cert: certificatePem };
@@ -422,7 +422,7 @@ test('a smuggled request is rejected and closes its connection', async () => {
 });
 
 test('stopping the node ends the requests that it is forwarding', async () => {
-  const stopping = await testForwardingServer(cluster, member);
+  const stopping = await testForwardingServer(cluster, joined);
   const caller = new TestClient(stopping.apiServer);
   const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const created = await caller.call('POST', '/api/v1/tasks', { key, json: parked });
@@ -438,7 +438,7 @@ test('stopping the node ends the requests that it is forwarding', async () => {
 });
 
 test('a pending forwarded request gets a retryable error when the node stops', async () => {
-  const stopping = await testForwardingServer(cluster, member);
+  const stopping = await testForwardingServer(cluster, joined);
   const caller = new TestClient(stopping.apiServer);
   const parked = { ...spec, queue_if_unsatisfiable: true, requirements: { node: 'none' } };
   const created = await caller.call('POST', '/api/v1/tasks', { key, json: parked });

@@ -180,7 +180,7 @@ function newBytes({ event, id, data }: Frame): FrameBytes {
   };
 }
 
-export const deviceStreamPath = '/stream/nodes';
+export const nodeStreamPath = '/stream/nodes';
 
 /** Query parameters that resume a stream and limit its length. */
 export const liveFields = {

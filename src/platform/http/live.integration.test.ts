@@ -1,4 +1,4 @@
-/** Tests of the device list and its live stream. */
+/** Tests of the node list and its live stream. */
 import assert from 'node:assert/strict';
 import type { Readable } from 'node:stream';
 import { test } from 'node:test';
@@ -25,11 +25,11 @@ const gpu: Gpu = {
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('viewer');
-const member = await cluster.join('pi');
-const worker = new TestWorker(cluster, member);
+const joined = await cluster.join('pi');
+const worker = new TestWorker(cluster, joined);
 worker.reportMetrics({ system_metrics: { cpu_usage: 12.3 }, gpus: [gpu] });
 
-/** Opens the device stream. `next` returns its events one at a time. */
+/** Opens the node stream. `next` returns its events one at a time. */
 async function open(from = client, headers: Readonly<Record<string, string>> = {}) {
   const disconnect = new AbortController();
   const path = '/stream/nodes';
@@ -61,7 +61,7 @@ test('a stream starts with a snapshot of rounded values and continues with chang
   assert.equal(nodes.rows.find(({ name }) => name === 'pi')?.cpu_usage, 12);
   assert.deepEqual(gpus.rows, [
     {
-      node_id: member.nodeId,
+      node_id: joined.nodeId,
       id: 0,
       model: 'RTX',
       uuid: 'GPU-1',
@@ -140,7 +140,7 @@ test('a stream ends after `limit` events', async () => {
 });
 
 test('a non-controller node forwards the stream', async () => {
-  const through = await testForwardingServer(cluster, member);
+  const through = await testForwardingServer(cluster, joined);
   const remote = new TestClient(through.apiServer);
   const { next, close } = await open(remote, { 'accept-encoding': 'gzip' });
   assert.equal((await next()).event, 'snapshot');

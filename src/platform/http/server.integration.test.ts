@@ -146,21 +146,21 @@ test('stopping ends long polls, logs and uploads, and frees the port', async () 
 });
 
 test('a port in use or an invalid address fails with UNAVAILABLE, and stop is idempotent', async () => {
-  const member = await cluster.join('clash');
-  const taken = await testForwardingServer(cluster, member);
+  const joined = await cluster.join('clash');
+  const taken = await testForwardingServer(cluster, joined);
   const { apiServer } = taken;
-  const clash = () => testForwardingServer(cluster, member, undefined, { port: apiServer.port });
+  const clash = () => testForwardingServer(cluster, joined, undefined, { port: apiServer.port });
   await assert.rejects(clash(), { code: 'UNAVAILABLE' });
-  const foreign = () => testForwardingServer(cluster, member, undefined, { host: '192.0.2.1' });
+  const foreign = () => testForwardingServer(cluster, joined, undefined, { host: '192.0.2.1' });
   await assert.rejects(foreign(), { code: 'UNAVAILABLE' });
   await apiServer.stop();
   await apiServer.stop();
 });
 
 test('a socket left by a crash is replaced', async () => {
-  const member = await cluster.join('crashed');
-  await writeFile(`${cluster.home}/${member.nodeId.slice(0, 8)}.sock`, '');
-  const { apiServer, socketPath } = await testForwardingServer(cluster, member);
+  const joined = await cluster.join('crashed');
+  await writeFile(`${cluster.home}/${joined.nodeId.slice(0, 8)}.sock`, '');
+  const { apiServer, socketPath } = await testForwardingServer(cluster, joined);
   const client = new TestClient(socketPath);
   assert.equal((await client.call('GET', '/health')).status, 200);
   await client.close();
@@ -168,10 +168,10 @@ test('a socket left by a crash is replaced', async () => {
 });
 
 test('new connections get a renewed certificate, and existing ones stay open', async () => {
-  const member = await cluster.join('renewed');
+  const joined = await cluster.join('renewed');
   const old = await tlsConnection();
   const serial = old.getPeerCertificate().serialNumber;
-  cluster.apiServer.replaceCredentials(member.credentials, () => true);
+  cluster.apiServer.replaceCredentials(joined.credentials, () => true);
   const fresh = await tlsConnection();
   assert.notEqual(fresh.getPeerCertificate().serialNumber, serial);
   old.write('GET /health HTTP/1.1\r\nhost: x\r\n\r\n');

@@ -11,20 +11,20 @@ import { LinkServer, type LinkServerDeps } from './controller/server.ts';
 import { LinkEnvelope } from './model/line-codec.ts';
 
 /** Decides which peers may open a control link, and is notified of rejected connections. */
-export interface LinkMembers {
+export interface LinkNodes {
   isAllowed(peer: PeerIdentity): boolean;
   refused(address: string | null, reason: string): void;
 }
 
 export interface LinkAdapters {
   /** Creates the listener for control links. */
-  listener(members: LinkMembers): LineListener;
+  listener(nodes: LinkNodes): LineListener;
   /** Whether this controller holds an unexpired leader lease. */
   readonly holdsLease: () => boolean;
 }
 
 interface LinkModuleDeps extends Pick<LinkServerDeps, 'links' | 'peers' | 'onMetrics'> {
-  readonly isAllowed: LinkMembers['isAllowed'];
+  readonly isAllowed: LinkNodes['isAllowed'];
   /** Records a rejected connection in the audit log. */
   auditRejection(address: string, reason: string): void;
   /** All controller modules, in list order. Available once they have been constructed. */

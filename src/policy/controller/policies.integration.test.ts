@@ -33,8 +33,8 @@ before(async () => {
     features: ['image', 'restart', 'container', 'project_network', 'image_health'],
     policy,
   };
-  for (const member of [cluster.member, await cluster.join('second')])
-    workers.push(new TestWorker(cluster, member, overrides));
+  for (const joined of [cluster.joined, await cluster.join('second')])
+    workers.push(new TestWorker(cluster, joined, overrides));
 });
 afterEach(async () => {
   for (const { name } of await ok<PolicyView[]>('GET', '/policies'))

@@ -3,14 +3,17 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { features } from '../../tasks/model/placement/demand.ts';
-import type { Member } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { EnrolledNode } from '../../tasks/model/scheduler/scheduler-node.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { newRecord, success, TestCluster } from '../../tasks/testing/cluster.ts';
 import { hypercorePolicy, policyOf, rule } from '../testing/policies.ts';
 
 /** A dispatcher with the given nodes, each of which has 4 CPUs. */
 class Cluster extends TestCluster {
-  constructor(nodes: Readonly<Record<string, Partial<Member>>>, ...sources: readonly string[]) {
+  constructor(
+    nodes: Readonly<Record<string, Partial<EnrolledNode>>>,
+    ...sources: readonly string[]
+  ) {
     super();
     for (const [id, member] of Object.entries(nodes)) {
       this.join(id);
@@ -19,8 +22,8 @@ class Cluster extends TestCluster {
     if (sources.length > 0) this.apply(...sources);
   }
 
-  change(id: string, member: Partial<Member>): void {
-    this.handle({ type: 'member', member: { id, name: id, draining: false, ...member } });
+  change(id: string, member: Partial<EnrolledNode>): void {
+    this.handle({ type: 'enrolled', node: { id, name: id, draining: false, ...member } });
     this.commit();
   }
 

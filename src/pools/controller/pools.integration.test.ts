@@ -26,7 +26,7 @@ const random = {
 /** @param ownerMax The maximum in the definition on the provider's node. The controller's is 3. */
 async function setUp(t: TestContext, ownerMax: number) {
   const cluster = await testCluster();
-  const { store, queue, enrolment, log, member } = cluster;
+  const { store, queue, enrolment, log, joined } = cluster;
   /** The join code of each machine that exists. */
   const machines = new Map<string, string>();
   const definition = { args: ['provider'], program: ['muster'], env: {}, worker_env: {} };
@@ -74,7 +74,7 @@ async function setUp(t: TestContext, ownerMax: number) {
     await node.stop?.();
     await cluster.stop();
   });
-  void new TestWorker(cluster, member);
+  void new TestWorker(cluster, joined);
   const spec = {
     command: ['true'],
     requirements: { node: 'pool=p' },
@@ -84,7 +84,7 @@ async function setUp(t: TestContext, ownerMax: number) {
     'local',
     Array.from({ length: 20 }, () => admitted(spec)),
   );
-  const add = (pools: Pools, nodeId = member.nodeId) =>
+  const add = (pools: Pools, nodeId = joined.nodeId) =>
     pools.save(
       {
         ...{ name: 'p', nodeId, offer: testOffer, isUntrusted: false },

@@ -26,7 +26,7 @@ import type { Candidate } from '../../tasks/model/placement/candidate.ts';
 import type { Demand } from '../../tasks/model/placement/demand.ts';
 import type { ElasticCapacity } from '../../tasks/model/placement/elastic-capacity.ts';
 import { blockerOf, explain, firstFailedRule } from '../../tasks/model/placement/place.ts';
-import type { FleetNode } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { SchedulerNode } from '../../tasks/model/scheduler/scheduler-node.ts';
 import { poolLimits } from '../limits.ts';
 import { isWorkerOf } from '../model/definition.ts';
 import {
@@ -92,7 +92,7 @@ export class Pools implements ElasticCapacity {
   readonly #workers = new Collection<WorkerRecord>('pool_workers');
   readonly #loops = new Map<string, Loop>();
   /** The node of each worker that has joined. The scheduler's state stays readable after a removal. */
-  readonly #nodes = new Map<string, { id: string; live: Readonly<FleetNode> | undefined }>();
+  readonly #nodes = new Map<string, { id: string; live: Readonly<SchedulerNode> | undefined }>();
   /** When this controller first saw each joined worker, and last saw it with a task. */
   readonly #activity = new Map<string, { readonly joinedMs: number; busyMs: number }>();
   #waiting: { version: number; tasks: readonly WaitingTasks[] } | null = null;
@@ -110,7 +110,7 @@ export class Pools implements ElasticCapacity {
     await this.#pools.load(store);
     await this.#workers.load(store);
     this.#startedMs = clock.now();
-    for (const node of enrolment.listNodes()) this.onMemberChanged(node);
+    for (const node of enrolment.listNodes()) this.onNodeChanged(node);
     for (const { name } of this.all) this.#ensureLoop(name);
   }
 
@@ -168,7 +168,7 @@ export class Pools implements ElasticCapacity {
     for (const worker of workers) await this.#expel(worker);
   }
 
-  onMemberChanged({ id, poolWorker }: NodeRecord): void {
+  onNodeChanged({ id, poolWorker }: NodeRecord): void {
     const worker = this.#workers.get(poolWorker ?? '');
     if (worker === undefined) return;
     const live = this.#deps.queue.dispatcher.node(id) ?? this.#nodes.get(worker.id)?.live;
@@ -312,7 +312,7 @@ export class Pools implements ElasticCapacity {
     const { id, state, createdAt, caFingerprint } = worker;
     const currentCa = this.#deps.enrolment.caFingerprint;
     const { id: nodeId, live } = this.#nodes.get(id) ?? {};
-    const isMember = this.#deps.enrolment.node(nodeId ?? '')?.state === 'active';
+    const isEnrolled = this.#deps.enrolment.node(nodeId ?? '')?.state === 'active';
     const link = (live?.session ?? null) === null ? 'disconnected' : 'connected';
     const nowMs = this.#deps.clock.now();
     const { joinedMs = nowMs, busyMs = nowMs } = this.#activity.get(id) ?? {};
@@ -322,7 +322,7 @@ export class Pools implements ElasticCapacity {
       joinedForMs: nowMs - joinedMs,
       idleForMs: nowMs - busyMs,
       ageMs: this.#deps.clock.wallNow() - createdAt,
-      node: nodeId === undefined ? 'none' : isMember ? link : 'removed',
+      node: nodeId === undefined ? 'none' : isEnrolled ? link : 'removed',
       isCodeOutdated: (caFingerprint ?? currentCa) !== currentCa,
       hasHadTask: worker.hasHadTask || live?.hasHadTask === true,
       isListed: loop?.listing?.known.has(id) ? loop.listing.listed.has(id) : null,

@@ -16,7 +16,7 @@ export function checkProjectNetwork(deps: NetworkStepDeps): CheckStep {
   return (spec, { caller, work }) => {
     const project = spec.project_network?.project;
     if (project === undefined) return;
-    const members = [...membersOf(deps, project)];
+    const members = [...workloadsOf(deps, project)];
     const [founder] = services.all
       .filter((service) => service.project?.name === project)
       .toSorted((a, b) => a.createdAt - b.createdAt);
@@ -53,7 +53,7 @@ export function checkPrivilegedNetwork(deps: NetworkStepDeps): CheckStep {
   return (spec, request) => {
     const project = spec.project_network?.project;
     if (project === undefined || runningPrivileges(spec).length === 0) return;
-    const intruder = membersOf(deps, project).find((member) => {
+    const intruder = workloadsOf(deps, project).find((member) => {
       const facts = { ...member, work: workOf(request), roleCap: member.spec.role_max };
       return !deps.access.may(request.caller, 'project.exposePrivileges', facts);
     });
@@ -82,7 +82,7 @@ export function adminReason(deps: SpecUsersDeps, spec: TaskSpec): string | undef
   const own = privilegedReasons(spec);
   if (own.length > 0) return `the workload uses: ${own.join(', ')}`;
   const project = spec.project_network?.project;
-  for (const member of project === undefined ? [] : membersOf(deps, project)) {
+  for (const member of project === undefined ? [] : workloadsOf(deps, project)) {
     const reasons = runningPrivileges(member.spec);
     if (reasons.length > 0)
       return `a member of the network of the project ${project} uses: ${reasons.join(', ')}`;
@@ -91,7 +91,7 @@ export function adminReason(deps: SpecUsersDeps, spec: TaskSpec): string | undef
 }
 
 /** Yields everything that is in the network, or can start a task in it without another check. */
-function* membersOf(
+function* workloadsOf(
   { services, arrays, schedules, tasks }: SpecUsersDeps,
   project: string,
 ): Generator<Owned & { readonly spec: TaskSpec }> {

@@ -577,9 +577,9 @@ export class ServiceOperations {
     const problems = named
       ? hosts.publicNames(named).flatMap((it) => acme.problemOf(it) ?? [])
       : [];
-    const members = this.#members(service);
-    const isIsolating = members.some((one) => !one.isUnreachable && isExposed(service, one));
-    const status = stateOf({ ...service, replicas }, members, isIsolating);
+    const states = this.#replicaStates(service);
+    const isIsolating = states.some((one) => !one.isUnreachable && isExposed(service, one));
+    const status = stateOf({ ...service, replicas }, states, isIsolating);
     const isPending = status.state === 'starting' || status.state === 'updating';
     const waitReason = isPending
       ? this.#deps.services.waitReason(service, dispatcher, this.#now())
@@ -625,14 +625,14 @@ export class ServiceOperations {
       restarts: 0,
       reason: problem,
     }));
-    const active = this.#members(service).map((member) => ({
-      id: member.taskId,
-      version: member.generation,
-      state: member.state,
-      is_ready: member.isReady,
-      node: dispatcher.node(dispatcher.task(member.taskId)?.nodeId ?? '')?.name ?? null,
-      restarts: member.failures,
-      reason: member.reason,
+    const active = this.#replicaStates(service).map((replica) => ({
+      id: replica.taskId,
+      version: replica.generation,
+      state: replica.state,
+      is_ready: replica.isReady,
+      node: dispatcher.node(dispatcher.task(replica.taskId)?.nodeId ?? '')?.name ?? null,
+      restarts: replica.failures,
+      reason: replica.reason,
     }));
     return [...active, ...exited];
   }
@@ -645,21 +645,21 @@ export class ServiceOperations {
   /**
    * The service's replicas. For a queued replica, `reason` explains why it has not been scheduled.
    */
-  #members({ id }: ServiceRecord): readonly Replica[] {
+  #replicaStates({ id }: ServiceRecord): readonly Replica[] {
     const { dispatcher } = this.#deps.queue;
     const moment = this.#now();
-    return replicasOf(dispatcher, id, moment).map((member) => {
-      const task = member.state === 'queued' ? dispatcher.task(member.taskId) : undefined;
+    return replicasOf(dispatcher, id, moment).map((replica) => {
+      const task = replica.state === 'queued' ? dispatcher.task(replica.taskId) : undefined;
       return task === undefined
-        ? member
-        : { ...member, reason: dispatcher.explain(moment.wallMs, task.spec, task).summary };
+        ? replica
+        : { ...replica, reason: dispatcher.explain(moment.wallMs, task.spec, task).summary };
     });
   }
 }
 
 /** Sums the latest measurements of a service's replicas, each from the node that runs it. */
 function usageOf(dispatcher: DispatcherView, { id }: ServiceRecord): Pick<ServiceView, 'usage'> {
-  const loads = dispatcher.membersOf(id).flatMap(({ record, isUnreachable }) => {
+  const loads = dispatcher.tasksInGroup(id).flatMap(({ record, isUnreachable }) => {
     if (record.state !== 'running' || isUnreachable) return [];
     const reported = dispatcher.node(record.nodeId ?? '')?.loads;
     return reported?.find((it) => it.task_id === record.id && it.attempt === record.attempt) ?? [];

@@ -118,7 +118,7 @@ class ServiceCluster {
       cluster.advance(stepMs);
       for (const node of this.connected) cluster.heartbeat(node);
       this.#reconcile();
-      for (const { record } of cluster.dispatcher.view.membersOf(groupId)) {
+      for (const { record } of cluster.dispatcher.view.tasksInGroup(groupId)) {
         if (!this.connected.has(record.nodeId ?? '')) continue;
         if (record.cancelReason !== null) cluster.end(record.id, 'cancelled');
         else if (record.state !== 'assigned') continue;
@@ -138,7 +138,7 @@ class ServiceCluster {
     if (events.some(({ type }) => type === 'group_changed')) changedGroups.service.add(groupId);
     const { start = [], stop = [] } =
       this.#services?.reconcile(at, view, {
-        isFleetChanged: events.some(({ type }) => type === 'node_changed'),
+        haveNodesChanged: events.some(({ type }) => type === 'node_changed'),
         changedGroups,
         slotBudget: new QueueSlotBudget(view, queueCapacityFor(Number.POSITIVE_INFINITY)),
       }) ?? {};
@@ -216,7 +216,7 @@ test('replicas spread out one at a time, without dropping below the desired coun
   assert.equal(service.ready, 'aaaaa');
   service.run(600_000, () => {
     assert.ok(service.ready.length >= 5);
-    assert.ok(service.cluster.dispatcher.view.membersOf(groupId).length <= 6);
+    assert.ok(service.cluster.dispatcher.view.tasksInGroup(groupId).length <= 6);
   });
   assert.match(service.ready, /^aab[bc]c$/);
   assert.equal(service.stopped.length, 3);

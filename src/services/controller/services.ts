@@ -213,7 +213,7 @@ export class Services implements Reconciler {
   reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult {
     const result: ReconcileResult = { start: [], stop: [], steps: [] };
     const ids = this.#takeDue(at, changed);
-    if (ids.size === 0 && !changed.isFleetChanged) return result;
+    if (ids.size === 0 && !changed.haveNodesChanged) return result;
     const byId = new Map(this.all.map((service) => [service.id, service]));
     const due = [...ids].flatMap((id) => byId.get(id) ?? []);
     const names = new Set(due.flatMap(({ project }) => project?.name ?? []));
@@ -247,9 +247,9 @@ export class Services implements Reconciler {
   }
 
   /** Returns the ids of the services to plan, including removed ones, and clears their timers. */
-  #takeDue({ nowMs }: Moment, { isFleetChanged, changedGroups }: ReconcileChanges): Set<string> {
+  #takeDue({ nowMs }: Moment, { haveNodesChanged, changedGroups }: ReconcileChanges): Set<string> {
     const due = [...this.#due].flatMap(([id, atMs]) => (atMs <= nowMs ? [id] : []));
-    const all = isFleetChanged ? this.all.map(({ id }) => id) : [];
+    const all = haveNodesChanged ? this.all.map(({ id }) => id) : [];
     const ids = new Set([...all, ...due, ...changedGroups.service]);
     if (ids.size === 0) return ids;
     // The services of a project wait for each other, so a change to one concerns them all.
@@ -314,7 +314,7 @@ export class Services implements Reconciler {
 
   #stopRemoved(serviceId: string, tasks: DispatcherView, { stop }: ReconcileResult): void {
     this.#memories.delete(serviceId);
-    for (const { record } of tasks.membersOf(serviceId)) {
+    for (const { record } of tasks.tasksInGroup(serviceId)) {
       if (record.cancelReason !== null) continue;
       stop.push({ taskId: record.id, reason: 'the service was removed' });
     }

@@ -6,7 +6,7 @@ import type { ControllerModule } from '../../platform/controller/module.ts';
 import { pinOf } from '../../tasks/model/placement/selector.ts';
 import { type TaskRecord, taskTitle } from '../../tasks/model/records.ts';
 import { tieToNode } from '../../tasks/model/scheduler/after-attempt.ts';
-import type { FleetNode } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { SchedulerNode } from '../../tasks/model/scheduler/scheduler-node.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { Services } from '../controller/services.ts';
 import { type FailurePlanView, failurePlans } from './api.ts';
@@ -25,7 +25,7 @@ export function failurePlanModule({
   services,
   controllerStates,
 }: Deps): ControllerModule {
-  function workloadOf(node: Readonly<FleetNode>, task: Readonly<TaskRecord>): Workload {
+  function workloadOf(node: Readonly<SchedulerNode>, task: Readonly<TaskRecord>): Workload {
     const service = services.all.find(({ id }) => id === task.group?.id);
     // Use the service's requirements. A replacement replica is a new task, which is not pinned to this
     // replica's node.

@@ -61,7 +61,7 @@ const createVolume = (name: string, owner: string) =>
   cluster.modules.volumes.volumes.place({
     name,
     owner,
-    nodeId: cluster.member.nodeId,
+    nodeId: cluster.joined.nodeId,
     createdAt: Date.now(),
   });
 

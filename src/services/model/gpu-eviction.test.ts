@@ -99,7 +99,7 @@ test('an account that has reached its quota evicts only its own replicas', () =>
   const group = { kind: 'service', id: 'service', generation: 0 } as const;
   cluster.handle({ type: 'submit', tasks: [{ ...newRecord('waiting', specOf(0)), group }] });
   cluster.commit();
-  const [waiting] = cluster.dispatcher.view.membersOf(group.id);
+  const [waiting] = cluster.dispatcher.view.tasksInGroup(group.id);
   assert.ok(waiting);
   const { account, demand } = waiting;
   const idle = [account, 'other'].map((id) => {

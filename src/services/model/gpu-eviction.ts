@@ -30,12 +30,12 @@ interface Evictions {
 /** @param usedAtMsOf Returns when a service was last used. See `decideSleep`. */
 export function planEvictions(
   services: readonly ServiceRecord[],
-  tasks: Pick<DispatcherView, 'membersOf' | 'nodes' | 'isHeldByQuota'>,
+  tasks: Pick<DispatcherView, 'tasksInGroup' | 'nodes' | 'isHeldByQuota'>,
   usedAtMsOf: (serviceId: string) => number | null,
   nowMs: number,
 ): Evictions {
   const withGpus = services.flatMap((service) => {
-    const replicas = tasks.membersOf(service.id).filter(({ demand }) => demand.gpus !== null);
+    const replicas = tasks.tasksInGroup(service.id).filter(({ demand }) => demand.gpus !== null);
     return replicas.map((replica) => ({ service, replica }));
   });
   const holders = withGpus.filter(({ replica }) => replica.isPlaced);

@@ -8,7 +8,7 @@ import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { admitted } from '../../tasks/testing/admitted.ts';
 import { newRecord } from '../../tasks/testing/cluster.ts';
-import type { Dependency, ProjectMember } from '../compose/model/project.ts';
+import type { Dependency, ProjectService } from '../compose/model/project.ts';
 import { serviceRecord } from '../testing/services.ts';
 import { emptyMemory, type PlannerInput, planService, type ServicePlan } from './plan.ts';
 import type { ObservedService, Replica } from './replicas.ts';
@@ -232,7 +232,7 @@ test('a replica on the host network is stopped when its service starts to requir
   assert.equal(plan(service).start[0]?.host_network, false);
 });
 
-function inProject(name: string, member: Partial<ProjectMember> = {}): ServiceRecord {
+function inProject(name: string, member: Partial<ProjectService> = {}): ServiceRecord {
   const defaults = {
     key: name,
     dependsOn: [],

@@ -30,9 +30,9 @@ import {
 import {
   type DesiredState,
   dataNodeOf,
-  type GroupMember,
   gatewaySettingsOf,
   isFailing,
+  type ReplicaState,
   reconcile,
   reconcileEach,
   replicaNumberOf,
@@ -144,7 +144,7 @@ function planImageVolumes(state: PlannerInput): ServicePlan | null {
 
 /** The changes that would bring the replicas to the desired state, apart from the order in a project. */
 interface ReplicaSteps {
-  /** The slot (see `GroupMember.slot`) of each replica to start. Null if replicas are interchangeable. */
+  /** The slot (see `ReplicaState.slot`) of each replica to start. Null if replicas are interchangeable. */
   readonly start: readonly (string | null)[];
   readonly stop: readonly string[];
   /** Why the update must be rolled back, or null. */
@@ -180,7 +180,7 @@ function wantedCountOf({ isStopped, isAsleep, replicas }: ServiceRecord): number
 function slotSteps(state: PlannerInput, desired: DesiredState): ReplicaSteps {
   const { service, replicas, nodes, memory } = state;
   const numbers = Array.from({ length: desired.replicas }, (_, index) => String(index + 1));
-  const numbered = (replica: Replica): GroupMember => ({
+  const numbered = (replica: Replica): ReplicaState => ({
     ...replica,
     slot: replicaNumberOf(service, replica.spec)?.toString() ?? null,
     hasEligibleNode: replica.state === 'queued' && nodes.openFor(replica.spec).length > 0,
@@ -221,9 +221,9 @@ function interchangeableSteps(state: PlannerInput, desired: DesiredState): Repli
 /** The replica of the current version that has exited with an error, or else the one that is failing. */
 function failedReplicaOf(
   { exits = [], generation }: ServiceRecord,
-  members: readonly GroupMember[],
+  tasks: readonly ReplicaState[],
 ): string | undefined {
-  const failing = members.find((member) => member.generation === generation && isFailing(member));
+  const failing = tasks.find((replica) => replica.generation === generation && isFailing(replica));
   return (exits.find(({ problem }) => problem !== null) ?? failing)?.taskId;
 }
 
@@ -274,7 +274,7 @@ export function waitReasonOf(
 ): string | null {
   return unmetDependency(service, (name) => {
     const other = others.find((one) => one.service.name === name);
-    return other && { service: other.service, members: other.replicas };
+    return other && { service: other.service, tasks: other.replicas };
   });
 }
 

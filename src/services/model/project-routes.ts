@@ -23,7 +23,7 @@ const namesBytesMax = membersMax * replicaBytes;
  */
 export function projectRoutesOf(
   services: readonly ServiceRecord[],
-  tasks: Pick<DispatcherView, 'membersOf' | 'node'>,
+  tasks: Pick<DispatcherView, 'tasksInGroup' | 'node'>,
   gatewayOf: (nodeId: string) => Pick<RoutedMember, 'gateway'>,
 ): ProjectRoute[] {
   const inProjects = services.flatMap(({ id, name, spec: { project_network: network } }) =>
@@ -35,7 +35,7 @@ export function projectRoutesOf(
   const fairShare = Math.min(driverLimits.projectReplicasMax, membersMax / inProjects.length);
   return inProjects.flatMap(({ id, name, project, names, networks, share }) => {
     if (share !== undefined) return [];
-    const members = tasks.membersOf(id).flatMap((task) => {
+    const members = tasks.tasksInGroup(id).flatMap((task) => {
       const { nodeId, attempt, spec, cancelReason } = task.record;
       if (!task.isPlaced || nodeId === null || spec.project_network?.project !== project) return [];
       if (tasks.node(nodeId)?.isUntrusted !== false) return [];

@@ -10,7 +10,7 @@
  * least two replicas fewer, so each move improves the spread and replicas cannot oscillate.
  */
 import { nextBackoffMs } from '../../lib/backoff.ts';
-import type { GroupMember } from './service.ts';
+import type { ReplicaState } from './service.ts';
 
 /** The nodes to which a replica could move. */
 export interface SpreadTargets {
@@ -55,14 +55,14 @@ export function rebalance(
   before: Rebalancing,
   nowMs: number,
   replicas: number,
-  members: readonly GroupMember[],
+  tasks: readonly ReplicaState[],
   targets: () => SpreadTargets,
 ): RebalanceStep {
-  const rebalancing = reviewMove(before, nowMs, members);
+  const rebalancing = reviewMove(before, nowMs, tasks);
   const wait = (checkAfterMs: number) => ({ rebalancing, checkAfterMs });
-  const isSteady = members.every(({ isReady, mustMove }) => isReady && !mustMove);
-  if (rebalancing.move || !isSteady || members.length !== replicas) return wait(Infinity);
-  const counts = countByNode(members);
+  const isSteady = tasks.every(({ isReady, mustMove }) => isReady && !mustMove);
+  if (rebalancing.move || !isSteady || tasks.length !== replicas) return wait(Infinity);
+  const counts = countByNode(tasks);
   const most = Math.max(...counts.values());
   if (most < 2) return wait(Infinity);
   const { eligible, next } = targets();
@@ -71,9 +71,9 @@ export function rebalance(
   if (!next || !isEmptier(next)) return wait(recheckMs);
   const waitMs = Math.max(next.stableAtMs, rebalancing.notBeforeMs) - nowMs;
   if (waitMs > 0) return wait(waitMs);
-  const crowded = members.filter(({ slot }) => counts.get(slot) === most);
+  const crowded = tasks.filter(({ slot }) => counts.get(slot) === most);
   const { taskId } = crowded.reduce((a, b) => (b.ageMs < a.ageMs ? b : a));
-  const move = { taskId, others: new Set(members.map((member) => member.taskId)) };
+  const move = { taskId, others: new Set(tasks.map((replica) => replica.taskId)) };
   return { rebalancing: { ...rebalancing, move }, checkAfterMs: Infinity };
 }
 
@@ -81,20 +81,20 @@ export function rebalance(
 function reviewMove(
   state: Rebalancing,
   nowMs: number,
-  members: readonly GroupMember[],
+  tasks: readonly ReplicaState[],
 ): Rebalancing {
   const { move, backOffMs } = state;
   if (!move) return state;
-  const moving = members.find((member) => member.taskId === move.taskId);
+  const moving = tasks.find((replica) => replica.taskId === move.taskId);
   if (!moving || moving.isStopping) return { ...state, move: null, backOffMs: backOffMinMs };
-  const counts = countByNode(members);
-  const isOnTrack = (member: GroupMember) => {
-    if (member === moving || move.others.has(member.taskId)) return member.isReady;
-    const isStarting = member.state === 'assigned' || member.state === 'running';
-    const isBetter = (counts.get(member.slot) ?? 0) < (counts.get(moving.slot) ?? 0);
-    return isStarting && isBetter && member.failures === 0 && !member.isUnreachable;
+  const counts = countByNode(tasks);
+  const isOnTrack = (replica: ReplicaState) => {
+    if (replica === moving || move.others.has(replica.taskId)) return replica.isReady;
+    const isStarting = replica.state === 'assigned' || replica.state === 'running';
+    const isBetter = (counts.get(replica.slot) ?? 0) < (counts.get(moving.slot) ?? 0);
+    return isStarting && isBetter && replica.failures === 0 && !replica.isUnreachable;
   };
-  if (members.every(isOnTrack)) return state;
+  if (tasks.every(isOnTrack)) return state;
   return {
     move: null,
     notBeforeMs: nowMs + backOffMs,
@@ -102,8 +102,8 @@ function reviewMove(
   };
 }
 
-function countByNode(members: readonly GroupMember[]): ReadonlyMap<string | null, number> {
+function countByNode(tasks: readonly ReplicaState[]): ReadonlyMap<string | null, number> {
   const counts = new Map<string | null, number>();
-  for (const { slot } of members) counts.set(slot, (counts.get(slot) ?? 0) + 1);
+  for (const { slot } of tasks) counts.set(slot, (counts.get(slot) ?? 0) + 1);
   return counts;
 }

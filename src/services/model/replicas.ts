@@ -13,8 +13,8 @@ import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { Moment } from '../../tasks/model/timing.ts';
 import type { SpreadTargets } from './rebalancer.ts';
 import {
-  type GroupMember,
   lacksIsolation,
+  type ReplicaState,
   remainingMinReadyMs,
   replicaSpec,
   type ServiceCount,
@@ -22,7 +22,7 @@ import {
 } from './service.ts';
 
 /** What the planner knows about a replica. */
-export interface Replica extends GroupMember {
+export interface Replica extends ReplicaState {
   /** During an update, this can differ from the spec of the service. */
   readonly spec: TaskSpec;
   /** The node of the current or last attempt. */
@@ -93,7 +93,7 @@ export function replicasOf(
   serviceId: string,
   at: Moment,
 ): readonly Replica[] {
-  return tasks.membersOf(serviceId).map((task) => {
+  return tasks.tasksInGroup(serviceId).map((task) => {
     const { record } = task;
     const isReady = isUsable(task, at.wallMs);
     const failures = record.retries + Math.max(0, record.losses - toleratedLosses);
@@ -183,7 +183,7 @@ function needsSubstitute(tasks: DispatcherView, task: Readonly<ActiveTask>): boo
  * restarts. Afterwards, this is false until each one has been reported by its node or needs a substitute.
  */
 export function areReplicasReported(tasks: DispatcherView, serviceId: string): boolean {
-  return tasks.membersOf(serviceId).every((task) => {
+  return tasks.tasksInGroup(serviceId).every((task) => {
     if (needsSubstitute(tasks, task)) return true;
     const { record, isPlaced, readiness } = task;
     const isRegistered = tasks.node(record.nodeId ?? '')?.registration != null;
@@ -205,7 +205,7 @@ export function serviceNodes({ id, owner }: ServiceRecord, tasks: DispatcherView
       [...tasks.nodes()].flatMap((node) => (node.online || node.removed ? [] : node.id)),
     spreadTargets(spec) {
       const eligible = openNodesFor(spec, owner, tasks);
-      const [replica] = tasks.membersOf(id);
+      const [replica] = tasks.tasksInGroup(id);
       return { eligible, next: replica ? place(eligible, replica.demand) : null };
     },
   };
@@ -226,7 +226,7 @@ export function serviceCounts(
   wallMs: number,
 ): readonly ServiceCount[] {
   return services.map((service) => {
-    const ready = tasks.membersOf(service.id).filter((task) => isUsable(task, wallMs)).length;
+    const ready = tasks.tasksInGroup(service.id).filter((task) => isUsable(task, wallMs)).length;
     const completed = service.exits?.filter(({ problem }) => problem === null).length ?? 0;
     const replicas = Math.max(0, desiredReplicaCount(service, tasks) - completed);
     return { name: service.name, ready, replicas };

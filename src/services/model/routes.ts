@@ -23,7 +23,7 @@ import { gatewaySettingsOf, type ServiceRecord } from './service.ts';
 /** Everything on which the routing table depends. */
 export interface RoutingState {
   readonly services: readonly ServiceRecord[];
-  readonly tasks: Pick<DispatcherView, 'membersOf' | 'node'>;
+  readonly tasks: Pick<DispatcherView, 'tasksInGroup' | 'node'>;
   /** The address at which other nodes reach this node, or undefined if it is unknown. */
   addressOf(nodeId: string): string | undefined;
   /** Whether nodes have yet to report the service's replicas. Gateways then keep its previous routes. */
@@ -145,7 +145,7 @@ function routableReplicas(
   { tasks }: RoutingState,
   serviceId: string,
 ): readonly Readonly<ActiveTask>[] {
-  const serving = tasks.membersOf(serviceId).filter(({ isServing }) => isServing);
+  const serving = tasks.tasksInGroup(serviceId).filter(({ isServing }) => isServing);
   const reachable = serving.filter(({ isUnreachable }) => !isUnreachable);
   return reachable.length > 0 ? reachable : serving;
 }

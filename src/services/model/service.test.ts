@@ -7,7 +7,7 @@ import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
 import { admitted } from '../../tasks/testing/admitted.ts';
 import {
   earlierVersions,
-  type GroupMember,
+  type ReplicaState,
   reconcile,
   reconcileEach,
   remainingMinReadyMs,
@@ -92,7 +92,7 @@ test('a replica without ports is ready after a delay that grows with its restart
 });
 
 let count = 0;
-function member(of: Partial<GroupMember> = {}): GroupMember {
+function replica(of: Partial<ReplicaState> = {}): ReplicaState {
   count += 1;
   return {
     taskId: `t${count}`,
@@ -117,44 +117,44 @@ const shape = (replicas: number, generation = 1, isUpdating = generation > 1) =>
 
 test('the reconciler converges on the desired replica count', () => {
   assert.equal(reconcile(shape(3), []).start, 3);
-  assert.equal(reconcile(shape(3), [member()]).start, 2);
-  assert.equal(reconcile(shape(3), [member({ isStopping: true })]).start, 3);
-  assert.equal(reconcile(shape(0), [member(), member()]).stop.length, 2);
+  assert.equal(reconcile(shape(3), [replica()]).start, 2);
+  assert.equal(reconcile(shape(3), [replica({ isStopping: true })]).start, 3);
+  assert.equal(reconcile(shape(0), [replica(), replica()]).stop.length, 2);
 });
 
 test('scaling down stops unready replicas first, then the youngest', () => {
-  const old = member({ ageMs: 9 });
-  const young = member({ ageMs: 1 });
-  const unready = member({ isReady: false });
+  const old = replica({ ageMs: 9 });
+  const young = replica({ ageMs: 1 });
+  const unready = replica({ isReady: false });
   assert.deepEqual(reconcile(shape(1), [old, young, unready]).stop, [unready.taskId, young.taskId]);
 });
 
 test('an update is rolled back when the first new replica fails', () => {
-  const broken = member({ generation: 2, isReady: false, failures: 1, reason: 'no config' });
-  assert.equal(reconcile(shape(2, 2), [member(), member(), broken]).failure, 'no config');
+  const broken = replica({ generation: 2, isReady: false, failures: 1, reason: 'no config' });
+  assert.equal(reconcile(shape(2, 2), [replica(), replica(), broken]).failure, 'no config');
   // Without an earlier stable version, there is no rollback.
   assert.equal(reconcile(shape(2, 2, false), [broken]).failure, null);
 });
 
 test('a replica on a draining node is replaced before it is stopped', () => {
-  const leaving = member({ mustMove: true });
+  const leaving = replica({ mustMove: true });
   const first = reconcile(shape(1), [leaving]);
   assert.deepEqual([first.start, first.stop], [1, []]);
-  assert.deepEqual(reconcile(shape(1), [leaving, member()]).stop, [leaving.taskId]);
+  assert.deepEqual(reconcile(shape(1), [leaving, replica()]).stop, [leaving.taskId]);
 });
 
 test('an old replica is stopped after a timeout if the new one cannot be scheduled', () => {
-  const old = member();
+  const old = replica();
   const waiting = (ageMs: number) =>
-    member({ generation: 2, state: 'queued', isReady: false, ageMs });
+    replica({ generation: 2, state: 'queued', isReady: false, ageMs });
   const early = reconcile(shape(1, 2), [old, waiting(10_000)]);
   assert.deepEqual([early.stop, early.reconcileAfterMs], [[], 20_000]);
   assert.deepEqual(reconcile(shape(1, 2), [old, waiting(30_000)]).stop, [old.taskId]);
 });
 
 test('an old replica that holds an exclusive resource is stopped immediately', () => {
-  const old = member();
-  const waiting = member({ generation: 2, state: 'queued', isReady: false });
+  const old = replica();
+  const waiting = replica({ generation: 2, state: 'queued', isReady: false });
   const exclusive = { ...shape(1, 2), isExclusive: true };
   assert.deepEqual(reconcile(exclusive, [old, waiting]).stop, [old.taskId]);
 });
@@ -166,23 +166,21 @@ test('a rolling update stays available, adds at most one replica and terminates'
       fc.integer({ min: 1, max: 6 }),
       fc.infiniteStream(fc.nat(3)),
       (before, replicas, chance) => {
-        let members = Array.from({ length: before }, () => member());
+        let tasks = Array.from({ length: before }, () => replica());
         for (let step = 0; step < 200; step++) {
-          const { start, stop, isSettled } = reconcile(shape(replicas, 2), members);
+          const { start, stop, isSettled } = reconcile(shape(replicas, 2), tasks);
           if (isSettled) {
-            assert.ok(members.every(({ generation }) => generation === 2));
+            assert.ok(tasks.every(({ generation }) => generation === 2));
             return;
           }
-          const stopped = members.filter(({ taskId }) => !stop.includes(taskId));
+          const stopped = tasks.filter(({ taskId }) => !stop.includes(taskId));
           const serving = stopped.filter(({ isReady }) => isReady).length;
           assert.ok(serving >= Math.min(before, replicas), 'too few ready replicas');
           const fresh = { generation: 2, isReady: false, ageMs: 0 };
-          members = [...stopped, ...Array.from({ length: start }, () => member(fresh))];
-          assert.ok(members.length <= Math.max(before, replicas) + 1, 'too many replicas');
+          tasks = [...stopped, ...Array.from({ length: start }, () => replica(fresh))];
+          assert.ok(tasks.length <= Math.max(before, replicas) + 1, 'too many replicas');
           // Some of the new replicas become ready.
-          members = members.map((one) =>
-            chance.next().value === 0 ? { ...one, isReady: true } : one,
-          );
+          tasks = tasks.map((one) => (chance.next().value === 0 ? { ...one, isReady: true } : one));
         }
         assert.fail('the update did not terminate');
       },
@@ -193,20 +191,20 @@ test('a rolling update stays available, adds at most one replica and terminates'
 test('an each-node service follows the matching nodes and updates one node at a time', () => {
   const places = { here: ['a', 'b'], away: ['c'] };
   assert.deepEqual(reconcileEach(shape(1), places, []).startOn, ['a', 'b']);
-  const all = ['a', 'b', 'c', 'd'].map((slot) => member({ slot }));
+  const all = ['a', 'b', 'c', 'd'].map((slot) => replica({ slot }));
   const [onA, onB, , onD] = all;
   // Node c is offline and may return with its replica. Node d no longer matches.
   const moved = reconcileEach(shape(1), places, all);
   assert.deepEqual([moved.startOn, moved.stop, moved.isSettled], [[], [onD?.taskId], false]);
   const update = reconcileEach(shape(1, 2), places, all.slice(0, 2));
   assert.deepEqual([update.startOn, update.stop], [['a'], []]);
-  const fresh = member({ slot: 'a', generation: 2 });
+  const fresh = replica({ slot: 'a', generation: 2 });
   const next = reconcileEach(shape(1, 2), places, [...all.slice(0, 2), fresh]);
   assert.deepEqual([next.startOn, next.stop], [[], [onA?.taskId]]);
   assert.ok(onB);
   assert.deepEqual(reconcileEach(shape(1, 2), places, [onB, fresh]).startOn, ['b']);
   // The next node waits until the previous replica is ready, unless that one cannot be scheduled.
-  const starting = member({ slot: 'a', generation: 2, isReady: false });
+  const starting = replica({ slot: 'a', generation: 2, isReady: false });
   const early = reconcileEach(shape(1, 2), places, [onB, starting]);
   assert.deepEqual([early.startOn, early.reconcileAfterMs], [[], Number.POSITIVE_INFINITY]);
   const queued = { ...starting, state: 'queued' } as const;

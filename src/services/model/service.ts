@@ -30,7 +30,7 @@ import {
   writesToShare,
   writtenVolumesOf,
 } from '../../tasks/model/storage-spec.ts';
-import type { ComposeProject, ProjectMember } from '../compose/model/project.ts';
+import type { ComposeProject, ProjectService } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 
 /** One version of a service's configuration. */
@@ -52,7 +52,7 @@ export interface ServiceVersion {
 export interface ReplicaExit {
   readonly taskId: string;
   readonly nodeId: string | null;
-  /** See `GroupMember.slot`. */
+  /** See `ReplicaState.slot`. */
   readonly slot: string | null;
   /** Null if the exit status was 0. */
   readonly problem: string | null;
@@ -69,7 +69,7 @@ export interface ServiceRecord extends ServiceVersion, Owned {
   /** Absent if the service was not deployed from a Compose file. */
   readonly project?: ComposeProject;
   /** The service's place in its project. */
-  readonly member?: ProjectMember;
+  readonly member?: ProjectService;
   /** The replicas of the current version that have exited and that `spec.restart` does not restart. */
   readonly exits?: readonly ReplicaExit[];
   readonly replicas: number;
@@ -371,25 +371,25 @@ export type ServiceState = (typeof serviceStates)[number];
  */
 export function stateOf(
   service: ServiceRecord,
-  members: readonly GroupMember[],
+  tasks: readonly ReplicaState[],
   isIsolating = false,
 ): { readonly state: ServiceState; readonly reason: string | null; readonly ready: number } {
-  const ready = members.filter(({ isReady }) => isReady).length;
+  const ready = tasks.filter(({ isReady }) => isReady).length;
   if (service.isAsleep) return { state: 'sleeping', reason: 'the next client starts it', ready };
   const stopped = service.isStopped || service.replicas === 0;
   if (stopped) {
     const ending =
-      members.length === 0 ? null : `waiting for ${members.length} of the replicas to stop`;
+      tasks.length === 0 ? null : `waiting for ${tasks.length} of the replicas to stop`;
     return { state: 'stopped', reason: ending, ready };
   }
   const { exits = [] } = service;
   const problem = exits.find((exit) => exit.problem !== null)?.problem;
   if (problem) return { state: 'failed', reason: problem, ready };
   if (exits.length >= service.replicas) return { state: 'completed', reason: null, ready };
-  const present = members.filter(({ generation }) => generation === service.generation);
+  const present = tasks.filter(({ generation }) => generation === service.generation);
   const failing = present.find(isFailing);
   if (failing) return { state: 'failing', reason: failing.reason, ready };
-  if (isIsolating || (members.length > present.length && !service.isProven)) {
+  if (isIsolating || (tasks.length > present.length && !service.isProven)) {
     return { state: 'updating', reason: 'the replicas are being replaced', ready };
   }
   if (ready + exits.length >= service.replicas) return { state: 'running', reason: null, ready };
@@ -412,7 +412,7 @@ export interface DesiredState {
 }
 
 /** The reconciler's view of a replica: an active task in the service's group. */
-export interface GroupMember {
+export interface ReplicaState {
   readonly taskId: string;
   readonly generation: number;
   readonly state: TaskState;
@@ -475,15 +475,16 @@ const unscheduledTimeoutMs = 30_000;
  * Decides which replicas to start and stop. In a rolling update, an old replica stops only once its
  * replacement is ready, and there is at most one extra replica.
  */
-export function reconcile(shape: DesiredState, members: readonly GroupMember[]): Steps {
+export function reconcile(shape: DesiredState, tasks: readonly ReplicaState[]): Steps {
   const { generation, replicas, isUpdating, isExclusive = false } = shape;
-  const live = members.filter(({ isStopping }) => !isStopping);
-  if (replicas === 0) return { ...noSteps, stop: idsOf(live), isSettled: members.length === 0 };
-  const isCurrent = (member: GroupMember) => member.generation === generation && !member.mustMove;
+  const live = tasks.filter(({ isStopping }) => !isStopping);
+  if (replicas === 0) return { ...noSteps, stop: idsOf(live), isSettled: tasks.length === 0 };
+  const isCurrent = (replica: ReplicaState) =>
+    replica.generation === generation && !replica.mustMove;
   // An unreachable replica is neither counted nor stopped. If its node returns, it counts again,
   // and its younger substitute is the surplus.
-  const current = live.filter((member) => isCurrent(member) && !member.needsSubstitute);
-  const old = live.filter((member) => !isCurrent(member));
+  const current = live.filter((replica) => isCurrent(replica) && !replica.needsSubstitute);
+  const old = live.filter((replica) => !isCurrent(replica));
   const broken = current.find(isFailing);
   if (isUpdating && broken) return { ...noSteps, failure: broken.reason ?? 'the replica exited' };
 
@@ -501,7 +502,7 @@ export function reconcile(shape: DesiredState, members: readonly GroupMember[]):
   const spare = Math.max(0, ready + serving.length - enough);
   // Stop all old replicas that are not ready. They serve no requests, so availability does not
   // suffer.
-  const idle = old.filter((member) => !isReady(member));
+  const idle = old.filter((replica) => !isReady(replica));
   const stop = [...surplus, ...idle, ...serving.slice(0, spare)];
   const counted = current.length + old.length;
   const left = counted - stop.length;
@@ -535,37 +536,36 @@ interface ReplicaSlots {
 export function reconcileEach(
   shape: DesiredState,
   { here, away }: ReplicaSlots,
-  members: readonly GroupMember[],
+  tasks: readonly ReplicaState[],
 ): Omit<Steps, 'start'> & { readonly startOn: readonly string[] } {
   const slotShape = { ...shape, replicas: Math.min(1, shape.replicas) };
-  const at = (slot: string | null) => members.filter((member) => member.slot === slot);
-  const hasSlot = ({ slot }: GroupMember) => slot !== null && [...here, ...away].includes(slot);
-  const stray = members.filter((member) => !member.isStopping && !hasSlot(member));
-  const isCurrent = ({ generation }: GroupMember) => generation === shape.generation;
+  const at = (slot: string | null) => tasks.filter((replica) => replica.slot === slot);
+  const hasSlot = ({ slot }: ReplicaState) => slot !== null && [...here, ...away].includes(slot);
+  const stray = tasks.filter((replica) => !replica.isStopping && !hasSlot(replica));
+  const isCurrent = ({ generation }: ReplicaState) => generation === shape.generation;
   // An update replaces one slot at a time, and waits for each new replica to become ready. If a new
   // replica stays queued because no node is available for it, the update moves on after a timeout.
   // If the replica is only waiting for the old one to stop, the update keeps waiting. Otherwise it
   // would stop the old replica in every slot in turn.
-  const mayBeLate = ({ state, hasEligibleNode = false }: GroupMember) =>
+  const mayBeLate = ({ state, hasEligibleNode = false }: ReplicaState) =>
     state === 'queued' && !hasEligibleNode;
-  const starting = here.flatMap(at).filter((member) => {
-    const isLate = mayBeLate(member) && member.ageMs >= unscheduledTimeoutMs;
-    return isCurrent(member) && !member.isReady && !member.isStopping && !isLate;
+  const starting = here.flatMap(at).filter((replica) => {
+    const isLate = mayBeLate(replica) && replica.ageMs >= unscheduledTimeoutMs;
+    return isCurrent(replica) && !replica.isReady && !replica.isStopping && !isLate;
   });
   const lateMs = starting.filter(mayBeLate).map(({ ageMs }) => unscheduledTimeoutMs - ageMs);
   let isReplacing = starting.length > 0;
   const steps = here.flatMap((slot) => {
-    const slotMembers = at(slot);
-    const isOld = slotMembers.some((member) => !isCurrent(member));
-    const isWaiting =
-      isOld && !slotMembers.some(isCurrent) && isReplacing && slotShape.replicas > 0;
+    const slotTasks = at(slot);
+    const isOld = slotTasks.some((replica) => !isCurrent(replica));
+    const isWaiting = isOld && !slotTasks.some(isCurrent) && isReplacing && slotShape.replicas > 0;
     if (isWaiting) {
       return [
         { slot, ...noSteps, reconcileAfterMs: Math.min(Number.POSITIVE_INFINITY, ...lateMs) },
       ];
     }
     isReplacing ||= isOld;
-    return [{ slot, ...reconcile(slotShape, slotMembers) }];
+    return [{ slot, ...reconcile(slotShape, slotTasks) }];
   });
   const failure = steps.find((step) => step.failure !== null)?.failure ?? null;
   if (failure !== null) return { ...noSteps, startOn: [], failure };
@@ -586,7 +586,7 @@ export function isFailing({
   isUnreachable,
   isUnhealthy = false,
   failures,
-}: GroupMember): boolean {
+}: ReplicaState): boolean {
   return !isReady && !isUnreachable && (failures > 0 || isUnhealthy);
 }
 
@@ -598,12 +598,12 @@ const noSteps: Steps = {
   reconcileAfterMs: Number.POSITIVE_INFINITY,
 };
 
-const isReady = (member: GroupMember) => member.isReady;
-const isPlaced = ({ state }: GroupMember) => state === 'assigned' || state === 'running';
-const idsOf = (members: readonly GroupMember[]) => members.map(({ taskId }) => taskId);
+const isReady = (replica: ReplicaState) => replica.isReady;
+const isPlaced = ({ state }: ReplicaState) => state === 'assigned' || state === 'running';
+const idsOf = (tasks: readonly ReplicaState[]) => tasks.map(({ taskId }) => taskId);
 
 /** Orders replicas for scale-down: unplaced ones first, then unready ones, then the youngest. */
-function compareForScaleDown(a: GroupMember, b: GroupMember): number {
+function compareForScaleDown(a: ReplicaState, b: ReplicaState): number {
   return (
     Number(isPlaced(a)) - Number(isPlaced(b)) ||
     Number(a.isReady) - Number(b.isReady) ||

@@ -15,7 +15,7 @@ import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
 import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../tasks/model/scheduler/scheduler-node.ts';
 import type { Services } from '../controller/services.ts';
 import {
   listedUserIds,

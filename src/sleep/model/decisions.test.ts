@@ -115,7 +115,7 @@ test('an outbound-only node is woken only by a permanent node at its own site', 
   const machines = ['sleeper', 'neighbour', 'elsewhere', 'ephemeral'];
   for (const [at, id] of machines.entries()) {
     const member = { id, name: id, draining: false, isEphemeral: id === 'ephemeral' };
-    cluster.handle({ type: 'member', member: { ...member, outbound: 'setting' } });
+    cluster.handle({ type: 'enrolled', node: { ...member, outbound: 'setting' } });
     const data = registration();
     data.hardware_specs.network_interfaces = [{ name: 'eth0', address: `192.168.1.${at + 1}` }];
     cluster.handle({ type: 'register', nodeId: id, session: 1, data });

@@ -1,11 +1,11 @@
 /** Decides whether a node may sleep, and which sleeping nodes to wake. */
 import type { Demand } from '../../tasks/model/placement/demand.ts';
 import { couldEverFit } from '../../tasks/model/placement/place.ts';
-import type { FleetNode } from '../../tasks/model/scheduler/fleet-node.ts';
+import type { SchedulerNode } from '../../tasks/model/scheduler/scheduler-node.ts';
 import type { WakeInterface } from './link-messages.ts';
 import { isNeighbour } from './wake-on-lan.ts';
 
-type Node = Readonly<FleetNode>;
+type Node = Readonly<SchedulerNode>;
 
 /** A task that waits for a node. */
 export interface WaitingTask {

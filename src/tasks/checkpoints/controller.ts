@@ -34,7 +34,7 @@ interface CheckpointsDeps {
   readonly clock: Clock;
   readonly dispatcher: Pick<
     DispatcherView,
-    'task' | 'node' | 'accountOf' | 'activeTasks' | 'membersOf'
+    'task' | 'node' | 'accountOf' | 'activeTasks' | 'tasksInGroup'
   >;
   readonly uploads: Pick<Uploads, 'stat'>;
   /** Deletes these files unless something references them. */
@@ -106,7 +106,7 @@ export class Checkpoints {
   /** All ranks of a multi-node job receive the checkpoint of rank 0, so they resume at the same step. */
   #writerFor(task: TaskRecord): TaskRecord {
     if (!isLaterRank(task)) return task;
-    const ranks = this.#deps.dispatcher.membersOf(task.group?.id ?? '');
+    const ranks = this.#deps.dispatcher.tasksInGroup(task.group?.id ?? '');
     return ranks.find(({ record }) => record.group?.index === 0)?.record ?? task;
   }
 

@@ -10,7 +10,7 @@ import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { taskLimits } from '../limits.ts';
 import type { TaskRecord } from '../model/records.ts';
-import type { NodeStatus } from '../model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../model/scheduler/scheduler-node.ts';
 import { inputOfImage } from '../model/spec.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';

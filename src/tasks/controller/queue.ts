@@ -53,9 +53,9 @@ import {
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
 import { Dispatcher, type DispatcherInput } from '../model/scheduler/dispatcher.ts';
 import type { AccountLimits } from '../model/scheduler/fair-share.ts';
-import type { FleetNode } from '../model/scheduler/fleet-node.ts';
 import type { Orphan } from '../model/scheduler/orphans.ts';
 import type { Batch, ImmediateEvent, Send, StoredEvent } from '../model/scheduler/outbox.ts';
+import type { SchedulerNode } from '../model/scheduler/scheduler-node.ts';
 import type { DispatcherView } from '../model/scheduler/view.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
@@ -63,7 +63,7 @@ import { blobsOf } from '../model/storage-spec.ts';
 import type { Moment, Timing } from '../model/timing.ts';
 import { openVotes, type Vote } from '../receipts/model/result.ts';
 import type { UsageRow } from '../usage/model/meter.ts';
-import { type NewMember, noChangedGroups, type Reconciler } from './reconciler.ts';
+import { type NewGroupTask, noChangedGroups, type Reconciler } from './reconciler.ts';
 
 /**
  * Node messages handled per commit, unless the backlog is large. Handling the whole backlog at once
@@ -78,7 +78,7 @@ const historyTasksMax = 1000;
 export type CancelSignal = DataOf<'task_cancel'>['signal'];
 
 export interface NodeOrphan {
-  readonly node: Readonly<FleetNode>;
+  readonly node: Readonly<SchedulerNode>;
   readonly orphan: Readonly<Orphan>;
 }
 
@@ -124,7 +124,7 @@ export class Queue implements NodeTracker {
   readonly #observer: TaskObserver | undefined;
   /** The ids of the requests that cancelled unfinished tasks, by task id. */
   readonly #cancelRequests = new Map<string, string>();
-  #isFleetChanged = true;
+  #haveNodesChanged = true;
   #changedGroups = noChangedGroups();
   readonly #nodes: NodeDirectory;
   readonly #links: Links;
@@ -272,7 +272,7 @@ export class Queue implements NodeTracker {
   }
 
   #newTask(
-    { request, ...of }: Pick<TaskRecord, 'owner' | 'spec'> & Partial<Omit<NewMember, 'spec'>>,
+    { request, ...of }: Pick<TaskRecord, 'owner' | 'spec'> & Partial<Omit<NewGroupTask, 'spec'>>,
     id?: string,
   ): TaskRecord {
     const createdAt = this.#clock.wallNow();
@@ -505,7 +505,7 @@ export class Queue implements NodeTracker {
 
   /** Replaces the cluster's policies. Null means that there are none. */
   setPolicy(policy: ClusterPolicy | null): void {
-    this.#isFleetChanged = true;
+    this.#haveNodesChanged = true;
     this.#input({ type: 'policy', policy });
   }
 
@@ -606,7 +606,7 @@ export class Queue implements NodeTracker {
     if (!isMeasured) this.#version += 1;
     // A registration counts as a change, because it can change the node's gateway port. The service
     // routes contain that port, so they must be rebuilt.
-    if (input.type === 'member' || input.type === 'register') this.#isFleetChanged = true;
+    if (input.type === 'enrolled' || input.type === 'register') this.#haveNodesChanged = true;
   }
 
   /** Notes the changes for the reconcilers, and reports those of nodes. */
@@ -616,7 +616,7 @@ export class Queue implements NodeTracker {
         this.#changedGroups[event.group.kind].add(event.group.id);
         continue;
       }
-      this.#isFleetChanged = true;
+      this.#haveNodesChanged = true;
       this.#version += 1;
       this.#emitEvents(nodeEvents(event.change));
     }
@@ -679,7 +679,7 @@ export class Queue implements NodeTracker {
       rollBack: () => {
         this.#observe(this.#dispatcher.requeueBatch(batch));
         for (const takeBack of undo.toReversed()) takeBack();
-        this.#isFleetChanged = true;
+        this.#haveNodesChanged = true;
         this.#version += 1;
       },
     };
@@ -691,18 +691,18 @@ export class Queue implements NodeTracker {
    */
   #reconcile(): readonly Step[] {
     const at = this.#moment();
-    const isFleetChanged = this.#isFleetChanged;
-    this.#isFleetChanged = false;
+    const haveNodesChanged = this.#haveNodesChanged;
+    this.#haveNodesChanged = false;
     const changedGroups = this.#changedGroups;
     this.#changedGroups = noChangedGroups();
     const slotBudget = new QueueSlotBudget(this.dispatcher, this.#capacity);
-    const changed = { isFleetChanged, changedGroups, slotBudget };
+    const changed = { haveNodesChanged, changedGroups, slotBudget };
     const handle = (input: DispatcherInput) => this.#observe(this.#dispatcher.handle(at, input));
     return this.#reconcilers.flatMap((one) => {
       const { start, stop, steps, ended = [] } = one.reconcile(at, this.dispatcher, changed);
       for (const group of ended) handle({ type: 'ended', ...group });
-      for (const member of stop) handle({ type: 'cancel', ...member });
-      const tasks = start.map((member) => this.#newTask(member));
+      for (const task of stop) handle({ type: 'cancel', ...task });
+      const tasks = start.map((task) => this.#newTask(task));
       if (tasks.length > 0) handle({ type: 'submit', tasks });
       return steps;
     });

@@ -11,7 +11,7 @@ import type { TaskState } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
 
 /** A task that a reconciler creates. */
-export interface NewMember {
+export interface NewGroupTask {
   readonly owner: string;
   readonly spec: AdmittedSpec;
   readonly group: TaskGroup;
@@ -23,7 +23,7 @@ export interface NewMember {
  * iteration of the queue's commit loop. All of them are stored in one commit.
  */
 export interface ReconcileResult {
-  readonly start: NewMember[];
+  readonly start: NewGroupTask[];
   readonly stop: { readonly taskId: string; readonly reason: string }[];
   readonly steps: Step[];
   /** Job arrays that have finished, so that tasks that depend on them can proceed. */
@@ -37,7 +37,7 @@ export interface ReconcileResult {
 /** The changes since the previous reconciliation. */
 export interface ReconcileChanges {
   /** A node has connected, disconnected, or changed which work it accepts. */
-  readonly isFleetChanged: boolean;
+  readonly haveNodesChanged: boolean;
   /** Ids of the groups in which a task has changed, by kind. */
   readonly changedGroups: Readonly<Record<GroupKind, ReadonlySet<string>>>;
   /** The remaining queue capacity for new tasks. */

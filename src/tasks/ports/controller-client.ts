@@ -5,7 +5,7 @@ import type {
   JoinByCode,
   JoinPoll,
   JoinReveal,
-  MemberRenewal,
+  NodeRenewal,
 } from '../../cluster/enrolment/model/join-messages.ts';
 import type { SentImage } from '../../drivers/ports.ts';
 import type { Channel, HttpsTarget } from '../../lib/ports/network.ts';
@@ -65,8 +65,8 @@ export interface JoinSteps {
   readonly reveal: JoinReveal;
   /** The response is a `JoinProgress`. */
   readonly poll: JoinPoll;
-  /** Sent by a member whose certificate is no longer valid. The response is a `MemberRenewed`. */
-  readonly renew: MemberRenewal;
+  /** Sent by a member whose certificate is no longer valid. The response is a `NodeRenewed`. */
+  readonly renew: NodeRenewal;
 }
 
 /** The client with which a joining node calls one controller's API server. */

@@ -10,14 +10,14 @@ import type { TaskView } from '../api/tasks.ts';
 const { cluster, client } = await startCluster();
 const admin = await cluster.key('admin');
 const operator = await cluster.key('operator');
-const member = await cluster.join('nas');
-const worker = new TestWorker(cluster, member);
+const joined = await cluster.join('nas');
+const worker = new TestWorker(cluster, joined);
 
 const call = (method: 'GET' | 'POST', path: string, key = admin, json: object = {}) =>
   client.call(method, `/api/v1/${path}`, { key, ...(method === 'POST' && { json }) });
 const orphans = async () => (await call('GET', 'orphans')).json.data as OrphanView[];
 const task = async (id: string) => (await call('GET', `tasks/${id}`)).json.data as TaskView;
-const reserved = () => cluster.queue.dispatcher.node(member.nodeId)?.reserved.milliCpus;
+const reserved = () => cluster.queue.dispatcher.node(joined.nodeId)?.reserved.milliCpus;
 
 test('unknown work is listed and keeps its resources until an admin stops it', async () => {
   const ref = { task_id: 'unknown1', attempt: 3 };

@@ -132,8 +132,8 @@ test('pruning can be previewed, and keeps files that are in use or were just upl
 });
 
 test('another submitter can neither read a checkpoint nor resume from it', async () => {
-  const member = await cluster.join('trainer');
-  const worker = new TestWorker(cluster, member, { features: ['checkpoint'] });
+  const joined = await cluster.join('trainer');
+  const worker = new TestWorker(cluster, joined, { features: ['checkpoint'] });
   const start = (key: string, checkpoint: object) =>
     client.call('POST', '/api/v1/tasks', { key, json: { command: ['true'], checkpoint } });
   await start(ownerKey, { path: 'ckpt' });
@@ -141,7 +141,7 @@ test('another submitter can neither read a checkpoint nor resume from it', async
   const id = key.task_id;
   const files = [{ path: 'step', sha256: await upload('s'), size_bytes: 1 }];
   const report = { ...key, content: { files, links: [] }, abandoned: [] };
-  await cluster.modules.tasks.linkHandlers?.checkpoint_save_request?.(report, member.nodeId);
+  await cluster.modules.tasks.linkHandlers?.checkpoint_save_request?.(report, joined.nodeId);
   const resume = { path: 'ckpt', resume_from: id };
   assert.match((await start(ownerKey, resume)).text, /has not ended/);
   worker.end(key);

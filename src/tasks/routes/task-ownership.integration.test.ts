@@ -144,8 +144,8 @@ test('local users of a new node are submitters, unless the invitation grants a h
     [undefined, 403],
     ['operator', 200],
   ] as const) {
-    const member = await cluster.join(`laptop-${status}`, role);
-    const { apiServer, socketPath } = await testForwardingServer(cluster, member);
+    const joined = await cluster.join(`laptop-${status}`, role);
+    const { apiServer, socketPath } = await testForwardingServer(cluster, joined);
     const nodeClient = new TestClient(socketPath);
     const nodes: readonly NodeView[] = (await nodeClient.call('GET', '/api/v1/nodes')).json.data;
     assert.ok(nodes.length > 0);
@@ -171,8 +171,8 @@ test('local users of a new node are submitters, unless the invitation grants a h
 test('a node that takes the name of a removed node does not own its tasks or secrets', async () => {
   const old = await cluster.join('elder');
   const removedNode = await cluster.join('desk');
-  const at = async (member: typeof old, work: (nodeClient: TestClient) => Promise<void>) => {
-    const { apiServer, socketPath } = await testForwardingServer(cluster, member);
+  const at = async (joined: typeof old, work: (nodeClient: TestClient) => Promise<void>) => {
+    const { apiServer, socketPath } = await testForwardingServer(cluster, joined);
     const nodeClient = new TestClient(socketPath);
     await work(nodeClient);
     await nodeClient.close();

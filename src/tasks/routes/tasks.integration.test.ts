@@ -12,7 +12,7 @@ const { cluster, client } = await startCluster();
 const key = await cluster.key('admin');
 const worker = new TestWorker(cluster, await cluster.join('nas'));
 /** The worker on the controller's node. It has no drivers, so it runs nothing. */
-const idle = new TestWorker(cluster, cluster.member, { drivers: [] });
+const idle = new TestWorker(cluster, cluster.joined, { drivers: [] });
 after(() => idle.http.close());
 
 const get = (path: string) => client.call('GET', `/api/v1${path}`, { key });

@@ -132,19 +132,19 @@ export class Schedules implements Reconciler {
         this.#nextAt = Math.min(this.#nextAt, before.nextAt);
         continue;
       }
-      const all = tasks.membersOf(id);
-      const members = all.filter(({ record }) => record.cancelReason === null);
+      const all = tasks.tasksInGroup(id);
+      const active = all.filter(({ record }) => record.cancelReason === null);
       // If the owner has no free queue slots, allow only one run at a time.
       const isFull = all.length > 0 && slotBudget.take(owner, spec, 1) === 0;
       const { isStarted, isReplacing, progress } = dueRun(
         isFull ? { ...schedule, overlap: 'skip' } : schedule,
         before,
         at.wallMs,
-        isFull || members.length > 0,
+        isFull || active.length > 0,
       );
       const reason = 'replaced by the next run of its schedule';
       if (isReplacing) {
-        result.stop.push(...members.map(({ record }) => ({ taskId: record.id, reason })));
+        result.stop.push(...active.map(({ record }) => ({ taskId: record.id, reason })));
       }
       if (isStarted)
         result.start.push({

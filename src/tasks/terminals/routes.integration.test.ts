@@ -6,8 +6,8 @@ import { after, before, test } from 'node:test';
 import { WebSocket } from 'ws';
 import type { AuditView } from '../../accounts/api/audit.ts';
 import {
+  type JoinedNode,
   type TestCluster,
-  type TestMember,
   testCluster,
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
@@ -24,7 +24,7 @@ import { NodeTerminals } from './node/terminals.ts';
 
 const clock = createSystemClock();
 let cluster: TestCluster;
-let member: TestMember;
+let joined: JoinedNode;
 let worker: TestWorker;
 let terminals: NodeTerminals;
 let client: TestClient;
@@ -40,9 +40,9 @@ before(async () => {
   cluster = await testCluster();
   client = new TestClient(cluster.apiServer);
   admin = await cluster.key('admin');
-  member = await cluster.join('pi');
-  worker = new TestWorker(cluster, member);
-  forwarding = (await testForwardingServer(cluster, member)).apiServer;
+  joined = await cluster.join('pi');
+  worker = new TestWorker(cluster, joined);
+  forwarding = (await testForwardingServer(cluster, joined)).apiServer;
   const command = { env: { PATH: '/usr/bin:/bin' }, directory: '/' };
   const host = new HostTerminals({
     ptys: new HelperPtys({ clock, newMark: () => `terminals-test-${process.pid}-${++marks}` }),
@@ -59,7 +59,7 @@ before(async () => {
     driver: { stdin: () => Promise.reject(new Error('no task here is for a terminal')) },
     dial: (id) => {
       const url = `wss://127.0.0.1:${cluster.apiServer.port}/internal/terminals/${id}`;
-      return dialWebSocket(url, cluster.controller.id, member.credentials, clock);
+      return dialWebSocket(url, cluster.controller.id, joined.credentials, clock);
     },
     log: cluster.log,
   });

@@ -14,8 +14,8 @@ import {
   type TaskRecord,
 } from '../model/records.ts';
 import { Dispatcher } from '../model/scheduler/dispatcher.ts';
-import type { Member } from '../model/scheduler/fleet-node.ts';
 import type { Batch, ImmediateEvent, StoredEvent } from '../model/scheduler/outbox.ts';
+import type { EnrolledNode } from '../model/scheduler/scheduler-node.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import { isTerminal, type TaskState } from '../model/states.ts';
 import type { Moment } from '../model/timing.ts';
@@ -103,7 +103,7 @@ type DispatcherEvent = ImmediateEvent | StoredEvent;
 export class TestCluster {
   dispatcher = new Dispatcher();
   nowMs = 10_000;
-  readonly members = new Map<string, Member>();
+  readonly enrolledNodes = new Map<string, EnrolledNode>();
   readonly stored = new Map<string, TaskRecord>();
   readonly attempts: AttemptRecord[] = [];
   /** The dispatcher's events of both kinds, oldest first. */
@@ -178,18 +178,18 @@ export class TestCluster {
   }
 
   join(id: string, overrides: Registration = {}): void {
-    const member = { id, name: `name-${id}`, draining: false };
-    this.members.set(id, member);
-    this.handle({ type: 'member', member });
+    const enrolled = { id, name: `name-${id}`, draining: false };
+    this.enrolledNodes.set(id, enrolled);
+    this.handle({ type: 'enrolled', node: enrolled });
     this.register(id, overrides);
   }
 
   drain(nodeId: string, enabled: boolean): void {
-    const known = this.members.get(nodeId);
+    const known = this.enrolledNodes.get(nodeId);
     if (!known) return;
-    const member = { ...known, draining: enabled };
-    this.members.set(nodeId, member);
-    this.handle({ type: 'member', member });
+    const enrolled = { ...known, draining: enabled };
+    this.enrolledNodes.set(nodeId, enrolled);
+    this.handle({ type: 'enrolled', node: enrolled });
   }
 
   register(nodeId: string, overrides: Registration = {}): void {
@@ -286,8 +286,8 @@ export class TestCluster {
       const attempts = this.attempts.filter(({ taskId }) => taskId === id);
       return [id, spec.verify === undefined ? [] : openVotes(attempts, spec.verify)] as const;
     });
-    const members = [...this.members.values()];
-    this.dispatcher.restore(this.at, members, structuredClone(active), new Map(votes));
+    const enrolledNodes = [...this.enrolledNodes.values()];
+    this.dispatcher.restore(this.at, enrolledNodes, structuredClone(active), new Map(votes));
     this.commit();
   }
 

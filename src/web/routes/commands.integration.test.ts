@@ -25,9 +25,9 @@ let viewer: string;
 before(async () => {
   cluster = await testCluster();
   client = new TestClient(cluster.apiServer);
-  const member = await cluster.join('pi');
-  worker = new TestWorker(cluster, member);
-  forwarding = (await testForwardingServer(cluster, member)).apiServer;
+  const joined = await cluster.join('pi');
+  worker = new TestWorker(cluster, joined);
+  forwarding = (await testForwardingServer(cluster, joined)).apiServer;
   admin = await cluster.key('admin');
   operator = await cluster.key('operator');
   viewer = await cluster.key('viewer');

@@ -32,8 +32,8 @@ before(async () => {
   });
   directory = join(cluster.home, 'console');
   built = directory;
-  const member = await cluster.join('second');
-  const { apiServer } = await testForwardingServer(cluster, member);
+  const joined = await cluster.join('second');
+  const { apiServer } = await testForwardingServer(cluster, joined);
   stopForwarding = () => apiServer.stop();
   clients.push({ name: 'a controller', client: new TestClient(cluster.apiServer) });
   clients.push({ name: 'another node', client: new TestClient(apiServer) });

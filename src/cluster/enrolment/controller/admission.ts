@@ -75,10 +75,10 @@ export interface EnrolmentDeps {
   readonly clock: Clock;
   readonly random: RandomSource;
   readonly cluster: ClusterRecord;
-  /** Returns the current controller addresses and gossip keys for a new member. */
+  /** Returns the current controller addresses and gossip keys for a new node. */
   facts(): ClusterFacts;
   /**
-   * Verifies the addresses that members claim. Without a probe, members keep the addresses that
+   * Verifies the addresses that nodes claim. Without a probe, nodes keep the addresses that
    * they joined with.
    */
   readonly lanProbe?: LanProbe;
@@ -115,7 +115,7 @@ export interface Grant {
   readonly poolWorker?: PoolWorkerGrant;
 }
 
-/** A certificate signing request, signed with the requesting member's identity key. */
+/** A certificate signing request, signed with the requesting node's identity key. */
 export type RenewalRequest = DataOf<'renew'>;
 
 /** A join application whose signatures have been verified. */
@@ -275,7 +275,7 @@ export class Admission {
     );
   }
 
-  /** Returns the requesting member. Rejects with UNAUTHENTICATED if it did not sign the request. */
+  /** Returns the requesting node. Rejects with UNAUTHENTICATED if it did not sign the request. */
   async checkRenewal(
     nodeId: string,
     { csr_pem: certificateRequest, signature }: RenewalRequest,
@@ -293,7 +293,7 @@ export class Admission {
     return node;
   }
 
-  /** Issues a new certificate to a member. Rejects like `checkRenewal`. */
+  /** Issues a new certificate to a node. Rejects like `checkRenewal`. */
   async renew(
     nodeId: string,
     request: RenewalRequest,
@@ -370,7 +370,7 @@ function clusterFull(nodesMax: number): MusterError {
   });
 }
 
-/** The addresses at which a member claims to be reachable. */
+/** The addresses at which a node claims to be reachable. */
 export interface Claim {
   readonly addresses: readonly string[];
   readonly httpsPort: number;
@@ -383,7 +383,7 @@ export interface CertificateAltNames {
 }
 
 /**
- * Returns the claimed addresses and DNS names that a member's certificate may list. Without this
+ * Returns the claimed addresses and DNS names that a node's certificate may list. Without this
  * check, a node could impersonate a router or printer to browsers that trust the cluster CA. An
  * address is accepted if the node responds at that address or was already registered with it. DNS
  * names derive from the unique node name, and must not resolve to another machine.
@@ -404,7 +404,7 @@ export async function verifyClaim(
   return { addresses: accepted, names: await freeNames(node, accepted, lan) };
 }
 
-/** Returns the member's LAN names, excluding those that resolve to another machine. */
+/** Returns the node's LAN names, excluding those that resolve to another machine. */
 export async function freeNames(
   { name, addresses: before }: NodeRecord,
   addresses: readonly string[],
@@ -418,7 +418,7 @@ export async function freeNames(
 }
 
 /**
- * Returns the claimed addresses that no other member has. Otherwise one node could impersonate
+ * Returns the claimed addresses that no other node has. Otherwise one node could impersonate
  * another to a browser that connects by IP address.
  */
 export function unclaimedAddresses(

@@ -56,7 +56,7 @@ const domainPattern =
   /^(?=.{1,189}$)[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?(\.[a-z0-9]([a-z0-9-]{0,61}[a-z0-9])?)*$/;
 
 /**
- * Creates a cluster with this node as its first member, holding every role. Returns the membership,
+ * Creates a cluster with this node as its first node, holding every role. Returns the membership,
  * which the caller must save; until then the call can safely be repeated. Rejects with
  * INVALID_ARGUMENT, or with CONFLICT if the store already has a cluster with other nodes.
  */

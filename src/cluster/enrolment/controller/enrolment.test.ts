@@ -60,7 +60,7 @@ test('the first node has every role, and its local user is an admin', async () =
   assert.equal(node.name, 'first');
   assert.deepEqual(node.roles, ['controller', 'worker', 'gateway', 'memory']);
   assert.equal(node.localRole, 'admin');
-  assert.equal(enrolment.memberOf(legacy(membership)).id, node.id);
+  assert.equal(enrolment.authenticateNode(legacy(membership)).id, node.id);
   assert.equal(Buffer.from(membership.gossip_key, 'base64').length, 32);
 });
 
@@ -166,7 +166,7 @@ test('a removed node cannot authenticate, renew or rejoin', async () => {
   await controller.enrolment.removeNode(id, audit);
   assert.deepEqual(controller.removed, [id]);
   for (const enrolment of [controller.enrolment, await controller.restart()]) {
-    assert.throws(() => enrolment.memberOf(legacy(joined)), { code: 'UNAUTHENTICATED' });
+    assert.throws(() => enrolment.authenticateNode(legacy(joined)), { code: 'UNAUTHENTICATED' });
     assert.equal(enrolment.node(id)?.state, 'removed');
     assert.ok(enrolment.revocations.hasNode(id));
   }
@@ -187,7 +187,7 @@ test('a node whose removal could not be stored stays a member', async () => {
   full = true;
   const removal = controller.enrolment.removeNode(joined.node.id, audit);
   await assert.rejects(removal, { code: 'STORAGE_FULL' });
-  assert.equal(controller.enrolment.memberOf(legacy(joined)).state, 'active');
+  assert.equal(controller.enrolment.authenticateNode(legacy(joined)).state, 'active');
   assert.deepEqual(controller.removed, []);
 });
 
@@ -236,7 +236,7 @@ test('renewal updates the certificate and addresses, and preserves the rest of t
   assert.equal(after.certificateNotAfter, before.certificateNotAfter + 60 * dayMs);
   assert.deepEqual([after.draining, after.joinedAt], [true, before.joinedAt]);
   for (const joined of [first, second])
-    assert.equal(enrolment.memberOf(legacy(joined)).id, after.id);
+    assert.equal(enrolment.authenticateNode(legacy(joined)).id, after.id);
 });
 
 test('a well-formed certificate of an unregistered node is rejected', async () => {
@@ -244,7 +244,9 @@ test('a well-formed certificate of an unregistered node is rejected', async () =
   const other = await testController();
   const foreignNode = await join(other, testApplicant('x'));
   for (const certificate of [legacy(foreignNode), null, undefined, {}]) {
-    assert.throws(() => controller.enrolment.memberOf(certificate), { code: 'UNAUTHENTICATED' });
+    assert.throws(() => controller.enrolment.authenticateNode(certificate), {
+      code: 'UNAUTHENTICATED',
+    });
   }
 });
 

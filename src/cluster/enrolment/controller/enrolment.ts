@@ -25,8 +25,8 @@ import {
   type JoinProgress,
   type JoinReveal,
   joinRequestMs,
-  type MemberRenewal,
-  type MemberRenewed,
+  type NodeRenewal,
+  type NodeRenewed,
 } from '../model/join-messages.ts';
 import {
   Admission,
@@ -100,11 +100,11 @@ export class Enrolment {
   }
 
   /**
-   * Returns the member that a certificate belongs to. Throws UNAUTHENTICATED if the node is unknown
+   * Returns the node that a certificate belongs to. Throws UNAUTHENTICATED if the node is unknown
    * or removed. The caller must have verified that the cluster CA signed it
    * (`TLSSocket.authorized`).
    */
-  memberOf(certificate: PeerCertificate | null | undefined): NodeRecord {
+  authenticateNode(certificate: PeerCertificate | null | undefined): NodeRecord {
     const peer = readPeerCertificate(certificate);
     if (!peer.ok) throw new MusterError('UNAUTHENTICATED', peer.problem);
     const node = this.#registry.get(peer.value.nodeId);
@@ -205,7 +205,7 @@ export class Enrolment {
       checkTrustAllows(grant.isUntrusted, fullGrant);
       const membership = await this.#admission.admit(application, fullGrant, audit, outbound);
       this.#requests.approve(requestId, membership);
-      return this.#member(application.nodeId);
+      return this.#activeNode(application.nodeId);
     });
   }
 
@@ -246,7 +246,7 @@ export class Enrolment {
     claim: Claim | null,
   ): Promise<JoinAnswer> {
     const { lanProbe } = this.#deps;
-    const node = this.#member(nodeId);
+    const node = this.#activeNode(nodeId);
     const { addresses } = node;
     return await this.#renew(nodeId, request, async () => {
       if (!lanProbe) return { addresses, names: [] };
@@ -284,19 +284,19 @@ export class Enrolment {
   ): Promise<CertificateAltNames> {
     const name = `${stableName}.local`;
     const owners = (await this.#deps.lanProbe?.resolveName(name)) ?? [];
-    const members = new Set([
+    const active = new Set([
       ...own.addresses,
       ...this.#registry.active().flatMap(({ addresses }) => addresses),
     ]);
-    const isFree = owners.every((owner) => members.has(owner));
+    const isFree = owners.every((owner) => active.has(owner));
     return isFree ? { ...own, names: [...new Set([...own.names, name])] } : own;
   }
 
   /**
-   * Like `renew`, for a member that cannot open a control link because its certificate is not
+   * Like `renew`, for a node that cannot open a control link because its certificate is not
    * valid.
    */
-  async renewWithoutLink({ node_id: nodeId, ...request }: MemberRenewal): Promise<MemberRenewed> {
+  async renewWithoutLink({ node_id: nodeId, ...request }: NodeRenewal): Promise<NodeRenewed> {
     // This endpoint is unauthenticated, so check the signature first. Otherwise any client could
     // fill the queue that all other enrolment operations wait in.
     await this.#unauthenticated.run(() => this.#admission.checkRenewal(nodeId, request));
@@ -347,9 +347,9 @@ export class Enrolment {
     audit: AuditedCommit,
   ): Promise<NodeRecord> {
     return this.#exclusive.run(async () => {
-      const node = this.#member(nodeId);
+      const node = this.#activeNode(nodeId);
       await this.#registry.commit({ ...node, ...change(node) }, audit);
-      return this.#member(nodeId);
+      return this.#activeNode(nodeId);
     });
   }
 
@@ -387,7 +387,7 @@ export class Enrolment {
   async applyConfiguredName(nodeId: string, requestedName: string): Promise<void> {
     const name = cleanNodeName(requestedName);
     await this.#exclusive.run(async () => {
-      const node = this.#member(nodeId);
+      const node = this.#activeNode(nodeId);
       if (node.isUntrusted || node.poolWorker !== undefined) return;
       const free = this.#admission.freeName(name, nodeId);
       const isNumbered =
@@ -400,7 +400,7 @@ export class Enrolment {
   /** Applies the `reach` setting of a node. A controller with the setting `outbound` does not start. */
   applyConfiguredReach(nodeId: string, reach: 'direct' | 'outbound'): Promise<void> {
     return this.#exclusive.run(async () => {
-      const node = this.#member(nodeId);
+      const node = this.#activeNode(nodeId);
       const isOutbound = reach === 'outbound' || node.isEphemeral === true;
       if (isOutbound === (node.outbound !== undefined) || this.#isController(nodeId)) return;
       const outbound = isOutbound ? 'setting' : undefined;
@@ -411,7 +411,7 @@ export class Enrolment {
   /** Rejects with NOT_FOUND, or CONFLICT for a controller. */
   removeNode(nodeId: string, audit: AuditedCommit): Promise<void> {
     return this.#exclusive.run(async () => {
-      const node = this.#member(nodeId);
+      const node = this.#activeNode(nodeId);
       if (this.#isController(nodeId)) {
         throw new MusterError('CONFLICT', 'a controller cannot be removed from the cluster', {
           details: 'this node holds the cluster state',
@@ -448,7 +448,7 @@ export class Enrolment {
     return this.updateNode(nodeId, change, audit);
   }
 
-  /** Returns the ids of the members that are untrusted. */
+  /** Returns the ids of the nodes that are untrusted. */
   untrustedNodeIds(): string[] {
     return this.#registry.active().flatMap(({ id, isUntrusted }) => (isUntrusted ? [id] : []));
   }
@@ -467,7 +467,7 @@ export class Enrolment {
     return { name, formerNames: previous, ...(isNew && { namedAt: this.#deps.clock.wallNow() }) };
   }
 
-  #member(nodeId: string): NodeRecord {
+  #activeNode(nodeId: string): NodeRecord {
     const node = this.#registry.get(nodeId);
     if (node?.state === 'active') return node;
     throw new MusterError('NOT_FOUND', 'node not found', {

@@ -48,7 +48,7 @@ test('a machine with a join code becomes a member', async () => {
   assert.deepEqual(membership.controllers, controller.membership.controllers);
   const certificate = new X509Certificate(membership.certificate_pem);
   assert.ok(certificate.verify(new X509Certificate(membership.ca_pem).publicKey));
-  const member = controller.enrolment.memberOf(certificate.toLegacyObject());
+  const member = controller.enrolment.authenticateNode(certificate.toLegacyObject());
   assert.equal(member.name, 'laptop');
   assert.equal(member.localRole, 'submitter');
   assert.deepEqual(member.addresses, ['10.0.0.9'], 'only the source address is accepted');

@@ -27,8 +27,8 @@ import type {
   JoinPoll,
   JoinProgress,
   JoinReveal,
-  MemberRenewal,
-  MemberRenewed,
+  NodeRenewal,
+  NodeRenewed,
 } from '../model/join-messages.ts';
 import type { JoinRequestInfo } from './admission.ts';
 import type { Enrolment } from './enrolment.ts';
@@ -161,7 +161,7 @@ export class JoinOperations {
     return this.#enrolment.redeemJoinCode(message, caller.source);
   }
 
-  renew(message: MemberRenewal): Promise<MemberRenewed> {
+  renew(message: NodeRenewal): Promise<NodeRenewed> {
     return this.#enrolment.renewWithoutLink(message);
   }
 

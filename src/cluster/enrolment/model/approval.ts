@@ -67,8 +67,8 @@ export function joinStatement(
 }
 
 /**
- * Returns the message that a member signs with its identity key to renew its certificate. An
- * attacker with a stolen CA key can forge the member's certificate, but not this signature.
+ * Returns the message that a node signs with its identity key to renew its certificate. An
+ * attacker with a stolen CA key can forge the node's certificate, but not this signature.
  * @param requestDigest SHA-256 of the certificate request (DER).
  */
 export function renewalStatement(requestDigest: Uint8Array): Uint8Array {

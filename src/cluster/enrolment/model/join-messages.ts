@@ -109,10 +109,10 @@ export const JoinPoll = Type.Object({
 export type JoinPoll = Static<typeof JoinPoll>;
 
 /**
- * Renewal request from a member that cannot open a control link because its certificate is not
+ * Renewal request from a node that cannot open a control link because its certificate is not
  * valid.
  */
-export const MemberRenewal = Type.Object({
+export const NodeRenewal = Type.Object({
   node_id: text(64),
   csr_pem: pem('PKCS#10 request, signed with the TLS key of the node'),
   signature: Type.String({
@@ -120,10 +120,10 @@ export const MemberRenewal = Type.Object({
     description: 'base64 signature of the request digest, made with the identity key',
   }),
 });
-export type MemberRenewal = Static<typeof MemberRenewal>;
+export type NodeRenewal = Static<typeof NodeRenewal>;
 
-export const MemberRenewed = Type.Object({ certificate_pem: pem('certificate of the node') });
-export type MemberRenewed = Static<typeof MemberRenewed>;
+export const NodeRenewed = Type.Object({ certificate_pem: pem('certificate of the node') });
+export type NodeRenewed = Static<typeof NodeRenewed>;
 
 /** The listening addresses of a controller, as `host:port`. */
 export const ControllerAddress = Type.Object({
@@ -164,7 +164,7 @@ const EarlierCa = Type.Object({
 type EarlierCa = Static<typeof EarlierCa>;
 
 /**
- * Cluster settings that can change and that every member needs. Also sent over the control link.
+ * Cluster settings that can change and that every node needs. Also sent over the control link.
  */
 export const ClusterFacts = Type.Object({
   ca_pem: Type.Optional(pem('certificate of the current CA')),

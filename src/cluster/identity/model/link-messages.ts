@@ -8,7 +8,7 @@ import { RestrictedNodesChange } from './restricted-nodes.ts';
 
 /** The messages by type. */
 export const identityMessages = defineMessages({
-  /** Cluster-wide settings that every member needs. Sent when a link opens and on every change. The lists of
+  /** Cluster-wide settings that every node needs. Sent when a link opens and on every change. The lists of
    * removed and untrusted nodes are absent if the node's copy is current. */
   cluster_info: {
     data: {

@@ -1,5 +1,5 @@
 /**
- * The lists of removed and untrusted nodes, which every member keeps. They can hold thousands of ids, so the
+ * The lists of removed and untrusted nodes, which every node keeps. They can hold thousands of ids, so the
  * controller sends only their changes to a node whose copy is current.
  */
 import { type Static, Type } from '../../../lib/schema.ts';
@@ -21,7 +21,7 @@ export const RestrictedNodesChange = Type.Object({
 });
 export type RestrictedNodesChange = Static<typeof RestrictedNodesChange>;
 
-/** Returns null if the lists have the same members. */
+/** Returns null if the lists have the same nodes. */
 export function changeBetween(
   before: RestrictedNodes,
   after: RestrictedNodes,

@@ -113,7 +113,7 @@ export function joinAddressOf({
   return localAddresses.advertised().filter((address) => address === from);
 }
 
-/** Derives the certificates that a member presents and the CAs that it trusts. */
+/** Derives the certificates that a node presents and the CAs that it trusts. */
 export function credentialsOf(
   { tlsKeyPem: keyPem }: Pick<NodeIdentity, 'tlsKeyPem'>,
   membership: JoinAnswer,
@@ -184,7 +184,7 @@ export function validityOf(certificatePem: string): Validity {
 /**
  * Lists the controller addresses to try: for each controller, its current address from gossip, then
  * its last recorded one. Gossip supplies only addresses. It never decides which nodes are
- * controllers, because any member can set arbitrary tags.
+ * controllers, because any node can set arbitrary tags.
  */
 export function controllerCandidates(
   known: readonly ControllerAddress[],

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { type ListedGpu, type ListedNode, meanOf } from './node-columns.ts';
-import { compileNodeList, fleetTotals, type NodeListQuery } from './node-list.ts';
+import { compileNodeList, type NodeListQuery, nodeTotals } from './node-list.ts';
 
 const machine = {
   os: 'linux debian Debian GNU/Linux 13',
@@ -26,7 +26,7 @@ const gpuOf = (id: number, model: string, mebibytes: number) => ({
   used_by: [],
 });
 // These fixtures have only the fields that the tests read.
-const devices = [
+const nodes = [
   {
     ...machine,
     id: '2',
@@ -48,8 +48,8 @@ const devices = [
 
 function found(filter: string, rest: Partial<NodeListQuery> = {}): readonly string[] {
   const query = { list: 'hardware', filter, page: 1, page_size: 10, ...rest } as const;
-  const page = compileNodeList(query, (id) => [Number(id), null])(devices);
-  return page.devices.flatMap(({ name, gpus }) =>
+  const page = compileNodeList(query, (id) => [Number(id), null])(nodes);
+  return page.nodes.flatMap(({ name, gpus }) =>
     gpus.length === 0 ? [name] : gpus.map(({ id }) => `${name}${id}`),
   );
 }
@@ -76,7 +76,7 @@ test('rows of a node stay together, and nodes are ordered by their first row', (
 
 test('a busy GPU counts as used, and an offline node has no free capacity', () => {
   const counts = (state: string) => {
-    const totals = fleetTotals(devices.map((device) => ({ ...device, state })));
+    const totals = nodeTotals(nodes.map((node) => ({ ...node, state })));
     return [
       totals.nodes_available,
       totals.cpus_free,

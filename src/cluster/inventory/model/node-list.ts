@@ -1,4 +1,4 @@
-/** Selects one page of a node list, and computes the totals of the whole fleet. */
+/** Selects one page of a node list, and computes the totals of the whole cluster. */
 import { type ColumnValues, compileListQuery } from '../../../lib/list-query.ts';
 import {
   filterFields,
@@ -14,7 +14,7 @@ import {
   type Trend,
 } from './node-columns.ts';
 
-type ListedDevice = ListedNode & { readonly gpus: readonly ListedGpu[] };
+type ListedNodeWithGpus = ListedNode & { readonly gpus: readonly ListedGpu[] };
 
 export interface NodeListQuery {
   readonly list: NodeListName;
@@ -25,13 +25,13 @@ export interface NodeListQuery {
 }
 
 /** One page of nodes, each with only its matching GPUs, and the number of matching nodes. */
-export interface NodePage<Device> {
-  readonly devices: readonly Device[];
+export interface NodePage<Node> {
+  readonly nodes: readonly Node[];
   readonly total: number;
 }
 
 /**
- * Compiles a query to a function that selects its page from devices that are sorted by name. The
+ * Compiles a query to a function that selects its page from nodes that are sorted by name. The
  * filter and the sort order apply to rows (`NodeRow`), and a node takes the place of its first row.
  * @param trendOf Called only for a query that uses the `trend` column, because it is expensive.
  * @throws INVALID_ARGUMENT if the filter or the sort order is invalid.
@@ -39,25 +39,25 @@ export interface NodePage<Device> {
 export function compileNodeList(
   query: NodeListQuery,
   trendOf: (nodeId: string) => Trend,
-): <Device extends ListedDevice>(devices: readonly Device[]) => NodePage<Device> {
+): <Node extends ListedNodeWithGpus>(nodes: readonly Node[]) => NodePage<Node> {
   const { list, filter = '', sort = '', page, page_size: size } = query;
   const columns: ColumnValues<NodeRow> = {
     ...nodeListColumns[list],
     ...(/trend/i.test(filter + sort) && { trend: ({ node }) => meanOf(trendOf(node.id)) }),
   };
   const select = compileListQuery(query, columns, filterFields(columns, filter));
-  return (devices) => {
-    const matching = [...Map.groupBy(select(devices.flatMap(rowsOf)), ({ node }) => node)];
+  return (nodes) => {
+    const matching = [...Map.groupBy(select(nodes.flatMap(rowsOf)), ({ node }) => node)];
     const shown = matching.slice((page - 1) * size, page * size).map(([node, rows]) => ({
-      // `select` returns a subset of the rows of `devices`.
-      ...(node as (typeof devices)[number]),
+      // `select` returns a subset of the rows of `nodes`.
+      ...(node as (typeof nodes)[number]),
       gpus: rows.flatMap(({ gpu }) => gpu ?? []),
     }));
-    return { devices: shown, total: matching.length };
+    return { nodes: shown, total: matching.length };
   };
 }
 
-function rowsOf(node: ListedDevice): readonly NodeRow[] {
+function rowsOf(node: ListedNodeWithGpus): readonly NodeRow[] {
   return node.gpus.length === 0 ? [{ node, gpu: null }] : node.gpus.map((gpu) => ({ node, gpu }));
 }
 
@@ -81,11 +81,11 @@ export const noTotals = {
   /** Problems of nodes and of GPUs. */
   problems: 0,
 };
-export type FleetTotals = Readonly<typeof noTotals>;
+export type NodeTotals = Readonly<typeof noTotals>;
 
-export function fleetTotals(devices: readonly ListedDevice[]): FleetTotals {
-  const totals = { ...noTotals, nodes: devices.length };
-  for (const node of devices) {
+export function nodeTotals(nodes: readonly ListedNodeWithGpus[]): NodeTotals {
+  const totals = { ...noTotals, nodes: nodes.length };
+  for (const node of nodes) {
     const free = freeCapacityOf(node) ?? { cpus: 0, bytes: 0 };
     if (node.state === 'online') {
       totals.nodes_online += 1;

@@ -1,4 +1,4 @@
-/** Member records for tests that need a large fleet. */
+/** Node records for tests that need a large cluster. */
 import type { NodeRecord } from '../../identity/model/node-record.ts';
 
 /** Returns the record of a worker named `spare-INDEX` that has never connected. */

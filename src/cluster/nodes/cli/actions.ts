@@ -37,7 +37,7 @@ async function watchNodes(
   { state, role }: { readonly state?: string; readonly role?: string },
 ): Promise<void> {
   let before = '';
-  for await (const { nodes, knownBy } of client.followDevices()) {
+  for await (const { nodes, knownBy } of client.followNodes()) {
     const selected = nodes
       .filter((node) => state === undefined || node.state === state)
       .filter((node) => role === undefined || node.roles.includes(role))

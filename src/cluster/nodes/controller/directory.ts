@@ -16,7 +16,7 @@ import type { LinkPeers } from '../../../platform/link/controller/server.ts';
 import type { DataOf, LinkMessage } from '../../../platform/link/model/messages.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import type { FleetNode, NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus, SchedulerNode } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import type { Member } from '../../gossip/model/serf/serf-types.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
 import type { NodeInput } from '../model/node-input.ts';
@@ -37,8 +37,8 @@ export interface NodeTracker {
   /** Increases whenever the state of a node may have changed, except by measurements or with time. */
   readonly version: number;
   readonly dispatcher: {
-    node(nodeId: string): Readonly<FleetNode> | undefined;
-    nodes(): Iterable<Readonly<FleetNode>>;
+    node(nodeId: string): Readonly<SchedulerNode> | undefined;
+    nodes(): Iterable<Readonly<SchedulerNode>>;
   };
   track(input: NodeInput): void;
   /** After a controller stall, extends heartbeat deadlines so that healthy nodes do not appear silent. */
@@ -89,11 +89,11 @@ export class NodeDirectory implements LinkPeers {
   }
 
   /** The scheduler's state of a node. A removed node has one until its attempts are marked lost. */
-  live(nodeId: string): Readonly<FleetNode> | undefined {
+  live(nodeId: string): Readonly<SchedulerNode> | undefined {
     return this.#deps.tracker().dispatcher.node(nodeId);
   }
 
-  allLive(): Iterable<Readonly<FleetNode>> {
+  allLive(): Iterable<Readonly<SchedulerNode>> {
     return this.#deps.tracker().dispatcher.nodes();
   }
 
@@ -139,7 +139,7 @@ export class NodeDirectory implements LinkPeers {
     else if (previous.name !== record.name)
       this.#deps.onEvents([renamedEvent(record, previous.name, clock.wallNow())]);
     this.#records.set(record.id, record);
-    this.#track({ type: 'member', member: record });
+    this.#track({ type: 'enrolled', node: record });
   }
 
   duplicateDaemonAddress(nodeId: string, boot: string | undefined): string | null {

@@ -17,10 +17,10 @@ import type { MetricsArchive } from './metrics-archive.ts';
 
 /** Reporting interval of a watched node. It applies for `watchedForMs` after each request. */
 export const watchedIntervalMs = 1000;
-/** Maximum total sample rate when the whole fleet is watched. */
-const fleetMeasurementsPerSecond = 100;
+/** Maximum total sample rate when the whole cluster is watched. */
+const clusterMeasurementsPerSecond = 100;
 /** At this interval or above, heartbeats already provide the samples, so no request is sent. */
-const fleetIntervalMsMax = 5000;
+const clusterIntervalMsMax = 5000;
 const watchedForMs = 15_000;
 /** A watch request is renewed after this long. */
 const renewWatchMs = 5000;
@@ -45,7 +45,7 @@ export class NodeMetrics {
     this.#send = deps.requestMetrics;
   }
 
-  /** Records a sample from a member. */
+  /** Records a sample from a node. */
   record(nodeId: string, sample: DataOf<'metrics'>): void {
     const atMs = this.#clock.wallNow();
     const history = this.#histories.get(nodeId) ?? new NodeHistory();
@@ -110,8 +110,8 @@ export class NodeMetrics {
 
   /** Watches all of these nodes. They report every second, or less often in a large cluster. */
   watchAll(nodeIds: readonly string[]): void {
-    const intervalMs = (1000 * nodeIds.length) / fleetMeasurementsPerSecond;
-    if (intervalMs >= fleetIntervalMsMax) return;
+    const intervalMs = (1000 * nodeIds.length) / clusterMeasurementsPerSecond;
+    if (intervalMs >= clusterIntervalMsMax) return;
     for (const id of nodeIds) this.watch(id, Math.max(watchedIntervalMs, Math.ceil(intervalMs)));
   }
 

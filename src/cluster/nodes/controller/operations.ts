@@ -12,7 +12,7 @@ import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts'
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import { parseNodeSelector } from '../../../tasks/model/placement/selector.ts';
-import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import type { Enrolment } from '../../enrolment/controller/enrolment.ts';
 import { cleanNodeName } from '../../identity/model/node-id.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { FleetNode } from '../../../tasks/model/scheduler/fleet-node.ts';
+import { SchedulerNode } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import { defaultTiming } from '../../../tasks/model/timing.ts';
 import { registration } from '../../../tasks/testing/cluster.ts';
 import { type GossipVerdict, gossipLossMs, livenessOf, nodeTransitions } from './liveness.ts';
@@ -11,24 +11,24 @@ const { leaseMs, silentMs, reconnectMs } = defaultTiming;
 const member = { id: 'a', name: 'nas', draining: false };
 
 /** Returns a worker with an open link, last seen at time 1000. */
-function connected(): FleetNode {
-  const node = new FleetNode(member, 1000, defaultTiming, true);
+function connected(): SchedulerNode {
+  const node = new SchedulerNode(member, 1000, defaultTiming, true);
   node.session = 1;
   node.markSeen(1000, 0);
   return node;
 }
 
-function closed(atMs = 1000): FleetNode {
+function closed(atMs = 1000): SchedulerNode {
   return Object.assign(connected(), { session: null, disconnectedMs: atMs });
 }
 
-function state(node: FleetNode, nowMs: number): string {
+function state(node: SchedulerNode, nowMs: number): string {
   const { state: now, cause } = livenessOf(node, nowMs);
   return `${now}: ${cause}`;
 }
 
 test('a new node is joining until its link opens, and offline after 45 s', () => {
-  const node = new FleetNode(member, 1000, defaultTiming, true);
+  const node = new SchedulerNode(member, 1000, defaultTiming, true);
   assert.equal(state(node, 1000), 'joining: control link not opened yet');
   assert.equal(state(node, 1000 + reconnectMs), 'offline: no contact before the lease expired');
 });
@@ -81,7 +81,7 @@ test('a node that left stays left after gossip drops it', () => {
 
 test('a non-worker node is online while it is alive in gossip', () => {
   const gateway = { ...member, roles: ['gateway'] };
-  const node = new FleetNode(gateway, 1000, defaultTiming, true);
+  const node = new SchedulerNode(gateway, 1000, defaultTiming, true);
   node.setGossipVerdict('alive');
   assert.equal(state(node, 1000 + reconnectMs), 'online: alive in gossip');
 });
@@ -113,7 +113,7 @@ test('every reachable transition is in the transition table', () => {
   fc.assert(
     fc.property(fc.boolean(), fc.array(step, { maxLength: 40 }), (isWorker, steps) => {
       const roles = isWorker ? ['worker'] : ['gateway'];
-      const node = new FleetNode({ ...member, roles }, 0, defaultTiming, true);
+      const node = new SchedulerNode({ ...member, roles }, 0, defaultTiming, true);
       let nowMs = 0;
       for (const event of steps) {
         if (event.type === 'wait') nowMs += 'ms' in event ? event.ms : 0;

@@ -1,12 +1,12 @@
 /** The facts about nodes that the node directory passes to the scheduler. */
 import type { DataOf, LinkMessage } from '../../../platform/link/model/messages.ts';
-import type { Member } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { EnrolledNode } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import type { GossipVerdict } from './liveness.ts';
 import type { SignedState } from './signed-state.ts';
 
 export type NodeInput =
   /** A node joined, or its membership record changed. */
-  | { readonly type: 'member'; readonly member: Member }
+  | { readonly type: 'enrolled'; readonly node: EnrolledNode }
   | { readonly type: 'remove'; readonly nodeId: string }
   /**
    * A node registered on a link. Sessions are numbered in the order in which links are accepted. A

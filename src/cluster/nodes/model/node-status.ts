@@ -1,7 +1,7 @@
 /** Combines a node's stored record with the scheduler's live state. */
 
 import { levelOfNumber } from '../../../drivers/model/isolation.ts';
-import type { FleetNode, NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus, SchedulerNode } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import type { NodeRecord } from '../../identity/model/node-record.ts';
 import { effectiveRoles } from '../../identity/model/trust.ts';
 import type { Liveness } from './liveness.ts';
@@ -12,7 +12,7 @@ const noResources = { milliCpus: 0, memoryBytes: 0 };
 /** Combines a node's stored record with its live state. */
 export function nodeStatus(
   record: NodeRecord,
-  live: Readonly<FleetNode> | undefined,
+  live: Readonly<SchedulerNode> | undefined,
   address: string | null,
   nowMs: number,
 ): NodeStatus {
@@ -62,7 +62,7 @@ export function nodeStatus(
 
 function stateOf(
   record: NodeRecord,
-  live: Readonly<FleetNode> | undefined,
+  live: Readonly<SchedulerNode> | undefined,
   nowMs: number,
 ): Liveness {
   if (record.state === 'removed') return { state: 'removed', cause: 'removed from the cluster' };

@@ -1,10 +1,10 @@
-/** Tests a node's local view of the fleet. */
+/** Tests a node's local view of the cluster. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { DiscoveredNodeView } from '../../discovery/api.ts';
 import type { MeasuredMachine } from '../../discovery/model/descriptor.ts';
 import type { MemberView } from '../../gossip/api.ts';
-import { KnownFleet, type KnownFleetDeps } from './known-nodes.ts';
+import { KnownNodes, type KnownNodesDeps } from './known-nodes.ts';
 
 const wallMs = Date.parse('2026-01-01T00:01:00.000Z');
 
@@ -51,8 +51,8 @@ const machine: MeasuredMachine['machine'] = {
   tools: [],
 };
 
-function fleet(deps: Partial<KnownFleetDeps>, nodes: readonly DiscoveredNodeView[] = []) {
-  return new KnownFleet({
+function knownNodes(deps: Partial<KnownNodesDeps>, nodes: readonly DiscoveredNodeView[] = []) {
+  return new KnownNodes({
     clock: { now: () => 0, wallNow: () => wallMs, after: () => () => {} },
     self: () => ({ id: 'self', name: 'self' }),
     members: () => [],
@@ -75,9 +75,9 @@ test('lists gossip members, except plain Serf agents', () => {
     member('a', 'a1', 'failed'),
     member('agent', null, 'alive'),
   ];
-  const devices = fleet({ members }).devices();
+  const known = knownNodes({ members }).list();
   assert.deepEqual(
-    devices.map(({ id, name, state, version, roles }) => [id, name, state, version, roles]),
+    known.map(({ id, name, state, version, roles }) => [id, name, state, version, roles]),
     [
       ['a1', 'a', 'offline', '1.2.3', ['worker', 'memory']],
       ['b1', 'b', 'online', '1.2.3', ['worker', 'memory']],
@@ -95,12 +95,12 @@ test('takes hardware from the node descriptor and the last seen time from the be
     },
   ];
   const members = () => [member('a', 'a1', 'alive')];
-  const [device] = fleet({ members }, [discovered('a1', 'a', { machine, gpus })]).devices();
+  const [node] = knownNodes({ members }, [discovered('a1', 'a', { machine, gpus })]).list();
   assert.deepEqual(
-    [device?.cpus, device?.memory_bytes, device?.nic_mbps, device?.state, device?.last_seen_at],
+    [node?.cpus, node?.memory_bytes, node?.nic_mbps, node?.state, node?.last_seen_at],
     [8, 2 ** 34, 1000, 'online', '2026-01-01T00:00:58.000Z'],
   );
-  const [gpu] = device?.gpus ?? [];
+  const [gpu] = node?.gpus ?? [];
   assert.deepEqual(
     [gpu?.model, gpu?.bottleneck, gpu?.memory_total_bytes, gpu?.utilization],
     ['RTX', '3.0 x 4', 2 ** 33, null],
@@ -112,18 +112,15 @@ test('invalid fields in a node descriptor are ignored', () => {
     machine: { cpu: 'fast', memory_bytes: -1, interfaces: 'none' },
     gpus: [{ id: 'x' }],
   };
-  const [device] = fleet({}, [discovered('a1', 'a', card, 'stale')]).devices();
-  assert.deepEqual(
-    [device?.name, device?.state, device?.cpus, device?.gpus],
-    ['a', 'suspect', 0, []],
-  );
+  const [node] = knownNodes({}, [discovered('a1', 'a', card, 'stale')]).list();
+  assert.deepEqual([node?.name, node?.state, node?.cpus, node?.gpus], ['a', 'suspect', 0, []]);
 });
 
 test('the local node includes its own metrics', () => {
   const measured = () => ({ machine, gpus: [], metrics: { cpu_usage: 12, clock_drift_s: 0.1 } });
-  const [device] = fleet({ measured }).devices();
+  const [node] = knownNodes({ measured }).list();
   assert.deepEqual(
-    [device?.name, device?.state, device?.cpu_usage, device?.clock_drift_s, device?.nic_mbps],
+    [node?.name, node?.state, node?.cpu_usage, node?.clock_drift_s, node?.nic_mbps],
     ['self', 'online', 12, 0.1, 1000],
   );
 });

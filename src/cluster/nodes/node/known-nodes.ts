@@ -1,4 +1,4 @@
-/** Builds a node's local view of the fleet, which it serves while no controller is reachable. */
+/** Builds a node's local view of the cluster, which it serves while no controller is reachable. */
 import { compareNames } from '../../../lib/compare-names.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -15,9 +15,9 @@ import {
 } from '../../discovery/model/descriptor.ts';
 import type { MemberView } from '../../gossip/api.ts';
 import {
-  type DeviceView,
   gpuColumns,
   gpuView,
+  type InventoryNodeView,
   type LiveGpuView,
   liveGpus,
   nodeListRows,
@@ -25,13 +25,13 @@ import {
 } from '../../inventory/api.ts';
 import {
   compileNodeList,
-  fleetTotals,
   type NodeListQuery,
+  nodeTotals,
 } from '../../inventory/model/node-list.ts';
 import { type NodeView, nodeColumns } from '../api.ts';
 import type { NodeState } from '../model/liveness.ts';
 
-export interface KnownFleetDeps {
+export interface KnownNodesDeps {
   readonly clock: Clock;
   /** Returns this node's id and name. */
   self(): { readonly id: string; readonly name: string };
@@ -52,30 +52,30 @@ const stateOf: Readonly<Record<MemberView['status'], NodeState>> = {
   failed: 'offline',
 };
 
-/** The fleet as known from gossip, beacons with their node descriptors, and local metrics. */
-export class KnownFleet {
-  readonly #deps: KnownFleetDeps;
+/** The cluster as known from gossip, beacons with their node descriptors, and local metrics. */
+export class KnownNodes {
+  readonly #deps: KnownNodesDeps;
 
-  constructor(deps: KnownFleetDeps) {
+  constructor(deps: KnownNodesDeps) {
     this.#deps = deps;
   }
 
-  /** Returns the snapshot for device stream subscribers while no controller is reachable. */
+  /** Returns the snapshot for node stream subscribers while no controller is reachable. */
   snapshot(): LiveListEvent<TableSnapshot> {
     const nodes = new LiveTable<NodeView>(nodeColumns, ({ id }) => id);
     const gpus = new LiveTable<LiveGpuView>(gpuColumns, (gpu) => `${gpu.node_id}/${gpu.id}`);
-    const devices = this.devices();
-    nodes.update(devices);
-    gpus.update(devices.flatMap(liveGpus));
+    const known = this.list();
+    nodes.update(known);
+    gpus.update(known.flatMap(liveGpus));
     return this.#event({ nodes: nodes.snapshot(), gpus: gpus.snapshot() });
   }
 
   /** Returns the snapshot of one page of a node list. Throws INVALID_ARGUMENT. */
   listSnapshot(query: NodeListQuery): LiveListEvent<TableSnapshot> {
-    const devices = this.devices();
+    const known = this.list();
     const noTrend = () => [];
-    const page = compileNodeList(query, noTrend)(devices);
-    const rows = nodeListRows(page, fleetTotals(devices), noTrend);
+    const page = compileNodeList(query, noTrend)(known);
+    const rows = nodeListRows(page, nodeTotals(known), noTrend);
     const { nodes, gpus, totals } = nodeListTables();
     nodes.update(rows.nodes);
     gpus.update(rows.gpus);
@@ -92,11 +92,11 @@ export class KnownFleet {
     return { at: isoTime(clock.wallNow()), known_by: self().name, tables };
   }
 
-  /** Lists the known devices, sorted by name. */
-  devices(): readonly DeviceView[] {
-    const found = new Map<string, DeviceView>();
+  /** Lists the known nodes, sorted by name. */
+  list(): readonly InventoryNodeView[] {
+    const found = new Map<string, InventoryNodeView>();
     for (const member of this.#deps.members()) {
-      if (member.node_id !== null) found.set(member.node_id, memberView(member, member.node_id));
+      if (member.node_id !== null) found.set(member.node_id, gossipView(member, member.node_id));
     }
     const nowMs = this.#deps.clock.wallNow();
     for (const discovered of this.#deps.network().nodes) {
@@ -111,15 +111,17 @@ export class KnownFleet {
       const descriptor = descriptorView(readDescriptor(discovered.descriptor));
       found.set(id, { ...known, ...descriptor, ...seen, name, roles, version, address });
     }
-    const localDevice = this.#localDevice(found.get(this.#deps.self().id));
-    if (localDevice !== null) found.set(localDevice.id, localDevice);
+    const localNode = this.#localNode(found.get(this.#deps.self().id));
+    if (localNode !== null) found.set(localNode.id, localNode);
     const untrusted = new Set(this.#deps.untrustedNodes?.());
     return [...found.values()]
-      .map((device) => ({ ...device, trusted: !untrusted.has(device.id) }))
+      .map((node) => ({ ...node, trusted: !untrusted.has(node.id) }))
       .toSorted((a, b) => compareNames(a.name, b.name));
   }
 
-  #localDevice(known: DeviceView = { ...unknown, ...this.#deps.self() }): DeviceView | null {
+  #localNode(
+    known: InventoryNodeView = { ...unknown, ...this.#deps.self() },
+  ): InventoryNodeView | null {
     const measured = this.#deps.measured();
     if (measured === null) return null;
     const { machine, gpus, metrics } = measured;
@@ -140,7 +142,7 @@ export class KnownFleet {
 }
 
 /** Default field values for a node about which no details are known. */
-const unknown: DeviceView = {
+const unknown: InventoryNodeView = {
   id: '',
   name: '',
   state: 'online',
@@ -185,7 +187,7 @@ const unknown: DeviceView = {
   gpus: [],
 };
 
-function memberView({ name, status, address, tags }: MemberView, id: string): DeviceView {
+function gossipView({ name, status, address, tags }: MemberView, id: string): InventoryNodeView {
   return {
     ...unknown,
     id,
@@ -198,7 +200,7 @@ function memberView({ name, status, address, tags }: MemberView, id: string): De
   };
 }
 
-function descriptorView({ machine, gpus }: DescriptorInfo): Partial<DeviceView> {
+function descriptorView({ machine, gpus }: DescriptorInfo): Partial<InventoryNodeView> {
   const nic = machine?.interfaces.find((each) => each.is_default);
   return {
     ...(machine !== null && { cpus: machine.cpu.threads, memory_bytes: machine.memory_bytes }),

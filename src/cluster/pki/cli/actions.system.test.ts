@@ -50,7 +50,7 @@ test('ca show prints the subject and fingerprint, or the PEM unchanged', async (
 
 test('ca trust accepts only a single CA certificate', async () => {
   const files = {
-    'node.pem': cluster.member.membership.certificate_pem,
+    'node.pem': cluster.joined.membership.certificate_pem,
     'two.pem': `${cluster.caPem}\n${cluster.caPem}`,
     'none.pem': 'nothing',
   };
@@ -146,7 +146,7 @@ test('the system trusts certificates issued by the CA until it is removed', {
   skip: noSystem,
 }, async () => {
   const leaf = join(directory, 'leaf.pem');
-  await writeFile(leaf, cluster.member.membership.certificate_pem);
+  await writeFile(leaf, cluster.joined.membership.certificate_pem);
   const cli = musterCommand.join(' ');
   const verify = `openssl verify -CApath /etc/ssl/certs ${leaf} 2>&1`;
   const script = [

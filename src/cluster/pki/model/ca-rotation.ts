@@ -238,7 +238,7 @@ export function caNextSteps(ca: CaFacts): readonly string[] {
 type ClusterCas = Pick<ClusterFacts, 'ca_pem' | 'former_cas'>;
 
 /**
- * Returns the CA information that is sent to every member. `caPem` is the signing CA's certificate.
+ * Returns the CA information that is sent to every node. `caPem` is the signing CA's certificate.
  */
 export function caFacts({ formerCas }: CaState, caPem: string): Required<ClusterCas> {
   return {

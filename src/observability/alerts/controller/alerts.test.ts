@@ -9,7 +9,7 @@ import type { Store } from '../../../platform/store/ports.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { newTask } from '../../../platform/store/testing/records.ts';
 import { noResources } from '../../../tasks/model/placement/candidate.ts';
-import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import type { ClusterEvent } from '../../events/model/event-log.ts';
 import { observabilityLimits } from '../../limits.ts';
 import type { AlertMessage } from '../model/alert.ts';

@@ -15,7 +15,7 @@ import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, Collection } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 import type { ServiceCount } from '../../../services/model/service.ts';
-import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import { defaultTiming, type Moment } from '../../../tasks/model/timing.ts';
 import type { ClusterEvent } from '../../events/model/event-log.ts';
 import { observabilityLimits } from '../../limits.ts';

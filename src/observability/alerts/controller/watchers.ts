@@ -78,6 +78,6 @@ export function appointWatchers({
       return [];
     },
     // A watcher that is removed or no longer trusted must be notified while its link still allows that.
-    onMemberChanged: () => void update(),
+    onNodeChanged: () => void update(),
   };
 }

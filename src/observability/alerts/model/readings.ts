@@ -3,7 +3,7 @@ import { type BackupState, needsAttention } from '../../../cluster/backups/model
 import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { ServiceCount } from '../../../services/model/service.ts';
-import type { NodeStatus } from '../../../tasks/model/scheduler/fleet-node.ts';
+import type { NodeStatus } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import type { AlertRuleName } from './rules.ts';
 
 /** The current value of one subject that a rule monitors. */

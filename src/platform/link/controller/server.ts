@@ -25,7 +25,7 @@ const registerTimeoutMs = 10_000;
 /** A peer is disconnected after this many rejected lines. */
 const badLinesMax = 100;
 
-/** A controller needs about half of this for a handshake and a registration (`bench/large-fleet.ts`). */
+/** A controller needs about half of this for a handshake and a registration (`bench/large-cluster.ts`). */
 const reconnectMsPerNode = 4;
 /** The jitter of the ordinary backoff covers a smaller cluster. */
 const reconnectSpreadMsMin = 1000;

@@ -8,7 +8,7 @@ import { Readiness } from '../../../tasks/model/outcome.ts';
 import { platformLimits } from '../../limits.ts';
 import { AttemptRef, defineMessages, SafeCount, text } from './define-messages.ts';
 
-const DeviceInfo = Type.Object({
+const NodeInfo = Type.Object({
   hostname: text(255),
   platform: text(32),
   architecture: text(32),
@@ -48,7 +48,7 @@ export const coreMessages = defineMessages({
        * full.
        */
       restricted_nodes_sha256: Type.Optional(text(64)),
-      device_info: DeviceInfo,
+      device_info: NodeInfo,
       hardware_specs: HardwareSpecs,
       /** The full hardware and OS profile. */
       machine: Type.Optional(MachineProfile),

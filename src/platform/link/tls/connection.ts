@@ -126,7 +126,7 @@ const confirmationTimeoutMs = 10_000;
 export function createTlsDialer(credentials: () => TlsCredentials): DialLine {
   const clock = createSystemClock();
   return async ({ nodeId, host, port, fallbacks = [] }, handlers) => {
-    const options = memberTlsOptions(credentials(), nodeId);
+    const options = nodeTlsOptions(credentials(), nodeId);
     const attempts = [
       async () => ({ socket: await dialTls({ ...options, host, port }), via: undefined }),
       ...fallbacks.map((via) => async () => ({ socket: await dialHttpsPort(options, via), via })),
@@ -151,7 +151,7 @@ export function createTlsDialer(credentials: () => TlsCredentials): DialLine {
 }
 
 /** The options for mutual TLS with a node, or with any node of the cluster if `nodeId` is null. */
-export function memberTlsOptions(
+export function nodeTlsOptions(
   { keyPem: key, certificatePem: cert, caPem: ca }: TlsCredentials,
   nodeId: string | null,
 ): ConnectionOptions {

@@ -40,7 +40,7 @@ export class TlsListener implements LineListener {
   /** All connections, whatever the state of their handshake. */
   readonly #sockets = new Set<TLSSocket>();
   /** Authenticated connections, by node. */
-  readonly #members = new FairShare<TLSSocket>(
+  readonly #nodeSockets = new FairShare<TLSSocket>(
     platformLimits.linksMax,
     platformLimits.linksPerNodeMax,
   );
@@ -130,7 +130,7 @@ export class TlsListener implements LineListener {
     this.#sockets.add(socket);
     socket.on('close', () => {
       this.#sockets.delete(socket);
-      this.#members.release(socket);
+      this.#nodeSockets.release(socket);
     });
   }
 
@@ -161,7 +161,7 @@ export class TlsListener implements LineListener {
       return false;
     }
     const { nodeId } = peer.value;
-    for (const excess of this.#members.take(nodeId, socket)) excess.destroy();
+    for (const excess of this.#nodeSockets.take(nodeId, socket)) excess.destroy();
     if (socket.destroyed) return false;
     const connection = new TlsConnection(socket, nodeId);
     connection.listen(accept(connection), (read) => this.#readThrottled(nodeId, socket, read));

@@ -15,7 +15,7 @@ import type { ProjectView } from '../api.ts';
 import { blockedPrefix, toleratedRestarts } from '../model/coordination.ts';
 
 type Arguments = readonly string[];
-type Member = ProjectView['services'][number];
+type ProjectServiceView = ProjectView['services'][number];
 
 const pollMs = 300;
 
@@ -41,10 +41,10 @@ const projectView = sparseViewOf<ProjectView>('name', {
   created_at: { title: 'created', as: ago },
 });
 
-const memberColumns = [
-  ...columnsOf<Member>({ key: { title: 'service' } }),
+const serviceColumns = [
+  ...columnsOf<ProjectServiceView>({ key: { title: 'service' } }),
   ...columnsWithin(
-    (it: Member) => it.service,
+    (it: ProjectServiceView) => it.service,
     columnsOf<ServiceView>({ name: {}, state, ready, url: {}, reason: { mayShrink: true } }),
   ),
 ];
@@ -60,7 +60,7 @@ export async function printProject(cli: Cli, project: ProjectView): Promise<void
   if (cli.format !== 'table' || cli.quiet || project.services.length === 0) return;
   const { renderTable } = await import('../../../cli/render/table.ts');
   await cli.out.write(
-    `\n${renderTable(memberColumns, project.services, { paint: cli.paint, width: cli.out.columns })}`,
+    `\n${renderTable(serviceColumns, project.services, { paint: cli.paint, width: cli.out.columns })}`,
   );
 }
 

@@ -38,7 +38,7 @@ import {
   allowPrivilegedCommand,
   type ComposeProject,
   isSameProject,
-  type ProjectMember,
+  type ProjectService,
 } from '../model/project.ts';
 import { invalidProject, missingPermissions } from '../model/refusal.ts';
 import type { Scope, ServiceOptions } from '../model/translate/draft.ts';
@@ -473,7 +473,7 @@ export class Deployment {
     }
   }
 
-  #memberOf({ draft, isColocated }: Placed): ProjectMember {
+  #memberOf({ draft, isColocated }: Placed): ProjectService {
     const { drafts } = this.#scope;
     const dependants = [...drafts.values()]
       .flatMap(({ dependsOn }) => dependsOn)

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { admitted } from '../../../tasks/testing/admitted.ts';
-import type { GroupMember, ServiceRecord } from '../../model/service.ts';
+import type { ReplicaState, ServiceRecord } from '../../model/service.ts';
 import { coordinate, mayRollBack, unmetDependency } from './coordination.ts';
 import type { Dependency } from './project.ts';
 
@@ -27,7 +27,7 @@ const service = (fields: Partial<ServiceRecord> = {}): ServiceRecord => ({
   },
   ...fields,
 });
-const replica = (fields: Partial<GroupMember> = {}): GroupMember => ({
+const replica = (fields: Partial<ReplicaState> = {}): ReplicaState => ({
   ...{
     taskId: 'a',
     generation: 2,
@@ -46,13 +46,13 @@ const exit = (problem: string | null) => ({
 test('each condition waits for the current version of the dependency', () => {
   const reason = (
     condition: Dependency['condition'],
-    members: readonly GroupMember[],
+    tasks: readonly ReplicaState[],
     fields: Partial<ServiceRecord> = {},
     isRequired = true,
   ) =>
     unmetDependency(
       service({ member: { ...member, dependsOn: [{ name: 'db', condition, isRequired }] } }),
-      () => ({ service: service(fields), members }),
+      () => ({ service: service(fields), tasks }),
     );
   assert.equal(
     reason('service_started', [replica({ state: 'assigned' })]),

@@ -5,12 +5,12 @@ import {
   writesToShare,
   writtenVolumesOf,
 } from '../../../tasks/model/storage-spec.ts';
-import type { GroupMember, ServiceRecord } from '../../model/service.ts';
+import type { ReplicaState, ServiceRecord } from '../../model/service.ts';
 import type { Dependency } from './project.ts';
 
 interface Observed {
   readonly service: ServiceRecord;
-  readonly members: readonly GroupMember[];
+  readonly tasks: readonly ReplicaState[];
 }
 
 /** Describes the first dependency that keeps the service from starting, or returns null. */
@@ -41,12 +41,12 @@ const goals = {
 } as const;
 
 /** Returns null if the condition holds, an empty text if it may yet hold, and otherwise why it cannot. */
-function obstacleTo({ condition }: Dependency, { service, members }: Observed): string | null {
+function obstacleTo({ condition }: Dependency, { service, tasks }: Observed): string | null {
   const { exits = [], generation, replicas, isStopped } = service;
   // A service that is scaled to zero is left out of the project, as in Docker Compose.
   if (replicas === 0 || service.isAsleep) return null;
   const hasFailed = exits.some(({ problem }) => problem !== null);
-  const current = members.filter(
+  const current = tasks.filter(
     (one) =>
       one.generation === generation && !one.isStopping && !one.mustMove && !one.isUnreachable,
   );
@@ -80,7 +80,7 @@ export const toleratedRestarts = 3;
 /** Whether a failure of the service's new replicas should roll an update back now. */
 export function mayRollBack(
   { member, spec, generation, exits = [] }: ServiceRecord,
-  members: readonly GroupMember[],
+  tasks: readonly ReplicaState[],
 ): boolean {
   if (member === undefined) return true;
   // Do not roll back a service with data. The new version may already have migrated the data, which the
@@ -88,7 +88,7 @@ export function mayRollBack(
   const hasData =
     writtenVolumesOf(spec).length > 0 || hostMountsOf(spec).some(({ writable }) => writable);
   if (member.isOneOff || hasData) return false;
-  const current = members.filter((one) => one.generation === generation);
+  const current = tasks.filter((one) => one.generation === generation);
   return (
     exits.length > 0 ||
     current.some(({ isUnhealthy = false, failures }) => isUnhealthy || failures > toleratedRestarts)
@@ -109,18 +109,18 @@ interface Circumstances {
  */
 export function coordinate(
   { member, generation, isStopped, isAsleep, replicas, spec }: ServiceRecord,
-  members: readonly GroupMember[],
+  tasks: readonly ReplicaState[],
   stop: readonly string[],
   { isWaiting, wasLost, hasStoppingDependants }: Circumstances,
 ): { readonly mayStart: boolean; readonly stop: readonly string[] } {
   if (isStopped || isAsleep || replicas === 0) {
     return { mayStart: false, stop: hasStoppingDependants() ? [] : stop };
   }
-  const live = members.filter(({ isStopping }) => !isStopping);
+  const live = tasks.filter(({ isStopping }) => !isStopping);
   if (isWaiting) {
     // While dependencies are not ready, keep running replicas but cancel lost ones. The scheduler would
     // otherwise place a lost replica again before its dependencies are ready.
-    const isUnplaced = ({ state }: GroupMember) => state === 'queued' || state === 'pending';
+    const isUnplaced = ({ state }: ReplicaState) => state === 'queued' || state === 'pending';
     const lost = live.filter((one) => isUnplaced(one) && wasLost(one.taskId));
     return { mayStart: false, stop: lost.map(({ taskId }) => taskId) };
   }
@@ -128,9 +128,9 @@ export function coordinate(
   const old = live.filter((one) => one.generation !== generation || one.mustMove);
   // A replica on an unreachable node cannot confirm that it has stopped. Wait for it only if it is
   // exclusive or writes to a shared file system.
-  const mayStillRun = ({ isUnreachable }: GroupMember) =>
+  const mayStillRun = ({ isUnreachable }: ReplicaState) =>
     !isUnreachable || spec.on_disconnect === 'exclusive' || writesToShare(spec, 'named');
-  const leaving = [...old, ...members.filter(({ isStopping }) => isStopping)];
+  const leaving = [...old, ...tasks.filter(({ isStopping }) => isStopping)];
   return {
     mayStart: !leaving.some(mayStillRun),
     stop: [...new Set([...stop, ...old.map(({ taskId }) => taskId)])],

@@ -37,7 +37,7 @@ export interface Dependency {
 }
 
 /** What the reconciler needs to know about a service of a project. */
-export interface ProjectMember {
+export interface ProjectService {
   /** The name of the service in the Compose file. */
   readonly key: string;
   readonly dependsOn: readonly Dependency[];

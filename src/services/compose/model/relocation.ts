@@ -27,7 +27,7 @@ export function planRelocation(
   if (together.length === 0 || together.some(({ spec }) => isTiedToNode(spec))) return stay;
   const home = tasks.node(nodeId);
   const replicas = together
-    .flatMap(({ id }) => tasks.membersOf(id))
+    .flatMap(({ id }) => tasks.tasksInGroup(id))
     .filter(({ isPlaced }) => isPlaced);
   const isLeaving =
     home === undefined || home.removed || home.draining || home.closedReason !== null;

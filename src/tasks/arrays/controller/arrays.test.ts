@@ -281,7 +281,7 @@ test('the next run time is computed once, not on every tick', async () => {
   const tasks = new Dispatcher();
   const turn = (wallMs: number) => {
     const slotBudget = new QueueSlotBudget(tasks.view, queueCapacityFor(Number.POSITIVE_INFINITY));
-    const changed = { isFleetChanged: false, changedGroups: noChangedGroups(), slotBudget };
+    const changed = { haveNodesChanged: false, changedGroups: noChangedGroups(), slotBudget };
     const { steps, start } = schedules.reconcile({ wallMs, nowMs: 0 }, tasks.view, changed);
     for (const step of steps) step.apply();
     return start.length;
@@ -321,7 +321,7 @@ test('schedules, arrays and services respect the queue limit of their owner', as
       { usedSlots: 0, slotsUsedBy: () => taken },
       queueCapacityFor(Number.POSITIVE_INFINITY),
     );
-    const changed = { isFleetChanged: true, changedGroups: noChangedGroups(), slotBudget };
+    const changed = { haveNodesChanged: true, changedGroups: noChangedGroups(), slotBudget };
     return [schedules, arrays, services].map((one) => {
       const { steps, start } = one.reconcile(at, tasks.view, changed);
       for (const step of steps) step.apply();

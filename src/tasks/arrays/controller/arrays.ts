@@ -161,7 +161,7 @@ export class JobArrays implements Reconciler {
   }
 
   reconcile(at: Moment, tasks: DispatcherView, changed: ReconcileChanges): ReconcileResult {
-    const { isFleetChanged, changedGroups, slotBudget } = changed;
+    const { haveNodesChanged, changedGroups, slotBudget } = changed;
     const ended = [...this.#ended].flatMap((id) => {
       const array = this.find(id);
       if (array === undefined) return [];
@@ -173,9 +173,9 @@ export class JobArrays implements Reconciler {
     const result: ReconcileResult = { start: [], stop: [], steps: [], ended };
     const dueIds = new Set([...this.#due, ...changedGroups.array]);
     this.#due.clear();
-    const live = isFleetChanged || dueIds.size > 0 ? this.unfinished() : [];
+    const live = haveNodesChanged || dueIds.size > 0 ? this.unfinished() : [];
     for (const array of live) {
-      if (isFleetChanged || dueIds.has(array.id)) {
+      if (haveNodesChanged || dueIds.has(array.id)) {
         this.#reconcileOne(at, tasks, array, { count: live.length, slotBudget }, result);
       }
     }
@@ -199,26 +199,26 @@ export class JobArrays implements Reconciler {
   ): void {
     const { id, owner, repeats: generation } = array;
     const turn = this.#turnOf(array);
-    const members = tasks.membersOf(id);
+    const active = tasks.tasksInGroup(id);
     turn.repeat(at.wallMs);
-    if (members.some(({ record }) => record.state !== 'pending')) turn.open();
+    if (active.some(({ record }) => record.state !== 'pending')) turn.open();
     if (isEnding(array, turn.progress)) {
       const { blockedBecause } = turn.progress;
       const reason = array.cancelReason ?? blockedBecause ?? 'another task in the job array failed';
       // Cancelling one rank cancels a whole multi-node job.
-      for (const { record } of array.spec.nodes === undefined ? members : members.slice(0, 1)) {
+      for (const { record } of array.spec.nodes === undefined ? active : active.slice(0, 1)) {
         if (record.cancelReason === null) out.stop.push({ taskId: record.id, reason });
       }
     }
-    const placed = members.filter(({ isPlaced }) => isPlaced).length;
+    const placed = active.filter(({ isPlaced }) => isPlaced).length;
     // An array without tasks always gets one, even if the queue is full. Otherwise no task change
     // would ever trigger its next reconciliation.
     const grant = (requested: number) =>
       Math.max(
-        members.length === 0 ? Math.min(1, requested) : 0,
+        active.length === 0 ? Math.min(1, requested) : 0,
         slotBudget.take(owner, array.spec, requested),
       );
-    const started = turn.start({ placed, waiting: members.length - placed }, count, grant);
+    const started = turn.start({ placed, waiting: active.length - placed }, count, grant);
     for (const position of started) {
       const index = indexOf(array, position);
       const spec = derivedSpec(array.spec, turn.specOf(position));
@@ -263,18 +263,18 @@ export class JobArrays implements Reconciler {
   stepsForBatch(at: Moment, { inserts, updates }: Batch): readonly Step[] {
     const turns = new Map<string, ArrayTurn>();
     for (const record of [...inserts, ...updates]) {
-      const { group: member, state, spec } = record;
+      const { group, state, spec } = record;
       if (state === 'pending') {
         // The task may depend on an array that ended before the task was submitted. Report the end
         // of such an array again, so that the task does not wait forever.
         for (const id of Object.keys(spec.after ?? {})) if (isArrayId(id)) this.#ended.add(id);
       }
-      if (member?.index === undefined || !isTerminal(state)) continue;
-      const array = this.find(member.id);
+      if (group?.index === undefined || !isTerminal(state)) continue;
+      const array = this.find(group.id);
       if (array === undefined) continue;
       const turn = turns.get(array.id) ?? this.#turnOf(array);
       turns.set(array.id, turn);
-      record.rank = turn.end(member.index, record);
+      record.rank = turn.end(group.index, record);
     }
     return [...turns].flatMap(([id, turn]) => {
       const array = this.find(id);

@@ -381,8 +381,8 @@ export class ArrayOperations {
     const { dispatcher } = this.#deps.queue;
     const progress = this.#deps.arrays.progressOf(array);
     const { done, failed, cancelled } = progress;
-    const members = dispatcher.membersOf(array.id);
-    const running = members.filter(({ isPlaced }) => isPlaced).length;
+    const active = dispatcher.tasksInGroup(array.id);
+    const running = active.filter(({ isPlaced }) => isPlaced).length;
     return {
       id: array.id,
       name: array.spec.name ?? null,
@@ -417,7 +417,7 @@ export class ArrayOperations {
     if (endedAt === null) {
       if (running > 0) return { state: 'running', reason: why };
       const { queue, clock } = this.#deps;
-      const [rank] = array.spec.nodes === undefined ? [] : queue.dispatcher.membersOf(array.id);
+      const [rank] = array.spec.nodes === undefined ? [] : queue.dispatcher.tasksInGroup(array.id);
       if (rank?.record.state === 'pending')
         return { state: 'queued', reason: why ?? rank.record.reason ?? 'waiting to retry' };
       const { summary } = queue.dispatcher.explain(

@@ -109,7 +109,7 @@ const arrayWaitingMax = 1000;
 const arrayWaitingMin = 20;
 
 /** Counts of an array's unfinished tasks. */
-export interface LiveMembers {
+export interface ActiveElements {
   readonly placed: number;
   readonly waiting: number;
 }
@@ -212,7 +212,7 @@ export class ArrayTurn {
    * @param grant Given a requested number of tasks, returns how many may be created.
    */
   start(
-    { placed, waiting }: LiveMembers,
+    { placed, waiting }: ActiveElements,
     arraysCount: number,
     grant = (requested: number) => requested,
   ): readonly number[] {

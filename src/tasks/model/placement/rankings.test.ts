@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
 import { registration, testGpu } from '../../testing/cluster.ts';
-import { FleetNode } from '../scheduler/fleet-node.ts';
+import { SchedulerNode } from '../scheduler/scheduler-node.ts';
 import type { TaskSpec } from '../spec.ts';
 import { defaultTiming } from '../timing.ts';
 import { type Demand, demandKey, demandOf } from './demand.ts';
@@ -28,16 +28,16 @@ const specs: readonly Partial<TaskSpec>[] = [
 ];
 const demands = specs.map((spec) => demandOf({ command: ['x'], ...spec }));
 
-class TestFleet {
-  readonly rankings = new Rankings<FleetNode>();
-  readonly nodes: readonly FleetNode[];
+class TestNodes {
+  readonly rankings = new Rankings<SchedulerNode>();
+  readonly nodes: readonly SchedulerNode[];
   #count = 0;
 
   constructor() {
     const volumes = new VolumeLocations();
     this.nodes = ['a', 'b', 'c', 'd'].map((id) => {
       const member = { id, name: id, draining: false };
-      const node = new FleetNode(member, 0, defaultTiming, false, volumes);
+      const node = new SchedulerNode(member, 0, defaultTiming, false, volumes);
       node.changed = () => this.rankings.changed(node);
       node.worsened = () => this.rankings.worsened(node);
       node.register(
@@ -49,12 +49,12 @@ class TestFleet {
     });
   }
 
-  best(demand: Demand): FleetNode | null {
+  best(demand: Demand): SchedulerNode | null {
     return this.rankings.best(demandKey(demand, 2), demand, () => true);
   }
 
   /** Applies one random event to a node. `kind` selects the event and `amount` parameterises it. */
-  happen(node: FleetNode, kind: number, amount: number): void {
+  happen(node: SchedulerNode, kind: number, amount: number): void {
     const [task] = node.tasks.keys();
     const demand = demands[amount % demands.length];
     switch (kind) {
@@ -97,13 +97,13 @@ test('the best node matches a full scan after any sequence of events', () => {
   // The last number is a bitmask of the demands to query, so that some rankings miss many changes.
   const step = fc.tuple(fc.nat(3), fc.nat(9), fc.nat(1000), fc.nat(2 ** demands.length - 1));
   const property = fc.property(fc.array(step, { maxLength: 60 }), (steps) => {
-    const fleet = new TestFleet();
+    const cluster = new TestNodes();
     for (const [at, kind, amount, queryMask] of steps) {
-      const node = fleet.nodes[at];
-      if (node) fleet.happen(node, kind, amount);
+      const node = cluster.nodes[at];
+      if (node) cluster.happen(node, kind, amount);
       for (const [index, demand] of demands.entries()) {
         if ((queryMask & (1 << index)) === 0) continue;
-        assert.equal(fleet.best(demand)?.id, place(fleet.nodes, demand)?.id);
+        assert.equal(cluster.best(demand)?.id, place(cluster.nodes, demand)?.id);
       }
     }
   });
@@ -111,7 +111,7 @@ test('the best node matches a full scan after any sequence of events', () => {
 });
 
 test('a node that mayUse excludes is skipped but stays in the ranking', () => {
-  const { rankings, nodes } = new TestFleet();
+  const { rankings, nodes } = new TestNodes();
   const demand = demandOf({ command: ['x'] });
   const best = (barred?: string) => rankings.best('kind', demand, ({ id }) => id !== barred)?.id;
   assert.deepEqual([best(), best('a'), best(), nodes.length], ['a', 'b', 'a', 4]);

@@ -15,8 +15,8 @@ import type { ClusterPolicy } from '../placement/task-policy.ts';
 import { reportsReadiness } from '../port-spec.ts';
 import { rankOf, type TaskRecord } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
-import type { SuspectedCrash } from './fleet-node.ts';
 import type { ReadyTask } from './ready-queue.ts';
+import type { SuspectedCrash } from './scheduler-node.ts';
 
 /** The queue's capacity is measured in slots. This many characters of spec JSON occupy one slot. */
 export const slotLength = 4096;

@@ -22,10 +22,10 @@ import type { Moment, Timing } from '../timing.ts';
 import { ActiveTask, type OwnerOf, slotLength, slotsOf } from './active-task.ts';
 import { type AttemptEnd, afterAttempt, backOffMsMax } from './after-attempt.ts';
 import { Dependents } from './dependencies.ts';
-import type { FleetNode, SuspectedCrash } from './fleet-node.ts';
 import { afterGangAttempt, isHeld } from './gang.ts';
 import type { Batch, Outbox } from './outbox.ts';
 import { type Decisions, ReadyQueue } from './ready-queue.ts';
+import type { SchedulerNode, SuspectedCrash } from './scheduler-node.ts';
 import type { Verdict } from './verification.ts';
 
 /** The capacity of the queue, in slots. A task takes one slot for every 4 KiB of its spec. */
@@ -101,7 +101,7 @@ export class ActiveTasks {
   }
 
   /** Returns the unfinished tasks of a group. */
-  membersOf(groupId: string): Iterable<ActiveTask> {
+  tasksInGroup(groupId: string): Iterable<ActiveTask> {
     return this.#groups.get(groupId) ?? [];
   }
 
@@ -109,7 +109,7 @@ export class ActiveTasks {
   gangOf(task: ActiveTask): readonly ActiveTask[] {
     const { spec, group } = task.record;
     if (spec.nodes === undefined || group === null) return [task];
-    return [...this.membersOf(group.id)].sort((a, b) => rankOf(a.record) - rankOf(b.record));
+    return [...this.tasksInGroup(group.id)].sort((a, b) => rankOf(a.record) - rankOf(b.record));
   }
 
   /** Monotonic time at which the next delayed task is due, or Infinity if there is none. */
@@ -250,8 +250,8 @@ export class ActiveTasks {
     this.#slots += task.slotCount;
     this.#slotsByOwner.set(owner, this.slotsUsedBy(owner) + task.slotCount);
     if (group === null) return;
-    const members = this.#groups.get(group.id) ?? new Set();
-    this.#groups.set(group.id, members.add(task));
+    const inGroup = this.#groups.get(group.id) ?? new Set();
+    this.#groups.set(group.id, inGroup.add(task));
     this.#groupChanged(task);
   }
 
@@ -263,9 +263,9 @@ export class ActiveTasks {
     if (left > 0) this.#slotsByOwner.set(owner, left);
     else this.#slotsByOwner.delete(owner);
     if (group === null) return;
-    const members = this.#groups.get(group.id);
-    members?.delete(task);
-    if (members?.size === 0) this.#groups.delete(group.id);
+    const inGroup = this.#groups.get(group.id);
+    inGroup?.delete(task);
+    if (inGroup?.size === 0) this.#groups.delete(group.id);
     this.#groupChanged(task);
   }
 
@@ -315,7 +315,7 @@ export class ActiveTasks {
   }
 
   /** Records whether the attempt's node is responding, and shows that in the task's status text. */
-  setUnreachable(task: ActiveTask, node: Readonly<FleetNode>, isUnreachable: boolean): void {
+  setUnreachable(task: ActiveTask, node: Readonly<SchedulerNode>, isUnreachable: boolean): void {
     if (task.isUnreachable === isUnreachable) return;
     task.isUnreachable = isUnreachable;
     const usual = node.pauseReason ?? task.readiness?.reason ?? null;

@@ -11,7 +11,7 @@ import type { AttemptState } from '../states.ts';
 import { writesToShare } from '../storage-spec.ts';
 import type { Timing } from '../timing.ts';
 import type { ActiveTask } from './active-task.ts';
-import type { FleetNode } from './fleet-node.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
 
 /** States in which an attempt can end. */
 export type AttemptEnd = Exclude<AttemptState, 'assigned' | 'running'>;
@@ -136,13 +136,13 @@ type PlacedTask = Pick<ActiveTask, 'record' | 'demand'>;
  * writes to a directory of the node or names its node cannot run anywhere else, so
  * marking its attempt lost would only destroy work.
  */
-function waitsForNode(node: Readonly<FleetNode>, task: PlacedTask): boolean {
+function waitsForNode(node: Readonly<SchedulerNode>, task: PlacedTask): boolean {
   return tieToNode(node, task) !== null;
 }
 
 /** Returns why the task waits for its node, or null if it does not. */
 export function tieToNode(
-  node: Readonly<FleetNode>,
+  node: Readonly<SchedulerNode>,
   { record, demand }: PlacedTask,
 ): string | null {
   if (record.spec.on_disconnect === 'wait') return 'it has --on-disconnect wait';
@@ -152,7 +152,7 @@ export function tieToNode(
 }
 
 /** Whether a copy of the task may run on another node while this attempt might still be running. */
-export function mayRunElsewhere(node: Readonly<FleetNode>, task: PlacedTask): boolean {
+export function mayRunElsewhere(node: Readonly<SchedulerNode>, task: PlacedTask): boolean {
   return task.record.spec.on_disconnect !== 'exclusive' && !waitsForNode(node, task);
 }
 
@@ -161,7 +161,7 @@ export function mayRunElsewhere(node: Readonly<FleetNode>, task: PlacedTask): bo
  * means never, and -Infinity means that it is already lost. The spec's `on_disconnect` selects the
  * policy.
  */
-export function lossMs(node: Readonly<FleetNode>, task: PlacedTask, timing: Timing): number {
+export function lossMs(node: Readonly<SchedulerNode>, task: PlacedTask, timing: Timing): number {
   const { record } = task;
   const onDisconnect = record.spec.on_disconnect ?? 'reschedule';
   if (onDisconnect === 'exclusive') return node.leaseUntilMs + timing.exclusiveMarginMs;
@@ -175,7 +175,7 @@ export function lossMs(node: Readonly<FleetNode>, task: PlacedTask, timing: Timi
  * An unreachable attempt is not stopped, so weaker evidence suffices than for `lossMs`.
  */
 export function unreachableMs(
-  node: Readonly<FleetNode>,
+  node: Readonly<SchedulerNode>,
   record: TaskRecord,
   timing: Timing,
 ): number {
@@ -186,7 +186,7 @@ export function unreachableMs(
 }
 
 /** Returns the time from which a silent node counts as absent. */
-function absenceMs(node: Readonly<FleetNode>, record: TaskRecord, timing: Timing): number {
+function absenceMs(node: Readonly<SchedulerNode>, record: TaskRecord, timing: Timing): number {
   const silenceDeadlineMs = Math.min(node.leaseUntilMs, gossipLossMs(node));
   if (node.session !== null) return silenceDeadlineMs;
   if (node.stopping) {

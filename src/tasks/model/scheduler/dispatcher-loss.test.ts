@@ -150,7 +150,7 @@ test('messages and registrations from a removed node are ignored', () => {
 test('a removed node that is readmitted keeps its attempts', () => {
   const { cluster, id, where } = running({ on_disconnect: 'exclusive' });
   cluster.handle({ type: 'remove', nodeId: 'a' });
-  cluster.handle({ type: 'member', member: { id: 'a', name: 'new-name', draining: false } });
+  cluster.handle({ type: 'enrolled', node: { id: 'a', name: 'new-name', draining: false } });
   assert.equal(cluster.reserved('a'), 1000);
   assert.equal(cluster.dispatcher.view.node('a')?.name, 'new-name');
   cluster.register('a', { attempts: [{ task_id: id, attempt: 1, state: 'running' }] });
@@ -248,8 +248,8 @@ test('a controller stall does not cause attempts to be lost', () => {
 
 test('a node with a long heartbeat interval is assigned a longer lease', () => {
   const cluster = new TestCluster();
-  cluster.members.set('a', { id: 'a', name: 'name-a', draining: false });
-  cluster.handle({ type: 'member', member: { id: 'a', name: 'name-a', draining: false } });
+  cluster.enrolledNodes.set('a', { id: 'a', name: 'name-a', draining: false });
+  cluster.handle({ type: 'enrolled', node: { id: 'a', name: 'name-a', draining: false } });
   const data = { ...registration(), heartbeat_ms: 60_000 };
   cluster.handle({ type: 'register', nodeId: 'a', session: 1, data });
   cluster.submit();

@@ -189,12 +189,12 @@ class Walk {
       case 'drain':
         return cluster.drain(nodeId, step.enabled);
       case 'remove':
-        cluster.members.delete(nodeId);
+        cluster.enrolledNodes.delete(nodeId);
         return cluster.handle({ type: 'remove', nodeId });
       case 'admit': {
         const member = { id: nodeId, name: nodeId, draining: false };
-        cluster.members.set(nodeId, member);
-        return cluster.handle({ type: 'member', member });
+        cluster.enrolledNodes.set(nodeId, member);
+        return cluster.handle({ type: 'enrolled', node: member });
       }
     }
   }
@@ -285,7 +285,7 @@ test('after any events, every task ends once all nodes are healthy again', () =>
       const { cluster } = walk;
       cluster.restart();
       for (const id of nodeIds) {
-        cluster.members.set(id, { id, name: id, draining: false });
+        cluster.enrolledNodes.set(id, { id, name: id, draining: false });
         cluster.join(id, { cpus: 8 });
         cluster.drain(id, false);
       }

@@ -142,7 +142,7 @@ test('a task that no node could ever run is rejected with the reasons', () => {
 test('no task is rejected while an unregistered node might fit it', () => {
   const cluster = new TestCluster();
   cluster.join('a');
-  cluster.handle({ type: 'member', member: { id: 'b', name: 'b', draining: false } });
+  cluster.handle({ type: 'enrolled', node: { id: 'b', name: 'b', draining: false } });
   assert.equal(
     cluster.dispatcher.view.explainUnsatisfiable(
       { command: ['x'], resources: { cpus: 99 } },
@@ -433,7 +433,7 @@ test('a task is placed elsewhere when its volume is deleted, without any node ch
   const volumes = new VolumeLocations();
   cluster.dispatcher = new Dispatcher(defaultTiming, volumes);
   for (const nodeId of ['a', 'b']) {
-    cluster.handle({ type: 'member', member: { id: nodeId, name: nodeId, draining: false } });
+    cluster.handle({ type: 'enrolled', node: { id: nodeId, name: nodeId, draining: false } });
     const data = { ...registration({ cpus: 1 }), features: ['volumes'] };
     cluster.handle({ type: 'register', nodeId, session: 1, data });
   }

@@ -95,7 +95,7 @@ test('a backoff stored while the clock was ahead is capped after a restart', () 
 test('attempts on a removed node are lost at the restart, and exclusive ones after 55 s', () => {
   for (const spec of [{}, { on_disconnect: 'exclusive' } as const]) {
     const { cluster, where } = runningOn(['a', 'b'], spec);
-    cluster.members.delete('a');
+    cluster.enrolledNodes.delete('a');
     cluster.restart();
     cluster.advance(spec.on_disconnect ? 54_999 : 0);
     assert.deepEqual(where(), [spec.on_disconnect ? 'running' : 'queued', 1]);

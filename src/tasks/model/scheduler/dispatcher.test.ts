@@ -90,7 +90,7 @@ test('previousAttemptEnd describes how the previous attempt ended', () => {
   cluster.handle({ type: 'submit', tasks: [task] });
   cluster.commit();
   const previousAttemptEnd = () =>
-    [...cluster.dispatcher.view.membersOf('web')][0]?.previousAttemptEnd;
+    [...cluster.dispatcher.view.tasksInGroup('web')][0]?.previousAttemptEnd;
   assert.equal(previousAttemptEnd(), null);
   const stderr = { size_bytes: 8, tail_base64: Buffer.from('a\nno db\n').toString('base64') };
   cluster.end(id, 'failed', { ...failure, stderr });

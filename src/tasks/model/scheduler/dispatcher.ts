@@ -36,10 +36,9 @@ import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from '.
 import { ActiveTasks } from './active-tasks.ts';
 import { type AttemptEnd, lossMs, mayRunElsewhere, unreachableMs } from './after-attempt.ts';
 import { type AccountLimits, Shares } from './fair-share.ts';
-import { Fleet } from './fleet.ts';
-import type { FleetNode, Member } from './fleet-node.ts';
 import { chooseDistinct, isHeld, rendezvousOf, stopsJob } from './gang.ts';
 import { Metering } from './metering.ts';
+import { NodeSet } from './node-set.ts';
 import type { ReportedAttempt } from './orphans.ts';
 import {
   ackDraft,
@@ -55,6 +54,7 @@ import {
 import { PeerContact } from './peer-contact.ts';
 import { mayPreempt, Preemption } from './preemption.ts';
 import { Reservation } from './reservation.ts';
+import type { EnrolledNode, SchedulerNode } from './scheduler-node.ts';
 import { countVote } from './verification.ts';
 import { DispatcherView } from './view.ts';
 
@@ -116,14 +116,14 @@ export class Dispatcher {
   readonly #timing: Timing;
   readonly #outbox = new Outbox();
   readonly #tasks: ActiveTasks;
-  readonly #fleet: Fleet;
+  readonly #nodes: NodeSet;
   /** Whether something has changed that may allow a waiting task to be placed. */
   #isPlacementDue = false;
   readonly #shares = new Shares();
   readonly #reservation: Reservation;
   readonly #preemption: Preemption;
   /** The nodes on which a claim has ended since the last placement pass began. */
-  readonly #unclaimed = new Set<FleetNode>();
+  readonly #unclaimed = new Set<SchedulerNode>();
   readonly #ownerOf: OwnerOf;
   readonly #peers: PeerContact;
   readonly #metering = new Metering();
@@ -146,7 +146,7 @@ export class Dispatcher {
       (id) => this.#tasks.get(id),
       (node) => this.#unclaimed.add(node),
     );
-    this.#fleet = new Fleet(
+    this.#nodes = new NodeSet(
       timing,
       volumes,
       () => {
@@ -156,7 +156,7 @@ export class Dispatcher {
     );
     this.view = new DispatcherView({
       tasks: this.#tasks,
-      fleet: this.#fleet,
+      nodeSet: this.#nodes,
       shares: this.#shares,
       reservation: this.#reservation,
       preemption: this.#preemption,
@@ -173,11 +173,11 @@ export class Dispatcher {
    */
   restore(
     at: Moment,
-    members: readonly Member[],
+    enrolledNodes: readonly EnrolledNode[],
     tasks: readonly TaskRecord[],
     votes?: ReadonlyMap<string, readonly Vote[]>,
   ): readonly ImmediateEvent[] {
-    for (const member of members) this.#fleet.add(at, member, false);
+    for (const enrolled of enrolledNodes) this.#nodes.add(at, enrolled, false);
     this.#peers.start(at.nowMs);
     for (const record of tasks) {
       const task = this.#tasks.restore(at, record, votes?.get(record.id));
@@ -189,16 +189,16 @@ export class Dispatcher {
 
   #restorePlaced(at: Moment, task: ActiveTask): void {
     const id = task.record.nodeId ?? '';
-    let node = this.#fleet.get(id);
+    let node = this.#nodes.get(id);
     if (!node) {
       // The node was removed but may still run the task. Track it as a removed node, so that an
       // `exclusive` attempt is not replaced before the node's lease expires.
-      node = this.#fleet.add(at, { id, name: id, draining: true }, false);
+      node = this.#nodes.add(at, { id, name: id, draining: true }, false);
       node.removed = true;
-      this.#fleet.sweepBefore(at.nowMs);
+      this.#nodes.sweepBefore(at.nowMs);
     }
     this.#hold(at, node, task, null);
-    this.#fleet.sweepBefore(at.nowMs + this.#timing.firstContactMs);
+    this.#nodes.sweepBefore(at.nowMs + this.#timing.firstContactMs);
   }
 
   /** Adds a task from the stored history to the estimates. */
@@ -214,7 +214,7 @@ export class Dispatcher {
 
   /** Charges the running attempts up to now, and returns the usage of accounts since the last call. */
   meterUsage({ nowMs }: Moment): readonly UsageRow[] {
-    return this.#metering.take(nowMs, this.#fleet.values(), (id) => this.#tasks.get(id));
+    return this.#metering.take(nowMs, this.#nodes.values(), (id) => this.#tasks.get(id));
   }
 
   handle(at: Moment, input: DispatcherInput): readonly ImmediateEvent[] {
@@ -232,8 +232,8 @@ export class Dispatcher {
         return this.#cancel(at, input.taskId, input.reason, input.signal ?? 'SIGTERM');
       case 'ended':
         return this.#tasks.ended(input.id, input.state, input.name);
-      case 'member':
-        return this.#member(at, input.member);
+      case 'enrolled':
+        return this.#enrol(at, input.node);
       case 'remove':
         return this.#remove(at, input.nodeId);
       case 'register':
@@ -265,16 +265,16 @@ export class Dispatcher {
         return;
       case 'policy':
         this.#tasks.setPolicy(input.policy);
-        this.#fleet.setPolicy(input.policy);
+        this.#nodes.setPolicy(input.policy);
         this.#isPlacementDue = true;
         return;
       case 'ping':
         return this.#recordPing(input.nodeId, input.roundTripMs);
       case 'signed_state': {
-        const node = this.#fleet.get(input.nodeId);
+        const node = this.#nodes.get(input.nodeId);
         if (!node) return;
         node.observations.signedState = input.state;
-        return this.#fleet.measured(node);
+        return this.#nodes.measured(node);
       }
       case 'orphan_checked':
       case 'orphans_described':
@@ -282,7 +282,7 @@ export class Dispatcher {
         return this.#updateOrphans(input);
       case 'stalled':
         this.#peers.extend(input.ms);
-        return this.#fleet.extendDeadlines(input.ms);
+        return this.#nodes.extendDeadlines(input.ms);
       case 'tick':
         return this.#tick(at);
     }
@@ -293,7 +293,7 @@ export class Dispatcher {
     const task = this.#tasks.get(taskId);
     if (!task) return;
     const { policy } = task.demand;
-    const node = this.#fleet.get(earlier?.nodeId ?? '');
+    const node = this.#nodes.get(earlier?.nodeId ?? '');
     const isRefused =
       policy && (policy.rejection !== null || !node || policy.permanentRefusal(node));
     this.#tasks.finishLookup(at, task, isRefused ? null : earlier);
@@ -301,15 +301,15 @@ export class Dispatcher {
   }
 
   #recordPing(nodeId: string, roundTripMs: number | null): void {
-    const node = this.#fleet.get(nodeId);
+    const node = this.#nodes.get(nodeId);
     if (!node) return;
     node.observations.recordPing(roundTripMs);
-    this.#fleet.measured(node);
+    this.#nodes.measured(node);
   }
 
   /** Returns the monotonic time at which the next `tick` is due, or null if no timer is pending. */
   wakeAt(): number | null {
-    const wake = Math.min(this.#fleet.nextSweepMs, this.#tasks.nextMs);
+    const wake = Math.min(this.#nodes.nextSweepMs, this.#tasks.nextMs);
     return Number.isFinite(wake) ? wake : null;
   }
 
@@ -319,7 +319,7 @@ export class Dispatcher {
     this.#preemption.releaseObsolete();
     if (this.#isPlacementDue || this.#reservation.needsRelease || this.#unclaimed.size > 0) {
       this.#isPlacementDue = false;
-      if (this.#fleet.takeResized()) this.#shares.measure(this.#fleet.values());
+      if (this.#nodes.takeResized()) this.#shares.measure(this.#nodes.values());
       do this.#placeAll(at);
       while (this.#reservation.needsRelease || this.#unclaimed.size > 0);
     }
@@ -327,12 +327,12 @@ export class Dispatcher {
   }
 
   #placeAll(at: Moment): void {
-    const { openings } = this.#fleet;
+    const { openings } = this.#nodes;
     for (const freed of this.#reservation.releaseIfObsolete()) openings.add(freed);
     for (const node of this.#unclaimed) openings.add(node);
     this.#unclaimed.clear();
     openings.measure();
-    this.#tasks.assignAll<FleetNode | FleetNode[]>({
+    this.#tasks.assignAll<SchedulerNode | SchedulerNode[]>({
       choose: (task, demand) => this.#place(at, task, demand),
       assign: (task, found) => {
         if (Array.isArray(found)) this.#assignGang(at, task, found);
@@ -352,35 +352,35 @@ export class Dispatcher {
    * Returns the node for a task or the nodes for a multi-node job, or else the time at which to retry even
    * if no resources are freed.
    */
-  #place(at: Moment, task: ActiveTask, demand: Demand): FleetNode | FleetNode[] | number {
+  #place(at: Moment, task: ActiveTask, demand: Demand): SchedulerNode | SchedulerNode[] | number {
     if (this.#shares.reachedLimitOf(task.account, demand) !== null) {
       this.#preemption.release(task);
       return 0;
     }
     const claimed = this.#preemption.claimedBy(task);
-    const isOpen = (node: FleetNode) =>
+    const isOpen = (node: SchedulerNode) =>
       node === claimed || !this.#reservation.isBlocked(at, task, node);
-    const mayUse = (node: FleetNode) => isOpen(node) && !this.#preemption.blockerOf(task, node);
+    const mayUse = (node: SchedulerNode) => isOpen(node) && !this.#preemption.blockerOf(task, node);
     const isGang = task.record.spec.nodes !== undefined;
     // Wait until all ranks are queued, because their start times can pass in different ticks.
     if (isGang && this.#tasks.gangOf(task).some(({ record }) => record.state !== 'queued'))
       return 0;
     const found = isGang
       ? chooseDistinct(demand.nodeCount, (isUnused) =>
-          this.#fleet.bestFor(task.demandKey, demand, (node) => isUnused(node) && mayUse(node)),
+          this.#nodes.bestFor(task.demandKey, demand, (node) => isUnused(node) && mayUse(node)),
         )
-      : this.#fleet.bestFor(task.demandKey, demand, mayUse);
+      : this.#nodes.bestFor(task.demandKey, demand, mayUse);
     if (found !== null) return found;
-    this.#fleet.openings.recordAttempt();
+    this.#nodes.openings.recordAttempt();
     if (!isGang && mayPreempt(task) && this.#preemptFor(task, isOpen)) return 0;
-    const retryAtMs = this.#reservation.recordUnplaced(at, task, this.#fleet.values());
+    const retryAtMs = this.#reservation.recordUnplaced(at, task, this.#nodes.values());
     // A task with volumes can become placeable when a volume is released or moved, even if no node
     // changes. Return 0, so that the task is tried in every placement pass.
     return demand.volumes.length > 0 ? 0 : retryAtMs;
   }
 
   /** Claims a node for an urgent task, and stops tasks there. Returns false if no node can be freed. */
-  #preemptFor(task: ActiveTask, mayUse: (node: FleetNode) => boolean): boolean {
+  #preemptFor(task: ActiveTask, mayUse: (node: SchedulerNode) => boolean): boolean {
     const plan = this.#preemption.plan(task, mayUse);
     if (plan === null) {
       this.#preemption.release(task);
@@ -389,7 +389,7 @@ export class Dispatcher {
     this.#preemption.claim(task, plan.node);
     // All ranks of a multi-node job get SIGTERM together, so that they can save a checkpoint together.
     for (const victim of plan.victims.flatMap((one) => this.#tasks.gangOf(one))) {
-      const node = this.#fleet.get(victim.record.nodeId ?? '');
+      const node = this.#nodes.get(victim.record.nodeId ?? '');
       if (!node || !victim.isPlaced || victim.preemptionReason !== null) continue;
       const reason = `preempted by the urgent task ${task.id} (${taskTitle(task.record.spec)})`;
       this.#tasks.preempting(victim, reason);
@@ -398,7 +398,7 @@ export class Dispatcher {
     return true;
   }
 
-  #hold(at: Moment, node: FleetNode, task: ActiveTask, sentMs: number | null): void {
+  #hold(at: Moment, node: SchedulerNode, task: ActiveTask, sentMs: number | null): void {
     task.meteredMs = at.nowMs;
     // For a restored or re-adopted attempt, part of the CPU time has already been charged. Null makes
     // its next report the baseline.
@@ -408,7 +408,7 @@ export class Dispatcher {
     this.#preemption.hold(node, task);
   }
 
-  #free(node: FleetNode, task: ActiveTask): void {
+  #free(node: SchedulerNode, task: ActiveTask): void {
     this.#preemption.free(node, task);
     if (node.release(task.id, task.demand)) this.#shares.release(task.account, task.demand);
   }
@@ -437,13 +437,13 @@ export class Dispatcher {
 
   /** Removes a task as if it had never been submitted. */
   #forget(task: ActiveTask): void {
-    const node = task.record.nodeId === null ? undefined : this.#fleet.get(task.record.nodeId);
+    const node = task.record.nodeId === null ? undefined : this.#nodes.get(task.record.nodeId);
     if (node) this.#free(node, task);
     this.#tasks.forget(task);
     this.#isPlacementDue = true;
   }
 
-  #assignGang(at: Moment, leader: ActiveTask, nodes: readonly FleetNode[]): void {
+  #assignGang(at: Moment, leader: ActiveTask, nodes: readonly SchedulerNode[]): void {
     const rendezvous = rendezvousOf(leader.record, nodes);
     for (const [rank, task] of this.#tasks.gangOf(leader).entries()) {
       const node = nodes[rank];
@@ -452,19 +452,19 @@ export class Dispatcher {
     }
   }
 
-  #assign(at: Moment, task: ActiveTask, node: FleetNode): void {
+  #assign(at: Moment, task: ActiveTask, node: SchedulerNode): void {
     task.demand.policy?.onAssigned(task.id, node);
     this.#tasks.assigned(at, task, node.id);
     // After a restore, the node may be running this very attempt already.
     node.orphans.delete(task.ref);
     this.#hold(at, node, task, at.nowMs);
-    this.#fleet.sweepBefore(at.nowMs + this.#timing.resendMs);
+    this.#nodes.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
   }
 
   #assignment(
     { record, account, rendezvous, demand: { role } }: ActiveTask,
-    { gpus, leaseMs, volumes }: FleetNode,
+    { gpus, leaseMs, volumes }: SchedulerNode,
   ): OutgoingMessage {
     const existingVolumes = volumes.created(mountedVolumesOf(record.spec));
     const reserved = gpus.reservations.of(record.id);
@@ -478,7 +478,7 @@ export class Dispatcher {
     });
   }
 
-  #send(node: FleetNode, draft: OutgoingMessage): void {
+  #send(node: SchedulerNode, draft: OutgoingMessage): void {
     if (node.session !== null) this.#outbox.send({ nodeId: node.id, session: node.session, draft });
   }
 
@@ -494,15 +494,15 @@ export class Dispatcher {
     record.cancelReason ??= reason;
     this.#outbox.changedSilently(task);
     if (!task.isPlaced) return;
-    const node = record.nodeId === null ? undefined : this.#fleet.get(record.nodeId);
+    const node = record.nodeId === null ? undefined : this.#nodes.get(record.nodeId);
     if (node) this.#send(node, cancelDraft(task.ref, signal));
     // Recompute the deadlines. A task with `on_disconnect: wait` had none, but once it is
     // cancelled, it waits for an unreachable node only until the lease expires.
-    this.#fleet.sweepBefore(at.nowMs);
+    this.#nodes.sweepBefore(at.nowMs);
   }
 
-  #member(at: Moment, member: Member): void {
-    const node = this.#fleet.add(at, member, true);
+  #enrol(at: Moment, enrolled: EnrolledNode): void {
+    const node = this.#nodes.add(at, enrolled, true);
     this.#isPlacementDue = true;
     if (node.isUntrusted) this.#sweep(at);
   }
@@ -512,7 +512,7 @@ export class Dispatcher {
    * exclusive`, which are marked lost when the node's lease expires.
    */
   #remove(at: Moment, nodeId: string): void {
-    const node = this.#fleet.get(nodeId);
+    const node = this.#nodes.get(nodeId);
     if (!node) return;
     node.removed = true;
     node.orphans.replace([]);
@@ -523,14 +523,14 @@ export class Dispatcher {
   }
 
   #register(at: Moment, nodeId: string, session: number, data: DataOf<'register'>): void {
-    const node = this.#fleet.get(nodeId);
+    const node = this.#nodes.get(nodeId);
     if (!node || node.removed || session < node.lastSession) return;
     node.session = session;
     node.lastSession = session;
     const isSameBoot = data.boot !== undefined && node.registration?.boot === data.boot;
     node.register(data, this.#timing);
-    if (data.lending) this.#fleet.lend(at, node, data.lending);
-    this.#fleet.markSeen(at, node);
+    if (data.lending) this.#nodes.lend(at, node, data.lending);
+    this.#nodes.markSeen(at, node);
     const reported = new Map(data.attempts.map((attempt) => [attempt.task_id, attempt]));
     for (const taskId of [...node.tasks.keys()]) {
       const task = this.#tasks.get(taskId);
@@ -571,7 +571,7 @@ export class Dispatcher {
     this.#isPlacementDue = true;
   }
 
-  #resendPreemption(node: FleetNode, { ref, preemptionReason }: ActiveTask): void {
+  #resendPreemption(node: SchedulerNode, { ref, preemptionReason }: ActiveTask): void {
     if (preemptionReason !== null) this.#send(node, preemptDraft(ref, preemptionReason));
   }
 
@@ -587,7 +587,7 @@ export class Dispatcher {
     const peers = this.#tasks.gangOf(ended).filter((task) => task !== ended);
     if (peers.some(({ record }) => stopsJob(record))) return;
     for (const { isPlaced, record, ref, preemptionReason } of peers) {
-      const node = this.#fleet.get(record.nodeId ?? '');
+      const node = this.#nodes.get(record.nodeId ?? '');
       // Many programs treat a second SIGTERM as a request to skip their cleanup.
       if (isPlaced && node && preemptionReason === null)
         this.#send(node, cancelDraft(ref, 'SIGTERM'));
@@ -597,7 +597,7 @@ export class Dispatcher {
   /** Makes a lost attempt current again if it has no successor. Returns its task in that case. */
   #readopt(
     at: Moment,
-    node: FleetNode,
+    node: SchedulerNode,
     reported: AttemptRef & Partial<ReportedAttempt>,
   ): ActiveTask | undefined {
     const task = this.#tasks.get(reported.task_id);
@@ -613,7 +613,7 @@ export class Dispatcher {
   }
 
   /** Adopts or stops the attempts that were marked lost while the node's link was silent. */
-  #resumeLink(at: Moment, node: FleetNode): void {
+  #resumeLink(at: Moment, node: SchedulerNode): void {
     for (const [taskId, { attempt, sentMs, gpus }] of node.lostOnLink) {
       const ref = { task_id: taskId, attempt };
       const task = this.#readopt(at, node, ref);
@@ -625,16 +625,16 @@ export class Dispatcher {
       node.holdGpus(taskId, task.demand, gpus);
     }
     node.lostOnLink.clear();
-    this.#fleet.sweepBefore(at.nowMs);
+    this.#nodes.sweepBefore(at.nowMs);
   }
 
   /** Re-evaluates the deadlines that a heartbeat or registration may have changed. */
-  #afterContact(at: Moment, node: FleetNode, wasOnline: boolean): void {
+  #afterContact(at: Moment, node: SchedulerNode, wasOnline: boolean): void {
     if (this.#peers.record(at.nowMs, node)) this.#sweep(at);
     else if (!wasOnline) this.#sweepNode(at, node);
   }
 
-  #stopStale(node: FleetNode, ref: AttemptRef): void {
+  #stopStale(node: SchedulerNode, ref: AttemptRef): void {
     this.#send(node, cancelDraft(ref, 'SIGTERM', true));
   }
 
@@ -649,7 +649,7 @@ export class Dispatcher {
   }
 
   #updateOrphans(input: Extract<DispatcherInput, { type: `${string}orphan${string}` }>): void {
-    const node = this.#fleet.get(input.nodeId);
+    const node = this.#nodes.get(input.nodeId);
     if (!node) return;
     if (input.type === 'orphans_described') {
       for (const summary of input.attempts) node.orphans.describe(summary);
@@ -666,7 +666,7 @@ export class Dispatcher {
     } else orphan.isConfirmed = true;
   }
 
-  #forgetOrphan(node: FleetNode, ref: AttemptRef): void {
+  #forgetOrphan(node: SchedulerNode, ref: AttemptRef): void {
     node.orphans.delete(ref);
     this.#isPlacementDue = true;
   }
@@ -676,13 +676,13 @@ export class Dispatcher {
     const task = this.#tasks.get(ref.task_id);
     const isCurrent =
       task?.isPlaced && task.record.nodeId === nodeId && task.record.attempt === ref.attempt;
-    return isCurrent && isTrustedFor(this.#fleet.get(nodeId) ?? {}, task.record.spec)
+    return isCurrent && isTrustedFor(this.#nodes.get(nodeId) ?? {}, task.record.spec)
       ? task
       : undefined;
   }
 
   #message(at: Moment, nodeId: string, session: number, message: LinkMessage): void {
-    const node = this.#fleet.get(nodeId);
+    const node = this.#nodes.get(nodeId);
     if (!node || node.session !== session) return;
     if (node.lostOnLink.size > 0) this.#resumeLink(at, node);
     switch (message.message_type) {
@@ -690,17 +690,17 @@ export class Dispatcher {
         const wasOnline = node.online;
         if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
         node.observations.decay(at.nowMs);
-        this.#fleet.measured(node);
+        this.#nodes.measured(node);
         if (message.data.status === 'stopping') node.stopping = true;
-        this.#fleet.markSeen(at, node);
+        this.#nodes.markSeen(at, node);
         this.#afterContact(at, node, wasOnline);
         return this.#renewLease(node, message.message_id);
       }
       case 'metrics':
         if (node.recordMeasurement(message.data)) this.#isPlacementDue = true;
-        return this.#fleet.measured(node);
+        return this.#nodes.measured(node);
       case 'lending':
-        this.#fleet.lend(at, node, message.data);
+        this.#nodes.lend(at, node, message.data);
         return this.#updatePauseReasons(node);
       case 'task_accepted':
       case 'task_progress':
@@ -723,7 +723,7 @@ export class Dispatcher {
    * Updates the status text (`reason`) of a node's running tasks to show whether and why they are
    * paused.
    */
-  #updatePauseReasons(node: FleetNode): void {
+  #updatePauseReasons(node: SchedulerNode): void {
     for (const id of node.tasks.keys()) {
       const task = this.#tasks.get(id);
       if (task?.record.state !== 'running') continue;
@@ -734,7 +734,7 @@ export class Dispatcher {
     }
   }
 
-  #renewLease(node: FleetNode, messageId: string): void {
+  #renewLease(node: SchedulerNode, messageId: string): void {
     const draft = ackDraft(messageId, { lease_ms: node.leaseMs });
     const { id: nodeId, session } = node;
     if (session !== null) this.#outbox.sendImmediately({ nodeId, session, draft });
@@ -742,7 +742,7 @@ export class Dispatcher {
 
   #progress(
     at: Moment,
-    node: FleetNode,
+    node: SchedulerNode,
     message: Extract<LinkMessage, { message_type: 'task_accepted' | 'task_progress' }>,
   ): void {
     const task = this.#current(node.id, message.data);
@@ -757,14 +757,14 @@ export class Dispatcher {
   }
 
   #started(at: Moment, task: ActiveTask): void {
-    const node = this.#fleet.get(task.record.nodeId ?? '');
+    const node = this.#nodes.get(task.record.nodeId ?? '');
     if (task.record.state === 'assigned') node?.recordTaskStart(task.id, at.nowMs);
     this.#tasks.started(at, task, node?.pauseReason ?? null);
   }
 
   #result(
     at: Moment,
-    node: FleetNode,
+    node: SchedulerNode,
     message: Extract<LinkMessage, { message_type: 'task_result' }>,
   ): void {
     const { data } = message;
@@ -786,7 +786,7 @@ export class Dispatcher {
   }
 
   /** Treats an assignment that the node could not parse as rejected. */
-  #onParseError(at: Moment, node: FleetNode, error: DataOf<'error'>): void {
+  #onParseError(at: Moment, node: SchedulerNode, error: DataOf<'error'>): void {
     const [taskId, attempt, kind] = error.original_message_id?.split('/') ?? [];
     if (taskId === undefined || kind !== 'assign') return;
     const task = this.#current(node.id, { task_id: taskId, attempt: Number(attempt) });
@@ -804,15 +804,15 @@ export class Dispatcher {
     // A daemon that restarted during the grace period does not know why the process has ended.
     if (task.preemptionReason !== null && (state === 'failed' || state === 'rejected'))
       return this.#endAttempt(at, task, 'preempted', task.preemptionReason, outcome);
-    const ran = this.#fleet.get(task.record.nodeId ?? '');
+    const ran = this.#nodes.get(task.record.nodeId ?? '');
     if (ran) this.#metering.charge(at.nowMs, ran, task, outcome?.usage?.cpu_ms);
     if (ran) this.#free(ran, task);
     ran?.observations.recordAttempt(state === 'lost');
-    if (ran && state === 'lost') this.#fleet.measured(ran);
+    if (ran && state === 'lost') this.#nodes.measured(ran);
     const fall = state === 'lost' ? ran?.suspectedCrashBy(task.id) : null;
     task.suspectedCrashes = fall ? [...task.suspectedCrashes, fall] : [];
     const vote = ran && task.record.spec.verify !== undefined && voteOf(ran.id, state, outcome);
-    const counted = vote ? countVote(this.#fleet, task, vote) : undefined;
+    const counted = vote ? countVote(this.#nodes, task, vote) : undefined;
     for (const result of counted?.wrongResults ?? [])
       this.#outbox.emit({ type: 'outvoted', ...result });
     this.#tasks.endAttempt(at, task, state, outcome, { reason, verdict: counted?.verdict });
@@ -822,7 +822,7 @@ export class Dispatcher {
   }
 
   #disconnect(at: Moment, nodeId: string, session: number): void {
-    const node = this.#fleet.get(nodeId);
+    const node = this.#nodes.get(nodeId);
     if (!node || node.session !== session) return;
     node.disconnect(at.nowMs);
     this.#sweep(at);
@@ -832,27 +832,27 @@ export class Dispatcher {
    * Updates every node with new information from gossip or beacons, then checks again which nodes
    * are alive.
    */
-  #applyEvidence(at: Moment, apply: (node: FleetNode) => void): void {
-    for (const node of this.#fleet.values()) apply(node);
+  #applyEvidence(at: Moment, apply: (node: SchedulerNode) => void): void {
+    for (const node of this.#nodes.values()) apply(node);
     this.#sweep(at);
   }
 
   #tick(at: Moment): void {
     if (this.#tasks.queueDelayed(at)) this.#isPlacementDue = true;
-    if (this.#fleet.nextSweepMs <= at.nowMs) this.#sweep(at);
+    if (this.#nodes.nextSweepMs <= at.nowMs) this.#sweep(at);
   }
 
   /** Checks every node's deadlines: liveness, lost attempts and unacknowledged assignments. */
   #sweep(at: Moment): void {
-    this.#fleet.beginSweep();
-    for (const node of this.#fleet.values()) {
-      this.#fleet.observe(at, node);
+    this.#nodes.beginSweep();
+    for (const node of this.#nodes.values()) {
+      this.#nodes.observe(at, node);
       this.#sweepNode(at, node);
-      if (node.removed && node.tasks.size === 0) this.#fleet.delete(node);
+      if (node.removed && node.tasks.size === 0) this.#nodes.delete(node);
     }
   }
 
-  #sweepNode(at: Moment, node: FleetNode): void {
+  #sweepNode(at: Moment, node: SchedulerNode): void {
     for (const [taskId, sentMs] of node.tasks) this.#sweepTask(at, node, taskId, sentMs);
   }
 
@@ -861,16 +861,16 @@ export class Dispatcher {
    * may be disconnected and miss the cancellation. An attempt with `on_disconnect: exclusive` is
    * therefore replaced only after the node's lease has expired.
    */
-  #evict(at: Moment, node: FleetNode, task: ActiveTask): void {
+  #evict(at: Moment, node: SchedulerNode, task: ActiveTask): void {
     this.#send(node, cancelDraft(task.ref, 'SIGKILL', true));
     const expiredMs = node.trustedLeaseUntilMs + this.#timing.exclusiveMarginMs;
     if (task.record.spec.on_disconnect === 'exclusive' && at.nowMs < expiredMs) {
-      return this.#fleet.sweepBefore(expiredMs);
+      return this.#nodes.sweepBefore(expiredMs);
     }
     this.#endAttempt(at, task, 'lost', `node ${node.name} is no longer trusted`, null);
   }
 
-  #markLost(at: Moment, node: FleetNode, task: ActiveTask, sentMs: number | null): void {
+  #markLost(at: Moment, node: SchedulerNode, task: ActiveTask, sentMs: number | null): void {
     const { attempt, spec, cancelReason } = task.record;
     // Stop only an exclusive or cancelled attempt. For others, a cancellation would wait in the
     // unresponsive link and stop the attempt when the network recovers.
@@ -886,27 +886,27 @@ export class Dispatcher {
   }
 
   /** Like `lossMs`, but later while the controller's own network may be the cause of the silence. */
-  #lossMs(at: Moment, node: FleetNode, task: ActiveTask): number {
+  #lossMs(at: Moment, node: SchedulerNode, task: ActiveTask): number {
     const lostAtMs = lossMs(node, task, this.#timing);
     if (lostAtMs > at.nowMs || node.removed || task.record.cancelReason !== null) return lostAtMs;
     return mayRunElsewhere(node, task) ? this.#peers.holdUntilMs(node) : lostAtMs;
   }
 
-  #sweepTask(at: Moment, node: FleetNode, taskId: string, sentMs: number | null): void {
+  #sweepTask(at: Moment, node: SchedulerNode, taskId: string, sentMs: number | null): void {
     const task = this.#tasks.get(taskId);
     if (!task) return;
     if (!isTrustedFor(node, task.record.spec)) return this.#evict(at, node, task);
     const lostAtMs = this.#lossMs(at, node, task);
     if (lostAtMs <= at.nowMs) return this.#markLost(at, node, task, sentMs);
-    this.#fleet.sweepBefore(lostAtMs);
+    this.#nodes.sweepBefore(lostAtMs);
     const unreachableAtMs = unreachableMs(node, task.record, this.#timing);
     this.#tasks.setUnreachable(task, node, unreachableAtMs <= at.nowMs);
-    if (!task.isUnreachable) this.#fleet.sweepBefore(unreachableAtMs);
+    if (!task.isUnreachable) this.#nodes.sweepBefore(unreachableAtMs);
     if (sentMs === null || node.session === null) return;
     const resendMs = sentMs + this.#timing.resendMs;
-    if (resendMs > at.nowMs) return this.#fleet.sweepBefore(resendMs);
+    if (resendMs > at.nowMs) return this.#nodes.sweepBefore(resendMs);
     node.tasks.set(taskId, at.nowMs);
-    this.#fleet.sweepBefore(at.nowMs + this.#timing.resendMs);
+    this.#nodes.sweepBefore(at.nowMs + this.#timing.resendMs);
     this.#send(node, this.#assignment(task, node));
   }
 }

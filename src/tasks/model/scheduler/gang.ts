@@ -14,7 +14,7 @@ import type { Rendezvous } from '../multi-node.ts';
 import { rankOf, type TaskRecord } from '../records.ts';
 import type { Timing } from '../timing.ts';
 import { type AfterAttempt, type AttemptEnd, afterAttempt } from './after-attempt.ts';
-import type { FleetNode } from './fleet-node.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
 
 type Rank = Readonly<TaskRecord>;
 
@@ -97,7 +97,10 @@ const portCount = 5000;
  * in use on the first node only has to start again.
  * @param leader The record of rank 0, before the attempt is assigned.
  */
-export function rendezvousOf(leader: Rank, nodes: readonly Readonly<FleetNode>[]): Rendezvous[] {
+export function rendezvousOf(
+  leader: Rank,
+  nodes: readonly Readonly<SchedulerNode>[],
+): Rendezvous[] {
   let offset = 0;
   for (const byte of Buffer.from(leader.id)) offset = (offset * 31 + byte) % portCount;
   // The step is coprime to `portCount`, so ports do not repeat, and large enough to skip a range in use.
@@ -114,9 +117,9 @@ export function rendezvousOf(leader: Rank, nodes: readonly Readonly<FleetNode>[]
 /** Returns `count` different nodes, best first, or null if `best` runs out of nodes. */
 export function chooseDistinct(
   count: number,
-  best: (isUnused: (node: FleetNode) => boolean) => FleetNode | null,
-): FleetNode[] | null {
-  const chosen = new Set<FleetNode>();
+  best: (isUnused: (node: SchedulerNode) => boolean) => SchedulerNode | null,
+): SchedulerNode[] | null {
+  const chosen = new Set<SchedulerNode>();
   while (chosen.size < count) {
     const node = best((each) => !chosen.has(each));
     if (node === null) return null;

@@ -1,7 +1,7 @@
 /** Charges the resources of attempts to their accounts. */
 import { powerByTask, UsageMeter, type UsageRow, unassigned } from '../../usage/model/meter.ts';
 import type { ActiveTask } from './active-task.ts';
-import type { FleetNode } from './fleet-node.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
 
 /** A longer gap between samples means that the controller stalled, so the power in between is unknown. */
 const sampleGapMsMax = 60_000;
@@ -14,7 +14,7 @@ export class Metering {
    * Charges an attempt for the time since it was last charged.
    * @param cpuMs The attempt's total CPU time, if the node has reported it.
    */
-  charge(nowMs: number, node: FleetNode, task: ActiveTask, cpuMs: number | undefined): void {
+  charge(nowMs: number, node: SchedulerNode, task: ActiveTask, cpuMs: number | undefined): void {
     const { resources, gpus } = task.demand;
     const elapsedMs = Math.max(0, nowMs - task.meteredMs);
     const meteredCpuMs = task.meteredCpuMs ?? cpuMs ?? 0;
@@ -32,7 +32,7 @@ export class Metering {
   /** Charges all attempts on the online nodes and the measured energy, and returns the usage so far. */
   take(
     nowMs: number,
-    nodes: Iterable<FleetNode>,
+    nodes: Iterable<SchedulerNode>,
     taskOf: (id: string) => ActiveTask | undefined,
   ): readonly UsageRow[] {
     const seconds = Math.min(sampleGapMsMax, nowMs - (this.#sampledMs ?? nowMs)) / 1000;

@@ -1,7 +1,7 @@
 /** Detects that the controller, rather than a silent node, may be the one without a network. */
 import { overdueMs } from '../../../cluster/nodes/model/liveness.ts';
 import type { Timing } from '../timing.ts';
-import type { FleetNode } from './fleet-node.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
 
 /**
  * Tracks the controller's contact with nodes on other machines. A node's silence counts against it
@@ -29,7 +29,7 @@ export class PeerContact {
   }
 
   /** Records a heartbeat or registration. Returns true if `holdUntilMs` may have changed. */
-  record(nowMs: number, node: Readonly<FleetNode>): boolean {
+  record(nowMs: number, node: Readonly<SchedulerNode>): boolean {
     if (node.id === this.#ownNodeId) return false;
     if (nowMs - this.#lastContactMs > 2 * overdueMs(node)) this.#recoveredMs = nowMs;
     this.#lastContactMs = nowMs;
@@ -45,7 +45,7 @@ export class PeerContact {
   }
 
   /** Returns the time before which a silent node's attempts must not be marked lost. */
-  holdUntilMs(node: Readonly<FleetNode>): number {
+  holdUntilMs(node: Readonly<SchedulerNode>): number {
     if (node.id === this.#ownNodeId || node.wasActiveAtClose) return Number.NEGATIVE_INFINITY;
     const { isolationMs, reconnectMs } = this.#timing;
     const limitMs = node.lastContactMs + isolationMs;

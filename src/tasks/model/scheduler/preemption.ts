@@ -12,18 +12,18 @@ import { fitsWithout } from '../placement/fits-without.ts';
 import { rules } from '../placement/rules.ts';
 import { priorities } from '../spec.ts';
 import type { ActiveTask } from './active-task.ts';
-import type { FleetNode } from './fleet-node.ts';
 import { transientRules } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
 
 /** A node on which an urgent task fits once the victims, and the tasks that are stopping, have ended. */
 export interface PreemptionPlan {
-  readonly node: FleetNode;
+  readonly node: SchedulerNode;
   readonly victims: readonly ActiveTask[];
 }
 
 interface Claim {
   task: ActiveTask;
-  readonly node: FleetNode;
+  readonly node: SchedulerNode;
 }
 
 /** A waiting task, or a spec that has not been submitted. */
@@ -39,16 +39,16 @@ export function mayPreempt({ priority }: { readonly priority: number }): boolean
 /** Chooses the tasks to preempt, and holds the claims. */
 export class Preemption {
   readonly #taskOf: (id: string) => ActiveTask | undefined;
-  readonly #onReleased: (node: FleetNode) => void;
+  readonly #onReleased: (node: SchedulerNode) => void;
   /** The preemptible tasks on each node that has any. */
-  readonly #preemptible = new Map<FleetNode, Set<ActiveTask>>();
+  readonly #preemptible = new Map<SchedulerNode, Set<ActiveTask>>();
   /** The claims by `keyOf`, oldest first. */
   readonly #claims = new Map<string, Claim>();
 
   /** @param onReleased Called when a claim ends, so that the tasks that it blocked are tried again. */
   constructor(
     taskOf: (id: string) => ActiveTask | undefined,
-    onReleased: (node: FleetNode) => void,
+    onReleased: (node: SchedulerNode) => void,
   ) {
     this.#taskOf = taskOf;
     this.#onReleased = onReleased;
@@ -60,19 +60,19 @@ export class Preemption {
   }
 
   /** Records that a task has been placed on a node. */
-  hold(node: FleetNode, task: ActiveTask): void {
+  hold(node: SchedulerNode, task: ActiveTask): void {
     if (this.#claims.size > 0 && this.#claims.get(keyOf(task))?.task === task) this.release(task);
     if (task.record.spec.preemptible)
       this.#preemptible.set(node, (this.#preemptible.get(node) ?? new Set()).add(task));
   }
 
   /** Records that a task has left a node. */
-  free(node: FleetNode, task: ActiveTask): void {
+  free(node: SchedulerNode, task: ActiveTask): void {
     const tasks = this.#preemptible.get(node);
     if (tasks?.delete(task) && tasks.size === 0) this.#preemptible.delete(node);
   }
 
-  claim(task: ActiveTask, node: FleetNode): void {
+  claim(task: ActiveTask, node: SchedulerNode): void {
     if (this.claimedBy(task) !== node) this.release(task);
     this.#claims.set(keyOf(task), { task, node });
   }
@@ -93,12 +93,12 @@ export class Preemption {
     }
   }
 
-  claimedBy(task: Claimant): FleetNode | undefined {
+  claimedBy(task: Claimant): SchedulerNode | undefined {
     return this.#claims.size === 0 ? undefined : this.#claims.get(keyOf(task))?.node;
   }
 
   /** Returns an urgent task whose claim leaves too little of the node for this task, or null. */
-  blockerOf(task: Claimant, node: FleetNode): ActiveTask | null {
+  blockerOf(task: Claimant, node: SchedulerNode): ActiveTask | null {
     if (this.#claims.size === 0) return null;
     const own = keyOf(task);
     const other = this.#claims.entries().find(([key, claim]) => claim.node === node && key !== own);
@@ -109,7 +109,7 @@ export class Preemption {
   }
 
   /** The tasks on the node that are being preempted or cancelled. */
-  stoppingOn(node: FleetNode): readonly ActiveTask[] {
+  stoppingOn(node: SchedulerNode): readonly ActiveTask[] {
     return [...node.tasks.keys()].flatMap((id) => this.#taskOf(id) ?? []).filter(isStopping);
   }
 
@@ -117,7 +117,7 @@ export class Preemption {
    * Returns the plan that disturbs the least work, or null if there is none. Changes nothing. A task
    * keeps the node that it has claimed for as long as that node can still take it.
    */
-  plan(task: Claimant, mayUse: (node: FleetNode) => boolean): PreemptionPlan | null {
+  plan(task: Claimant, mayUse: (node: SchedulerNode) => boolean): PreemptionPlan | null {
     const claimed = this.claimedBy(task);
     let best = claimed ? this.#planOn(claimed, task) : null;
     if (best) return best;
@@ -128,7 +128,7 @@ export class Preemption {
     return best;
   }
 
-  #planOn(node: FleetNode, task: Claimant): PreemptionPlan | null {
+  #planOn(node: SchedulerNode, task: Claimant): PreemptionPlan | null {
     const { demand } = task;
     if (!rules.every((rule) => transientRules.has(rule.name) || rule.passes(node, demand)))
       return null;
@@ -153,7 +153,7 @@ export class Preemption {
   }
 
   /** The demands of the node's claims in order, followed by the task's unless it is among them. */
-  #demandsOn(node: FleetNode, task: Claimant): readonly Demand[] {
+  #demandsOn(node: SchedulerNode, task: Claimant): readonly Demand[] {
     const claims = [...this.#claims.values()].filter((claim) => claim.node === node);
     const demands = claims.map((claim) => claim.task.demand);
     return this.claimedBy(task) === node ? demands : [...demands, task.demand];

@@ -1,7 +1,7 @@
 /** The queue of tasks that are waiting for a node, ordered by priority, fair share and age. */
 import { Heap } from '../../../lib/heap.ts';
 import type { Demand } from '../placement/demand.ts';
-import type { UnplacedDemand } from './fleet.ts';
+import type { UnplacedDemand } from './node-set.ts';
 
 /** The properties of a task that the queue uses. */
 export interface ReadyTask {

@@ -5,7 +5,7 @@ import { registration, TestCluster } from '../../testing/cluster.ts';
 
 test('a node can advertise only IP addresses', () => {
   const cluster = new TestCluster();
-  cluster.handle({ type: 'member', member: { id: 'a', name: 'a', draining: false } });
+  cluster.handle({ type: 'enrolled', node: { id: 'a', name: 'a', draining: false } });
   const addresses = ['x\nprogram p', '$(id)', 'example.org', '', 'fd00::1%\nx', '10.0.0.1'];
   const data = { ...registration(), addresses };
   cluster.handle({ type: 'register', nodeId: 'a', session: 1, data });

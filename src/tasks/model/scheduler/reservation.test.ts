@@ -5,11 +5,11 @@ import { newRecord, registration } from '../../testing/cluster.ts';
 import { defaultTiming } from '../timing.ts';
 import { ActiveTask } from './active-task.ts';
 import { Shares } from './fair-share.ts';
-import { FleetNode } from './fleet-node.ts';
 import { Reservation } from './reservation.ts';
+import { SchedulerNode } from './scheduler-node.ts';
 
 test('releasing a reservation triggers a placement pass only if it blocked another task', () => {
-  const node = new FleetNode({ id: 'n', name: 'n', draining: false }, 0, defaultTiming, false);
+  const node = new SchedulerNode({ id: 'n', name: 'n', draining: false }, 0, defaultTiming, false);
   node.register(registration({ cpus: 4 }), defaultTiming);
   node.online = true;
   const task = (id: string, cpus: number) =>

@@ -7,7 +7,7 @@ import { rules } from '../placement/rules.ts';
 import type { Moment } from '../timing.ts';
 import type { ActiveTask } from './active-task.ts';
 import type { Shares } from './fair-share.ts';
-import type { FleetNode } from './fleet-node.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
 
 /** Age at which a task that fits nowhere may get a reservation. */
 const reserveAfterMs = 30_000;
@@ -33,7 +33,7 @@ export const transientRules = new Set(['cpus', 'memory', 'gpus', 'attempts']);
  * time, so two such jobs never wait for each other's nodes.
  */
 export class Reservation {
-  #reserved: { readonly task: ActiveTask; readonly nodes: readonly FleetNode[] } | null = null;
+  #reserved: { readonly task: ActiveTask; readonly nodes: readonly SchedulerNode[] } | null = null;
   /**
    * Whether the reservation has kept any other task off the node. If it has, those tasks must be
    * tried again when the reservation is released.
@@ -81,7 +81,7 @@ export class Reservation {
    * Releases the reservation if it is no longer useful. Call it before each pass over the queue.
    * @returns The released nodes.
    */
-  releaseIfObsolete(): readonly FleetNode[] {
+  releaseIfObsolete(): readonly SchedulerNode[] {
     this.#scans = 0;
     if (this.#reserved === null) return [];
     const { task, nodes } = this.#reserved;
@@ -96,7 +96,11 @@ export class Reservation {
    * reserved yet, this reserves a node for it.
    * @returns The monotonic time at which to try again to reserve a node for the task.
    */
-  recordUnplaced({ nowMs, wallMs }: Moment, task: ActiveTask, nodes: Iterable<FleetNode>): number {
+  recordUnplaced(
+    { nowMs, wallMs }: Moment,
+    task: ActiveTask,
+    nodes: Iterable<SchedulerNode>,
+  ): number {
     const leftMs = reserveAfterMs - (wallMs - task.record.createdAt);
     if (leftMs > 0) return nowMs + leftMs;
     if (this.#reserved !== null || this.#scans === scansMax) return nowMs;
@@ -120,7 +124,7 @@ export class Reservation {
   }
 
   /** Whether the reservation blocks this task from the node. */
-  isBlocked({ wallMs }: Moment, task: ActiveTask, node: FleetNode): boolean {
+  isBlocked({ wallMs }: Moment, task: ActiveTask, node: SchedulerNode): boolean {
     const other = this.taskFor(node);
     if (other === null || other === task || task.priority > other.priority) return false;
     // The queue tries identical tasks of one account strictly in order. If this task is identical
@@ -135,12 +139,12 @@ export class Reservation {
   }
 
   /** Returns the task for which the node is reserved, or null. */
-  taskFor(node: FleetNode): ActiveTask | null {
+  taskFor(node: SchedulerNode): ActiveTask | null {
     return this.#reserved?.nodes.includes(node) ? this.#reserved.task : null;
   }
 
   /** Whether the task would fit once everything on the node except services has ended. */
-  #couldHost(node: FleetNode, { demand }: ActiveTask): boolean {
+  #couldHost(node: SchedulerNode, { demand }: ActiveTask): boolean {
     if (!rules.every((rule) => transientRules.has(rule.name) || rule.passes(node, demand)))
       return false;
     let held = noResources;
@@ -162,7 +166,7 @@ export class Reservation {
   }
 
   /** Like `#freeAt`, but allows for a node that already has room for one rank of a multi-node job. */
-  #fitsAt(node: FleetNode, { demand }: ActiveTask, wallMs: number): number {
+  #fitsAt(node: SchedulerNode, { demand }: ActiveTask, wallMs: number): number {
     const fitsNow = demand.nodeCount > 1 && rules.every((rule) => rule.passes(node, demand));
     return fitsNow ? wallMs : this.#freeAt(node, wallMs);
   }
@@ -171,7 +175,7 @@ export class Reservation {
    * Returns the wall-clock time by which all non-service tasks on the node end, or Infinity if
    * unknown.
    */
-  #freeAt(node: FleetNode, wallMs: number): number {
+  #freeAt(node: SchedulerNode, wallMs: number): number {
     let last = wallMs;
     for (const id of node.tasks.keys()) {
       const record = this.#taskOf(id)?.record;

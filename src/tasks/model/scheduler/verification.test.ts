@@ -29,8 +29,8 @@ function report(cluster: TestCluster, id: string, ...outcomes: readonly AttemptO
 
 function distrust(cluster: TestCluster, id: string): void {
   const member = { id, name: `name-${id}`, draining: false, isUntrusted: true };
-  cluster.members.set(id, member);
-  cluster.handle({ type: 'member', member });
+  cluster.enrolledNodes.set(id, member);
+  cluster.handle({ type: 'enrolled', node: member });
 }
 
 test('two nodes that agree complete the task', () => {

@@ -4,7 +4,7 @@ import { describeDifferences, tally, type Vote } from '../../receipts/model/resu
 import { nodesFor } from '../placement/place.ts';
 import { isTrustedFor } from '../placement/trust.ts';
 import type { ActiveTask } from './active-task.ts';
-import type { Fleet } from './fleet.ts';
+import type { NodeSet } from './node-set.ts';
 import type { WrongResult } from './outbox.ts';
 
 export interface Verdict {
@@ -18,7 +18,7 @@ export interface Verdict {
 
 /** Adds a vote to the task, and lowers the reliability of the nodes that it outvotes. */
 export function countVote(
-  fleet: Fleet,
+  nodeSet: NodeSet,
   task: ActiveTask,
   vote: Vote,
 ): { readonly verdict: Verdict; readonly wrongResults: readonly WrongResult[] } {
@@ -27,13 +27,13 @@ export function countVote(
   // An admin may have removed or distrusted a node because of wrong results. A removed machine could also
   // join under a new identity and vote again.
   const stillCounts = ({ nodeId }: Vote) => {
-    const node = fleet.get(nodeId);
+    const node = nodeSet.get(nodeId);
     return node !== undefined && !node.removed && isTrustedFor(node, spec);
   };
   const votes = [...task.votes.filter(stillCounts), vote];
   const counted = tally(votes, needed);
   const names = (some: readonly Vote[]) =>
-    some.map(({ nodeId }) => fleet.get(nodeId)?.name ?? nodeId).join(', ');
+    some.map(({ nodeId }) => nodeSet.get(nodeId)?.name ?? nodeId).join(', ');
   const different = describeDifferences(votes);
   if (counted.verdict === 'agreed') {
     const { majority, outvoted } = counted;
@@ -44,9 +44,9 @@ export function countVote(
     const wrongResults = outvoted
       .filter(({ outcome }) => outcome !== null)
       .map((wrong) => {
-        const node = fleet.get(wrong.nodeId);
+        const node = nodeSet.get(wrong.nodeId);
         node?.observations.recordWrongResult();
-        if (node) fleet.measured(node);
+        if (node) nodeSet.measured(node);
         const description = `${names([wrong])} returned a different result than ${names(majority)} for task ${task.id} of ${owner}: ${different}`;
         return { nodeId: wrong.nodeId, taskId: task.id, description };
       });
@@ -61,10 +61,10 @@ export function countVote(
     if (cancelReason !== null) return { state: 'cancelled', reason: cancelReason };
     const disagreement = `not verified: the results of ${names(votes)} differ (${different})`;
     if (counted.verdict === 'disagreed') return { state: 'failed', reason: disagreement };
-    const members = [...fleet.values()].filter(({ removed }) => !removed);
+    const enrolled = [...nodeSet.values()].filter(({ removed }) => !removed);
     // The capabilities of a node are unknown until it registers, as after a controller restart.
     const mayContinue =
-      nodesFor(members, task.demand).length > 0 || members.some((node) => !node.hasRegistered);
+      nodesFor(enrolled, task.demand).length > 0 || enrolled.some((node) => !node.hasRegistered);
     if (mayContinue || different === '' || spec.queue_if_unsatisfiable)
       return { state: 'queued', reason: `another node must verify the result of ${names(votes)}` };
     return { state: 'failed', reason: `${disagreement}, and no other node can break the tie` };

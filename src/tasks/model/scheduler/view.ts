@@ -18,18 +18,18 @@ import { isTerminal } from '../states.ts';
 import type { ActiveTask, OwnerOf } from './active-task.ts';
 import type { ActiveTasks } from './active-tasks.ts';
 import type { Shares } from './fair-share.ts';
-import type { Fleet } from './fleet.ts';
-import type { FleetNode } from './fleet-node.ts';
 import { chooseDistinct } from './gang.ts';
+import type { NodeSet } from './node-set.ts';
 import type { Outbox } from './outbox.ts';
 import { mayPreempt, type Preemption } from './preemption.ts';
 import type { Reservation } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
 import { explainPreemption, whyWaiting } from './wait-reason.ts';
 
 /** The dispatcher's live state, which the view never changes. */
 interface DispatcherState {
   readonly tasks: ActiveTasks;
-  readonly fleet: Fleet;
+  readonly nodeSet: NodeSet;
   readonly shares: Shares;
   readonly reservation: Reservation;
   readonly preemption: Preemption;
@@ -101,8 +101,8 @@ export class DispatcherView {
   }
 
   /** Returns the unfinished tasks of a group. */
-  membersOf(groupId: string): readonly Readonly<ActiveTask>[] {
-    return [...this.#state.tasks.membersOf(groupId)];
+  tasksInGroup(groupId: string): readonly Readonly<ActiveTask>[] {
+    return [...this.#state.tasks.tasksInGroup(groupId)];
   }
 
   /** Returns the tasks that have ended and that the next `drain` will store. */
@@ -112,12 +112,12 @@ export class DispatcherView {
     );
   }
 
-  nodes(): Iterable<Readonly<FleetNode>> {
-    return this.#state.fleet.values();
+  nodes(): Iterable<Readonly<SchedulerNode>> {
+    return this.#state.nodeSet.values();
   }
 
-  node(nodeId: string): Readonly<FleetNode> | undefined {
-    return this.#state.fleet.get(nodeId);
+  node(nodeId: string): Readonly<SchedulerNode> | undefined {
+    return this.#state.nodeSet.get(nodeId);
   }
 
   accountOf(owner: string): string {
@@ -171,10 +171,10 @@ export class DispatcherView {
    */
   explainUnsatisfiable(spec: TaskSpec, owner: string): Explanation | null {
     const demand = this.demandFor(spec, owner);
-    if (couldEverFit(this.#state.fleet.values(), demand)) return null;
+    if (couldEverFit(this.#state.nodeSet.values(), demand)) return null;
     const shapes = this.#state.elasticCapacity().shapes();
     if (couldEverFit(shapes, demand)) return null;
-    const nodes = [...this.#state.fleet.values()];
+    const nodes = [...this.#state.nodeSet.values()];
     // For a node that has not registered yet, only its names, labels and trust are known. Assume
     // that it can run the task unless one of those rules it out.
     const mayYetFit = nodes.some(
@@ -189,14 +189,14 @@ export class DispatcherView {
 
   /** Counts the nodes that could run the spec, including those whose capabilities are still unknown. */
   countCandidates(spec: TaskSpec, owner: string): number {
-    const members = [...this.#state.fleet.values()].filter((node) => !node.removed);
-    const known = members.filter((node) => node.hasRegistered);
-    return nodesFor(known, this.demandFor(spec, owner)).length + members.length - known.length;
+    const enrolled = [...this.#state.nodeSet.values()].filter((node) => !node.removed);
+    const known = enrolled.filter((node) => node.hasRegistered);
+    return nodesFor(known, this.demandFor(spec, owner)).length + enrolled.length - known.length;
   }
 
   /** Returns the online nodes that could run the spec if they were empty. */
-  nodesFor(spec: TaskSpec, owner: string): readonly Readonly<FleetNode>[] {
-    const online = [...this.#state.fleet.values()].filter((node) => node.online && !node.removed);
+  nodesFor(spec: TaskSpec, owner: string): readonly Readonly<SchedulerNode>[] {
+    const online = [...this.#state.nodeSet.values()].filter((node) => node.online && !node.removed);
     return nodesFor(online, this.demandFor(spec, owner));
   }
 
@@ -224,9 +224,9 @@ export class DispatcherView {
     const priority = priorityOf(spec);
     const claimant = active ?? { ...owner, demand, demandKey: demandKey(demand, priority) };
     const context = {
-      nodes: [...this.#state.fleet.values()],
+      nodes: [...this.#state.nodeSet.values()],
       reservation: this.#state.reservation,
-      claimOn: (node: FleetNode) => this.#state.preemption.blockerOf(claimant, node),
+      claimOn: (node: SchedulerNode) => this.#state.preemption.blockerOf(claimant, node),
       reachedLimit: this.#state.shares.reachedLimitOf(owner.account, demandOf(spec)),
       taskOf: (id: string) => this.#state.tasks.get(id),
       wallMs,
@@ -239,7 +239,7 @@ export class DispatcherView {
     if (active?.wasPreempted && reason !== null)
       return { ...found, summary: `${reason}; ${found.summary}` };
     const isWaiting = context.reachedLimit === null && !found.nodes.some(({ fits }) => fits);
-    const mayUse = (node: FleetNode) =>
+    const mayUse = (node: SchedulerNode) =>
       !mayPreempt(this.#state.reservation.taskFor(node) ?? { priority: 0 });
     const plan =
       isWaiting && mayPreempt({ priority }) && this.#state.preemption.plan(claimant, mayUse);
@@ -262,7 +262,7 @@ export class DispatcherView {
     owner: string,
   ): Explanation & { readonly node: string | null; readonly ranks?: readonly string[] } {
     const found = this.explain(wallMs, spec, { owner });
-    const open = [...this.#state.fleet.values()].filter((_, index) => found.nodes[index]?.fits);
+    const open = [...this.#state.nodeSet.values()].filter((_, index) => found.nodes[index]?.fits);
     const demand = this.demandFor(spec, owner);
     const names = chooseDistinct(demand.nodeCount, (isUnused) =>
       place(open.filter(isUnused), demand),

@@ -6,15 +6,15 @@ import type { Explanation, RuleVerdict } from '../placement/explanation.ts';
 import { blockerOf, blockersText, explain, feasibleVerdicts, listed } from '../placement/place.ts';
 import { progressOf } from '../states.ts';
 import type { ActiveTask } from './active-task.ts';
-import type { FleetNode } from './fleet-node.ts';
 import type { PreemptionPlan } from './preemption.ts';
 import type { Reservation } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
 
 interface WaitContext {
-  readonly nodes: readonly FleetNode[];
+  readonly nodes: readonly SchedulerNode[];
   readonly reservation: Reservation;
   /** Returns the urgent task for which preemption has freed what this task needs on the node. */
-  claimOn(node: FleetNode): ActiveTask | null;
+  claimOn(node: SchedulerNode): ActiveTask | null;
   /** Describes the account's limit that holds the task back, or is null. */
   readonly reachedLimit: string | null;
   taskOf(id: string): ActiveTask | undefined;
@@ -97,13 +97,13 @@ function explainAccountLimit({ nodes }: Explanation, detail: string): Explanatio
 
 function describeBlocker(
   rule: string,
-  nodes: readonly FleetNode[],
+  nodes: readonly SchedulerNode[],
   context: WaitContext,
   demand: Demand,
 ): string | undefined {
   const { resources } = demand;
   const names = listed(nodes.map(({ name }) => name));
-  const most = (of: (node: FleetNode) => number) => Math.max(0, ...nodes.map(of));
+  const most = (of: (node: SchedulerNode) => number) => Math.max(0, ...nodes.map(of));
   switch (rule) {
     case 'cpus': {
       const all = nodes.reduce((sum, { capacity }) => sum + capacity.milliCpus, 0) / 1000;
@@ -148,7 +148,7 @@ function describeBlocker(
  * Names the tasks that hold the resources, largest first, with an estimate of the wait if possible.
  */
 function holders(
-  nodes: readonly FleetNode[],
+  nodes: readonly SchedulerNode[],
   context: WaitContext,
   needed: Demand,
   ofGpus = false,
@@ -171,7 +171,7 @@ function holders(
  * unknown.
  */
 function capacityAt(
-  node: FleetNode,
+  node: SchedulerNode,
   { resources, gpus }: Demand,
   { taskOf, wallMs }: WaitContext,
 ): number {
@@ -213,5 +213,5 @@ function nameOf({ id, record }: ActiveTask): string {
   return `${name ?? command[0]?.slice(0, 40) ?? id} (${record.owner})`;
 }
 
-const be = (nodes: readonly FleetNode[]) => (nodes.length === 1 ? 'is' : 'are');
-const have = (nodes: readonly FleetNode[]) => (nodes.length === 1 ? 'has' : 'have');
+const be = (nodes: readonly SchedulerNode[]) => (nodes.length === 1 ? 'is' : 'are');
+const have = (nodes: readonly SchedulerNode[]) => (nodes.length === 1 ? 'has' : 'have');

@@ -1,5 +1,5 @@
 /** Accumulates the resources that each account uses on each node. */
-import type { FleetNode } from '../../model/scheduler/fleet-node.ts';
+import type { SchedulerNode } from '../../model/scheduler/scheduler-node.ts';
 
 /** Amounts of use. Reserved resources count whether or not the work uses them, as in Slurm. */
 export interface Amounts {
@@ -53,7 +53,10 @@ export class UsageMeter {
 /** No single device draws more. This bounds what a faulty or hostile node can charge to an account. */
 const deviceWattsMax = 5000;
 
-type MeasuredNode = Pick<FleetNode, 'metrics' | 'reportedGpus' | 'loads' | 'gpus' | 'registration'>;
+type MeasuredNode = Pick<
+  SchedulerNode,
+  'metrics' | 'reportedGpus' | 'loads' | 'gpus' | 'registration'
+>;
 
 /**
  * Divides the power that a node measures among its tasks. A GPU's power is divided equally among the tasks

@@ -1,5 +1,5 @@
 /** Display texts and warning levels for nodes and GPUs. */
-import type { DeviceGpuView, NodeListTotals, NodeView } from '../../src/client/client.ts';
+import type { InventoryGpuView, NodeListTotals, NodeView } from '../../src/client/client.ts';
 import {
   driftSMax,
   freeCapacityOf,
@@ -10,13 +10,13 @@ import type { Level } from '../components/state.tsx';
 import { linkSpeed, ownerName, plural, sanitise, size } from '../model/format.ts';
 
 /** GPU memory usage in percent; null if unknown. */
-export function memoryShare(gpu: DeviceGpuView | null): number | null {
+export function memoryShare(gpu: InventoryGpuView | null): number | null {
   const { memory_used_bytes: used = null, memory_total_bytes: total = null } = gpu ?? {};
   return used === null || total === null || total === 0 ? null : (100 * used) / total;
 }
 
 /** Returns the Hardware tab's quick filters, omitting those with no matches. */
-export function fleetQuickFilters(totals: NodeListTotals): readonly QuickFilter[] {
+export function hardwareQuickFilters(totals: NodeListTotals): readonly QuickFilter[] {
   const filters = [
     ['Available', 'room>0', totals.nodes_available],
     ['GPUs free', 'use:free', totals.gpus_free],
@@ -51,7 +51,7 @@ export function warningsOf(node: NodeView): readonly string[] {
 }
 
 /** Formats one GPU user, such as `train llama (anna)`. */
-export function userText({ name, owner }: DeviceGpuView['used_by'][number]): string {
+export function userText({ name, owner }: InventoryGpuView['used_by'][number]): string {
   return sanitise(owner === null ? name : `${name} (${ownerName(owner)})`);
 }
 

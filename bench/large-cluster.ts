@@ -9,13 +9,16 @@ import { AuthorityStore } from '../src/cluster/pki/x509/authority-store.ts';
 import { createCertificateRequest } from '../src/cluster/pki/x509/certificate-request.ts';
 import { createSystemClock } from '../src/lib/system/clock.ts';
 import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
-import type { LightweightFleet, LightweightFleetStatus } from './support/lightweight-workers.ts';
+import type {
+  LightweightWorkers,
+  LightweightWorkersStatus,
+} from './support/lightweight-workers.ts';
 import { type BenchNode, cpuMilliseconds, residentMegabytes, startNode } from './support/node.ts';
 import { record } from './support/results.ts';
 
 const host = '127.0.0.78';
 const idleMs = 15_000;
-const fleets = [
+const sizes = [
   { count: 1000, reconnectSecondsMax: 10 },
   { count: 5000, reconnectSecondsMax: 45 },
 ];
@@ -26,22 +29,22 @@ const fleets = [
  * the same machine, start no programs and take no part in gossip.
  */
 export async function run(): Promise<void> {
-  for (const { count, reconnectSecondsMax } of fleets) await measure(count, reconnectSecondsMax);
+  for (const { count, reconnectSecondsMax } of sizes) await measure(count, reconnectSecondsMax);
 }
 
 async function measure(count: number, reconnectSecondsMax: number): Promise<void> {
   const first = await startNode(host);
   const restart = () => startNode(host, { MUSTER_HOME: first.home });
   await kill(first);
-  const fleet = await enrol(first.home, count);
+  const enrolled = await enrol(first.home, count);
   let controller = await restart();
   const workers = fork(new URL('./support/lightweight-workers.ts', import.meta.url));
-  workers.send(fleet);
-  const status = async (): Promise<LightweightFleetStatus> => {
+  workers.send(enrolled);
+  const status = async (): Promise<LightweightWorkersStatus> => {
     workers.send('status');
     return (await once(workers, 'message'))[0];
   };
-  const until = async (isDone: (now: LightweightFleetStatus) => boolean) => {
+  const until = async (isDone: (now: LightweightWorkersStatus) => boolean) => {
     while (!isDone(await status())) await delay(200);
   };
   const label = `${count.toLocaleString('en')} lightweight workers`;
@@ -103,7 +106,7 @@ async function kill({ process: daemon, client }: BenchNode): Promise<void> {
 }
 
 /** Adds the workers to the store of a stopped controller. They share one private key. */
-async function enrol(home: string, count: number): Promise<LightweightFleet> {
+async function enrol(home: string, count: number): Promise<LightweightWorkers> {
   const store = createSqliteStore({ path: join(home, 'store.sqlite') });
   await store.open();
   const cluster = await readCluster(store);

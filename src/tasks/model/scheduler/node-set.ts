@@ -7,18 +7,18 @@ import { admits, type RankedNode, Rankings } from '../placement/rankings.ts';
 import type { ClusterPolicy } from '../placement/task-policy.ts';
 import type { VolumeLocations } from '../placement/volume-locations.ts';
 import type { Moment, Timing } from '../timing.ts';
-import { FleetNode, type Member } from './fleet-node.ts';
+import { type EnrolledNode, SchedulerNode } from './scheduler-node.ts';
 
 /**
  * Holds all nodes and tracks whether they are alive. It also computes when the next sweep is due. A
  * sweep is the dispatcher's check of every node for expired deadlines.
  */
-export class Fleet {
+export class NodeSet {
   readonly #timing: Timing;
   readonly #volumes: VolumeLocations;
   readonly #onNodeOnline: () => void;
-  readonly #nodes = new Map<string, FleetNode>();
-  readonly #rankings = new Rankings<FleetNode>();
+  readonly #nodes = new Map<string, SchedulerNode>();
+  readonly #rankings = new Rankings<SchedulerNode>();
   readonly openings = new Openings();
   readonly #onChange: (change: NodeChange) => void;
   #nextSweepMs = Number.POSITIVE_INFINITY;
@@ -39,15 +39,15 @@ export class Fleet {
     this.#onNodeOnline = onNodeOnline;
   }
 
-  get(nodeId: string): FleetNode | undefined {
+  get(nodeId: string): SchedulerNode | undefined {
     return this.#nodes.get(nodeId);
   }
 
-  values(): MapIterator<FleetNode> {
+  values(): MapIterator<SchedulerNode> {
     return this.#nodes.values();
   }
 
-  delete(node: FleetNode): void {
+  delete(node: SchedulerNode): void {
     this.#nodes.delete(node.id);
     this.#isResized = true;
     this.#rankings.delete(node);
@@ -58,23 +58,27 @@ export class Fleet {
    * Returns the best node for a task's resource request and constraints, or null. See
    * `Rankings.best`.
    */
-  bestFor(key: string, demand: Demand, mayUse: (node: FleetNode) => boolean): FleetNode | null {
+  bestFor(
+    key: string,
+    demand: Demand,
+    mayUse: (node: SchedulerNode) => boolean,
+  ): SchedulerNode | null {
     return this.#rankings.best(key, demand, mayUse);
   }
 
   /**
    * Adds or updates a node. If a removed node rejoins before its attempts are marked lost, it keeps
    * those attempts.
-   * @param isNew Whether the node was not a member before.
+   * @param isNew Whether the node has just joined the cluster.
    */
-  add(at: Moment, member: Member, isNew: boolean): FleetNode {
-    const existing = this.#nodes.get(member.id);
+  add(at: Moment, enrolled: EnrolledNode, isNew: boolean): SchedulerNode {
+    const existing = this.#nodes.get(enrolled.id);
     if (existing) {
-      existing.admit(member);
+      existing.admit(enrolled);
       return existing;
     }
-    const node = new FleetNode(member, at.nowMs, this.#timing, isNew, this.#volumes);
-    this.#nodes.set(member.id, node);
+    const node = new SchedulerNode(enrolled, at.nowMs, this.#timing, isNew, this.#volumes);
+    this.#nodes.set(enrolled.id, node);
     node.changed = () => {
       this.#rankings.changed(node);
       this.openings.add(node);
@@ -97,7 +101,7 @@ export class Fleet {
   }
 
   /** Reports that a node's measurements or observations have changed. */
-  measured(node: FleetNode): void {
+  measured(node: SchedulerNode): void {
     node.revision += 1;
     if (!this.#policy?.readsMeasurements) return;
     node.changed();
@@ -121,7 +125,7 @@ export class Fleet {
     this.#nextSweepMs = Number.POSITIVE_INFINITY;
   }
 
-  markSeen(at: Moment, node: FleetNode): void {
+  markSeen(at: Moment, node: SchedulerNode): void {
     node.markSeen(at.nowMs, at.wallMs);
     this.observe(at, node);
   }
@@ -132,7 +136,7 @@ export class Fleet {
   }
 
   /** Re-evaluates a node's liveness, and records an event if its state has changed. */
-  observe(at: Moment, node: FleetNode): void {
+  observe(at: Moment, node: SchedulerNode): void {
     const liveness = node.liveness(at.nowMs);
     const { state, cause } = liveness;
     const wasOnline = node.online;
@@ -152,7 +156,7 @@ export class Fleet {
    * Stores what a node's owner currently lends to the cluster. Records an event if the node starts
    * or stops accepting tasks.
    */
-  lend(at: Moment, node: FleetNode, state: LendingState): void {
+  lend(at: Moment, node: SchedulerNode, state: LendingState): void {
     const wasClosed = node.closedReason !== null;
     node.lend(state);
     const cause = node.closedReason;

@@ -103,7 +103,7 @@ test('on a phone, each node is a card with one line per GPU', async () => {
   assert.deepEqual(pageErrors, []);
 });
 
-test('a large fleet is paged, filtered and sorted across all pages', async () => {
+test('a large cluster is paged, filtered and sorted across all pages', async () => {
   for (let index = 0; index < 200; index += 1) cluster.nodeDirectory.update(spareNode(index));
   await page.goto(`${origin()}/hardware`);
   const cards = page.getByRole('list', { name: 'Nodes' }).getByRole('listitem');

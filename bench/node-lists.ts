@@ -1,6 +1,7 @@
 /** Benchmark of the device list endpoints. */
-import { startFleet } from './support/fleet.ts';
+
 import { applyLoad } from './support/https-load.ts';
+import { startSimulatedCluster } from './support/simulated-cluster.ts';
 
 const nodes = 254;
 const connections = 20;
@@ -14,19 +15,19 @@ const requestsMax = 1_000_000;
  */
 export async function run(): Promise<void> {
   for (const gpusPerNode of [0, 8]) {
-    const fleet = await startFleet({ nodes, gpusPerNode });
+    const cluster = await startSimulatedCluster({ nodes, gpusPerNode });
     for (const path of [
       '/text/devices',
       '/api/v1/nodes?page_size=20',
       '/api/v1/nodes?page_size=100',
     ]) {
-      const request = `GET ${path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${fleet.key}\r\n\r\n`;
-      const load = { port: fleet.port, request, requestsMax };
+      const request = `GET ${path} HTTP/1.1\r\nhost: x\r\nauthorization: Bearer ${cluster.key}\r\n\r\n`;
+      const load = { port: cluster.port, request, requestsMax };
       await applyLoad({ ...load, connections, seconds: 1 });
       const one = await applyLoad({ ...load, connections: 1, seconds: 2 });
-      const before = await fleet.usage();
+      const before = await cluster.usage();
       const many = await applyLoad({ ...load, connections, seconds });
-      const cpuMs = (await fleet.usage()).cpuMs - before.cpuMs;
+      const cpuMs = (await cluster.usage()).cpuMs - before.cpuMs;
       const rate = Math.round(many.requestsPerSecond).toLocaleString('en');
       console.log(
         `${nodes} x ${gpusPerNode} GPUs ${path.padEnd(30)} p50 ${one.p50Ms.toFixed(2)} ms  ` +
@@ -34,6 +35,6 @@ export async function run(): Promise<void> {
           `${Math.round((1000 * cpuMs) / many.requests)} µs of CPU each${many.refused > 0 ? ' REFUSED' : ''}`,
       );
     }
-    await fleet.stop();
+    await cluster.stop();
   }
 }

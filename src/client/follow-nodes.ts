@@ -12,7 +12,7 @@ import { TableMirror } from './table-mirror.ts';
 import type { Transport } from './transport.ts';
 
 /** The current nodes and GPUs. Unchanged rows keep their object identity between updates. */
-export interface FollowedDevices {
+export interface FollowedNodes {
   readonly nodes: readonly NodeView[];
   readonly gpus: readonly LiveGpuView[];
   /**
@@ -25,12 +25,12 @@ export interface FollowedDevices {
 /** Delay before reconnecting after a response that was served without a controller. */
 const retryDelayMs = 3000;
 
-/** Yields the device list each time it changes. See `MusterClient.followDevices`. */
-export async function* followDevices(
+/** Yields the node list each time it changes. See `MusterClient.followNodes`. */
+export async function* followNodes(
   transport: Transport,
   path: string,
   options: ReconnectOptions,
-): AsyncGenerator<FollowedDevices> {
+): AsyncGenerator<FollowedNodes> {
   let lastEventId = '';
   let nodes = new TableMirror<NodeView>({ columns: [], rows: [] });
   let gpus = new TableMirror<LiveGpuView>({ columns: [], rows: [] });
@@ -47,7 +47,7 @@ export async function* followDevices(
     if (tables['nodes']) nodes.apply(tables['nodes']);
     if (tables['gpus']) gpus.apply(tables['gpus']);
   };
-  const read = async function* (): AsyncGenerator<FollowedDevices> {
+  const read = async function* (): AsyncGenerator<FollowedNodes> {
     let knownBy: string | null = null;
     const { signal } = options;
     for await (const { event, data, id } of transport.events({ path, signal }, lastEventId)) {

@@ -7,15 +7,15 @@ import type { TaskSpec } from '../spec.ts';
 import { defaultTiming } from '../timing.ts';
 import { ActiveTask } from './active-task.ts';
 import { lossMs } from './after-attempt.ts';
-import { FleetNode } from './fleet-node.ts';
+import { SchedulerNode } from './scheduler-node.ts';
 
 const { leaseMs, silentMs, reconnectMs } = defaultTiming;
 
-function node(): FleetNode {
-  return new FleetNode({ id: 'a', name: 'nas', draining: false }, 1000, defaultTiming, false);
+function node(): SchedulerNode {
+  return new SchedulerNode({ id: 'a', name: 'nas', draining: false }, 1000, defaultTiming, false);
 }
 
-function connected(): FleetNode {
+function connected(): SchedulerNode {
   const fresh = node();
   fresh.session = 1;
   fresh.markSeen(1000, 5000);

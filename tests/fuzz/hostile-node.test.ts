@@ -135,7 +135,7 @@ async function firstChunkOf(path: string): Promise<string> {
   return chunk.toString();
 }
 
-test(`a hostile member cannot break any API view or CLI listing (MUSTER_TEST_SEED=${seed})`, async () => {
+test(`a hostile node cannot break any API view or CLI listing (MUSTER_TEST_SEED=${seed})`, async () => {
   const random = new Random(seed);
   const held = await submit('held');
   assert.equal((await honest.run()).task_id, held);

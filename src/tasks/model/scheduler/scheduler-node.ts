@@ -124,14 +124,14 @@ const contactsToOverruleGossip = 4;
 /** An attempt that was marked lost while its node's link was open. */
 interface LostAttempt {
   readonly attempt: number;
-  /** The attempt's value in `FleetNode.tasks`. */
+  /** The attempt's value in `SchedulerNode.tasks`. */
   readonly sentMs: number | null;
   readonly gpus: readonly string[];
 }
 
 /** Records that a node stopped responding right after a task started on it. */
 export interface SuspectedCrash {
-  readonly node: FleetNode;
+  readonly node: SchedulerNode;
   /**
    * The boot id of the node's daemon when the task started. The id changes whenever the daemon
    * restarts.
@@ -140,7 +140,7 @@ export interface SuspectedCrash {
 }
 
 /** The membership data that the dispatcher receives at startup, or when a node joins. */
-export interface Member {
+export interface EnrolledNode {
   readonly id: string;
   readonly name: string;
   readonly draining: boolean;
@@ -175,7 +175,7 @@ const nothingMissed: Missed = {
  * The dispatcher's state for one node: the resources that it offers, what runs on it and when it
  * was last seen.
  */
-export class FleetNode implements RankedNode, LivenessFacts {
+export class SchedulerNode implements RankedNode, LivenessFacts {
   readonly id: string;
   name: string;
   labels: ReadonlySet<string> = new Set();
@@ -303,29 +303,29 @@ export class FleetNode implements RankedNode, LivenessFacts {
 
   /** @param isNew Whether the node has just joined, as opposed to being loaded from the store. */
   constructor(
-    member: Member,
+    enrolled: EnrolledNode,
     nowMs: number,
     timing: Timing,
     isNew: boolean,
     volumes = new VolumeLocations(),
   ) {
     this.volumes = volumes;
-    this.id = member.id;
-    this.price = member.price;
+    this.id = enrolled.id;
+    this.price = enrolled.price;
     this.observations = new NodeObservations(nowMs);
-    this.name = member.name;
-    this.labels = labelsOf(member);
-    this.draining = member.draining;
-    this.expectsLink = member.roles?.includes('worker') ?? true;
+    this.name = enrolled.name;
+    this.labels = labelsOf(enrolled);
+    this.draining = enrolled.draining;
+    this.expectsLink = enrolled.roles?.includes('worker') ?? true;
     this.isNew = isNew;
     this.publishedState = isNew ? 'joining' : 'suspect';
     this.lastContactMs = nowMs;
     this.leaseMs = timing.leaseMs;
     this.silentMs = timing.silentMs;
     this.leaseUntilMs = nowMs + timing.reconnectMs;
-    this.isOutbound = member.outbound !== undefined;
-    this.isEphemeral = member.isEphemeral ?? false;
-    this.isUntrusted = member.isUntrusted ?? false;
+    this.isOutbound = enrolled.outbound !== undefined;
+    this.isEphemeral = enrolled.isEphemeral ?? false;
+    this.isUntrusted = enrolled.isUntrusted ?? false;
     this.trustedLeaseUntilMs = this.leaseUntilMs;
   }
 
@@ -368,15 +368,15 @@ export class FleetNode implements RankedNode, LivenessFacts {
     return availableBytes - this.reserved.memoryBytes + this.#memoryUsedBytes;
   }
 
-  admit(member: Member): void {
+  admit(enrolled: EnrolledNode): void {
     this.revision += 1;
-    this.price = member.price;
-    this.name = member.name;
-    this.labels = labelsOf(member);
-    this.draining = member.draining;
+    this.price = enrolled.price;
+    this.name = enrolled.name;
+    this.labels = labelsOf(enrolled);
+    this.draining = enrolled.draining;
     if (!this.isUntrusted) this.trustedLeaseUntilMs = this.leaseUntilMs;
-    this.isUntrusted = member.isUntrusted ?? false;
-    this.isOutbound = member.outbound !== undefined;
+    this.isUntrusted = enrolled.isUntrusted ?? false;
+    this.isOutbound = enrolled.outbound !== undefined;
     if (this.isOutbound) this.gossip = 'unknown';
     if (this.removed) {
       this.publishedState = 'joining';
@@ -654,6 +654,6 @@ export class FleetNode implements RankedNode, LivenessFacts {
   }
 }
 
-function labelsOf({ labels = {}, formerNames = [] }: Member): ReadonlySet<string> {
+function labelsOf({ labels = {}, formerNames = [] }: EnrolledNode): ReadonlySet<string> {
   return new Set([...Object.entries(labels).map((label) => label.join('=')), ...formerNames]);
 }

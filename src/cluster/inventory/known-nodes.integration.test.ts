@@ -1,5 +1,5 @@
 /**
- * Tests that a node serves the device stream from its local view while the controller is
+ * Tests that a node serves the node stream from its local view while the controller is
  * unreachable.
  */
 import assert from 'node:assert/strict';

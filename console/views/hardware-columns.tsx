@@ -6,7 +6,7 @@ import {
   uptimeMsOf,
   usersText,
 } from '../../src/cluster/inventory/model/node-columns.ts';
-import type { FleetRow } from '../api/live-tables.ts';
+import type { HardwareRow } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';
 import { NodeState, Verdict } from '../components/state.tsx';
@@ -20,12 +20,12 @@ import {
   temperatureLevel,
   userText,
   warningsOf,
-} from './fleet-row.ts';
+} from './hardware-row.ts';
 
 /**
  * The columns of the Hardware table. Each row is a GPU, or a node without GPUs.
  */
-const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardware>[] = [
+const definitions: readonly ServerColumn<HardwareRow, typeof nodeListColumns.hardware>[] = [
   {
     key: 'pc',
     isLong: true,
@@ -224,13 +224,13 @@ const definitions: readonly ServerColumn<FleetRow, typeof nodeListColumns.hardwa
   },
 ];
 
-export const fleetColumns: readonly Column<FleetRow>[] = definitions.map((column) => ({
+export const hardwareColumns: readonly Column<HardwareRow>[] = definitions.map((column) => ({
   ...column,
   value: nodeListColumns.hardware[column.key],
 }));
 
 /** A node's state, followed by any warnings. */
-export function NodeStateWithWarnings({ node }: Pick<FleetRow, 'node'>) {
+export function NodeStateWithWarnings({ node }: Pick<HardwareRow, 'node'>) {
   return (
     <>
       <NodeState node={node} />
@@ -247,7 +247,7 @@ export function NodeStateWithWarnings({ node }: Pick<FleetRow, 'node'>) {
 /**
  * A GPU's users, with links to their tasks. For a node without GPUs, the number of running tasks.
  */
-export function GpuUsers({ node, gpu }: FleetRow) {
+export function GpuUsers({ node, gpu }: HardwareRow) {
   if (gpu === null) {
     const text = usersText({ node, gpu });
     if (text === null) return <span class="muted">–</span>;
@@ -277,7 +277,7 @@ export function GpuUsers({ node, gpu }: FleetRow) {
 }
 
 /** Formats used and total memory in GiB, such as `13.2 / 24.0`. */
-export function memoryText({ node, gpu }: FleetRow): string {
+export function memoryText({ node, gpu }: HardwareRow): string {
   if (gpu !== null) {
     return `${gibibytes(gpu.memory_used_bytes)} / ${gibibytes(gpu.memory_total_bytes)}`;
   }
@@ -285,7 +285,7 @@ export function memoryText({ node, gpu }: FleetRow): string {
   return `${gibibytes((node.memory_bytes * node.memory_usage) / 100)} / ${gibibytes(node.memory_bytes)}`;
 }
 
-export function modelOf(gpu: FleetRow['gpu']): string {
+export function modelOf(gpu: HardwareRow['gpu']): string {
   if (gpu === null) return '–';
   const problem = gpu.state === 'ok' ? '' : ` (${gpu.state})`;
   return sanitise(gpu.model.replace(/^NVIDIA /, '') + problem);
@@ -313,4 +313,4 @@ const gpuColumnKeys = new Set([
   'power',
   'uuid',
 ]);
-export const columnsWithoutGpus = fleetColumns.filter(({ key }) => !gpuColumnKeys.has(key));
+export const columnsWithoutGpus = hardwareColumns.filter(({ key }) => !gpuColumnKeys.has(key));

@@ -1,4 +1,4 @@
-/** Runs a controller with a simulated fleet of nodes in a child process. */
+/** Runs a controller with a cluster of simulated nodes in a child process. */
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
@@ -6,35 +6,35 @@ import type { Gpu } from '../../src/cluster/inventory/model/schemas.ts';
 import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
 import type { DataOf, LinkMessage } from '../../src/platform/link/model/messages.ts';
 
-/** Size of the simulated fleet. Every node reports new metrics each second. */
-export interface FleetSize {
+/** Size of the simulated cluster. Every node reports new metrics each second. */
+export interface ClusterSize {
   readonly nodes: number;
   readonly gpusPerNode: number;
 }
 
 /** Resource usage of the controller process. CPU time is cumulative. */
-export interface FleetUsage {
+export interface ControllerUsage {
   readonly cpuMs: number;
   readonly residentBytes: number;
 }
 
 /** A controller in a child process. Everything is real except the control links to the nodes. */
-export interface Fleet {
+export interface SimulatedCluster {
   readonly port: number;
   readonly pid: number;
   /** An API key with the viewer role. */
   readonly key: string;
   /** A single-use sign-in URL path. */
   readonly signinPath: string;
-  usage(): Promise<FleetUsage>;
+  usage(): Promise<ControllerUsage>;
   stop(): Promise<void>;
 }
 
-type Ready = Pick<Fleet, 'port' | 'key' | 'signinPath'>;
+type Ready = Pick<SimulatedCluster, 'port' | 'key' | 'signinPath'>;
 
-export async function startFleet(size: FleetSize): Promise<Fleet> {
+export async function startSimulatedCluster(size: ClusterSize): Promise<SimulatedCluster> {
   const child = fork(import.meta.filename);
-  const request = async (message: FleetSize | 'usage') => {
+  const request = async (message: ClusterSize | 'usage') => {
     child.send(message);
     const [response] = await once(child, 'message');
     return response;
@@ -44,7 +44,7 @@ export async function startFleet(size: FleetSize): Promise<Fleet> {
   return {
     ...ready,
     pid: child.pid ?? 0,
-    usage: async () => (await request('usage')) as FleetUsage,
+    usage: async () => (await request('usage')) as ControllerUsage,
     stop: async () => {
       child.kill();
       await once(child, 'exit');
@@ -52,7 +52,7 @@ export async function startFleet(size: FleetSize): Promise<Fleet> {
   };
 }
 
-async function serve(size: FleetSize): Promise<Ready> {
+async function serve(size: ClusterSize): Promise<Ready> {
   const cluster = await testCluster();
   for (let nodeIndex = 0; nodeIndex < size.nodes; nodeIndex += 1)
     startNode(cluster, nodeIndex, size.gpusPerNode);
@@ -165,11 +165,11 @@ function gpusOf(id: string, count: number): Gpu[] {
 }
 
 if (import.meta.main && process.send !== undefined) {
-  process.on('message', (message: FleetSize | 'usage') => {
+  process.on('message', (message: ClusterSize | 'usage') => {
     if (message === 'usage') {
       const { user, system } = process.cpuUsage();
       const residentBytes = process.memoryUsage.rss();
-      process.send?.({ cpuMs: (user + system) / 1000, residentBytes } satisfies FleetUsage);
+      process.send?.({ cpuMs: (user + system) / 1000, residentBytes } satisfies ControllerUsage);
     } else void serve(message).then((ready) => process.send?.(ready));
   });
 }
