@@ -295,9 +295,9 @@ storeTest('NUL and lone surrogates become U+FFFD in human-readable text', async 
 
 storeTest('the id of an owner is stored, with or without an origin', async (store) => {
   const ownerId = 'user:anna/100';
-  const tasks = [newTask(1, { ownerId }), newTask(2, { ownerId, origin: { requestId: 'a' } })];
-  await store.commit(tasks.map((task) => insert(task)));
-  for (const task of tasks) assert.deepEqual(await store.task(task.id), task);
+  const owned = [newTask(1, { ownerId }), newTask(2, { ownerId, origin: { requestId: 'a' } })];
+  await store.commit(owned.map((task) => insert(task)));
+  for (const task of owned) assert.deepEqual(await store.task(task.id), task);
 });
 
 storeTest('request ids are stored, and select audit entries', async (store) => {

@@ -52,7 +52,7 @@ const table = {
 
   'project.manage': anyOf<Owned>(is.owner, is.operator),
   /**
-   * Add a member to a project's network, whoever else is in it. Owning the project is not enough, because
+   * Add a service to a project's network that has other users. Owning the project is not enough, because
    * any user can create a project with the name of an existing network.
    */
   'project.join': anyOf<is.ProjectNetwork>(

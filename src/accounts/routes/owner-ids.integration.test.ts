@@ -1,4 +1,4 @@
-/** Tests that stored records identify their owner by id, and that those of an earlier release are migrated. */
+/** Tests that stored records identify their owner by id, and that older records are migrated. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../../daemon/testing/setup.ts';

@@ -545,7 +545,7 @@ export class Queue implements NodeTracker {
     return this.dispatcher.hasPolicy ? this.dispatcher.demandFor(spec, owner).policy : null;
   }
 
-  /** Throws UNSATISFIABLE if a task with this spec exceeds its account's quota, or no node could ever run it. */
+  /** Throws UNSATISFIABLE if such a task exceeds its account's quota, or no node could ever run it. */
   checkSatisfiable(spec: TaskSpec, owner: string): void {
     if (spec.queue_if_unsatisfiable) return;
     const quota = this.dispatcher.exceededQuota(spec, owner);

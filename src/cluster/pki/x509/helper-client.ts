@@ -1,6 +1,7 @@
 /** Starts the certificate helper process on demand and sends it requests. */
 
 import type { ChildProcess } from 'node:child_process';
+import type { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
 import type { RpcChannel } from '../../../lib/rpc/channel.ts';
 import type { InputOf, OutputOf } from '../../../lib/rpc/operations.ts';
@@ -70,7 +71,7 @@ function startHelper(): Helper {
   const channel = channelTo<CertificateProtocol>(child, 'the certificate helper process');
   // An idle helper must not keep this process alive.
   child.unref();
-  for (const pipe of [child.stdin, child.stdout])
-    if ('unref' in pipe && typeof pipe.unref === 'function') pipe.unref();
+  // The pipe of a child process has `unref`, which its declared type omits.
+  (child.stdout as Socket).unref();
   return { child, channel, callCount: 0 };
 }
