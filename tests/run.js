@@ -10,7 +10,12 @@ import { parseArgs } from 'node:util';
 import { ensureInstalled, SetupError } from '../tools/launch/install.js';
 import { findRuntime } from '../tools/launch/runtime.js';
 import { summariseCoverage, toLcov } from './setup/coverage.js';
-import { createScratchDirectory, forgetUserSettings, redirectHome } from './setup/environment.js';
+import {
+  createScratchDirectory,
+  forgetUserSettings,
+  redirectHome,
+  trackSharedDirectories,
+} from './setup/environment.js';
 import { filesOf } from './setup/jobs.js';
 import { ensurePackages, unmetNeeds } from './setup/prepare.js';
 import { flakyMax, report } from './setup/report.js';
@@ -84,6 +89,7 @@ async function main() {
   forgetUserSettings();
   const scratch = createScratchDirectory();
   const portableEnv = redirectHome(scratch);
+  if (process.getuid?.() === 0) process.once('exit', trackSharedDirectories(scratch));
   const reasons = unmetNeeds(chosen);
   const coverage = options.coverage ? new Map() : undefined;
   const { outcomes, flaky } = await runStages(chosen, {

@@ -1,5 +1,14 @@
 /** Separates a test run from the user's home directory and Muster settings. */
-import { chmodSync, mkdirSync, mkdtempSync, rmSync } from 'node:fs';
+import {
+  chmodSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readdirSync,
+  readFileSync,
+  rmdirSync,
+  rmSync,
+} from 'node:fs';
 import { homedir, tmpdir } from 'node:os';
 import { join } from 'node:path';
 
@@ -21,6 +30,30 @@ export function createScratchDirectory() {
   chmodSync(directory, 0o711);
   process.once('exit', () => rmSync(directory, { recursive: true, force: true }));
   return directory;
+}
+
+/**
+ * Returns a function that removes what the root nodes of a test run leave in directories that they share with
+ * real nodes: their claims of uid ranges, and each directory that did not exist before and is empty again.
+ *
+ * @param {string} scratch The directory that contains the nodes of the run.
+ */
+export function trackSharedDirectories(
+  scratch,
+  claims = '/run/muster-uids',
+  others = ['/var/lib/muster-attempts', '/var/lib/muster-executables'],
+) {
+  const absent = [claims, ...others].filter((directory) => !existsSync(directory));
+  return () => {
+    // A claim contains the path of its node's attempts.
+    for (const name of existsSync(claims) ? readdirSync(claims) : []) {
+      const owner = readFileSync(join(claims, name), 'utf8');
+      if (owner.startsWith(`${scratch}/`) || !existsSync(owner))
+        rmSync(join(claims, name), { force: true });
+    }
+    for (const directory of absent)
+      if (existsSync(directory) && readdirSync(directory).length === 0) rmdirSync(directory);
+  };
 }
 
 /**
