@@ -1,9 +1,10 @@
 /** Schedules random faults in the simulation. */
 import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
+import { policies } from './constraints.ts';
 import type { Controller } from './controller.ts';
 import { type Faults, noFaults } from './faults.ts';
 import { type Machine, type SimEnvironment } from './machine.ts';
-import type { SimStore } from './store.ts';
+import type { SimStore, StoredMember } from './store.ts';
 import type { World } from './world.ts';
 
 const verdicts = ['unknown', 'alive', 'failed', 'unsure', 'left'] as const;
@@ -22,6 +23,8 @@ export class Chaos {
   readonly #newMachine: (index: number) => Machine;
   /** Callbacks that revert the active faults. */
   readonly #undo = new Set<() => void>();
+  /** The record with which each machine is admitted. */
+  readonly #members = new Map<Machine, StoredMember>();
   #hasEnded = false;
   readonly #verdicts = new Map<string, GossipVerdict>();
 
@@ -41,7 +44,16 @@ export class Chaos {
     const index = this.machines.length;
     const machine = this.#newMachine(index);
     this.machines.push(machine);
-    this.#controller.admit({ id: machine.id, name: machine.id, draining: false });
+    const { random } = this.#world;
+    const member = {
+      id: machine.id,
+      name: machine.id,
+      draining: false,
+      isUntrusted: index > 0 && random.chance(this.#environment.faults.untrusted),
+      labels: { zone: random.pick(['a', 'b']) },
+    };
+    this.#members.set(machine, member);
+    this.#controller.admit(member);
     machine.startDaemon();
   }
 
@@ -62,6 +74,9 @@ export class Chaos {
     this.#every(faults.wallJumpMs, () => this.#jumpWallClock());
     this.#every(faults.drainMs, () => this.#drain());
     this.#every(faults.removeMs, () => this.#remove());
+    this.#every(faults.policyMs, () =>
+      this.#controller.setPolicy(this.#world.random.pick([null, ...policies])),
+    );
     this.#every(faults.gossipMs, () => this.#gossip());
     this.#every(faults.joinMs, () => {
       if (this.machines.length < nodesMax && this.#controller.isUp) this.join();
@@ -81,6 +96,7 @@ export class Chaos {
     for (const undo of this.#undo) undo();
     this.#controller.start();
     this.#controller.gossip(new Map());
+    this.#controller.setPolicy(null);
     this.gone?.crash();
     for (const machine of this.machines) {
       if (machine === this.gone) continue;
@@ -221,9 +237,10 @@ export class Chaos {
   #remove(): void {
     const { random } = this.#world;
     const machine = this.#machine();
-    if (machine === this.machines[0] || !this.#controller.isUp) return;
+    const member = this.#members.get(machine);
+    if (!member || machine === this.machines[0] || !this.#controller.isUp) return;
     if (this.#store.members.has(machine.id)) this.#controller.remove(machine.id);
-    else this.#controller.admit({ id: machine.id, name: machine.id, draining: false });
+    else this.#controller.admit(member);
     if (random.chance(0.2)) this.#crashController();
   }
 }

@@ -5,6 +5,8 @@ import { MusterError } from '../../src/lib/errors.ts';
 import type { Clock as ClockPort } from '../../src/lib/ports/clock.ts';
 import type { LinkSession } from '../../src/platform/link/controller/links.ts';
 import type { LinkMessage } from '../../src/platform/link/model/messages.ts';
+import { policyOf } from '../../src/policy/testing/policies.ts';
+import { Volumes } from '../../src/services/volumes/controller.ts';
 import type { TaskRecord } from '../../src/tasks/model/records.ts';
 import { ackDraft } from '../../src/tasks/model/scheduler/outbox.ts';
 import type { DispatcherView } from '../../src/tasks/model/scheduler/view.ts';
@@ -12,6 +14,7 @@ import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import type { Timing } from '../../src/tasks/model/timing.ts';
 import { admitted } from '../../src/tasks/testing/admitted.ts';
 import { createScheduler } from '../../src/tasks/testing/scheduler.ts';
+import type { SimPolicy } from './constraints.ts';
 import type { Faults } from './faults.ts';
 import { GangSubmitter } from './gangs.ts';
 import { Clock, Host } from './host.ts';
@@ -101,19 +104,27 @@ export class Controller {
       bytes: (length: number) => Uint8Array.from({ length }, () => world.random.uint32()),
     };
     const gangs = new GangSubmitter();
+    const volumes = new Volumes(
+      store,
+      clock,
+      (owner) => owner,
+      () => undefined,
+    );
     const scheduler = createScheduler({
       store,
       clock,
       random,
       timing: this.#timing,
       reconcilers: [gangs],
+      volumes,
       ...(this.ownNodeId !== null && { ownNodeId: this.ownNodeId }),
       defer: (run) => host.after(0, run),
-      createDispatcher: (...args) => new RefereedDispatcher(world, ...args),
+      createDispatcher: (...args) => new RefereedDispatcher(world, this.#oracle, ...args),
       failed: (error) => world.abort(error),
     });
     this.#process = { ...scheduler, host, connection, gangs, sessions: new Set() };
-    world.spawn(scheduler.start());
+    this.#activatePolicy();
+    world.spawn(volumes.start().then(scheduler.start));
     world.settle();
   }
 
@@ -155,6 +166,7 @@ export class Controller {
       id: ++this.#sessionCount,
       address: machine.id,
       send: (draft) => {
+        this.#oracle.sends(machine.id, draft);
         if (!this.holdsLease()) link.close();
         else if (process.links.maySend(machine.id, draft.message_type)) session.toWorker(draft);
       },
@@ -231,6 +243,20 @@ export class Controller {
       rejected();
     });
     this.#world.spawn(response);
+  }
+
+  setPolicy(policy: SimPolicy | null): void {
+    this.#world.note(
+      'controller',
+      `sets the policy ${policy?.source.split('\n').at(-2) ?? 'none'}`,
+    );
+    this.#store.policy = policy;
+    this.#activatePolicy();
+  }
+
+  #activatePolicy(): void {
+    const { policy } = this.#store;
+    this.#process?.queue.setPolicy(policy && policyOf(policy.source));
   }
 
   drain(nodeId: string, enabled: boolean): void {

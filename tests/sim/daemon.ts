@@ -322,7 +322,7 @@ export class Daemon {
         },
         capabilities: [...tags],
         drivers: ['exec'],
-        features: ['volumes', 'preemptible', 'nodes'],
+        features: ['volumes', 'secrets', 'preemptible', 'nodes'],
         isolation_levels: [0, 2],
         attempts: this.executor.attempts(),
         heartbeat_ms: environment.timing.heartbeatMs,

@@ -35,6 +35,8 @@ export interface Faults {
   readonly drainMs: number;
   readonly removeMs: number;
   readonly joinMs: number;
+  /** An admin replaces or removes the placement policy. */
+  readonly policyMs: number;
   /** The gossip verdict for a node changes at random. It may be wrong. */
   readonly gossipMs: number;
   /** Probability that a commit fails although the disk is not full. */
@@ -53,6 +55,8 @@ export interface Faults {
   readonly filesMs: number;
   /** Probability that one machine is lost permanently. */
   readonly permanentLoss: number;
+  /** Probability that a node other than the first is untrusted when it is admitted. */
+  readonly untrusted: number;
   /** Maximum clock drift, as a fraction. */
   readonly clockError: number;
 }
@@ -83,6 +87,7 @@ export function randomFaults(random: Random): Faults {
     drainMs: meanMs(30_000, 20 * minute),
     removeMs: meanMs(60_000, 20 * minute),
     joinMs: meanMs(60_000, 20 * minute),
+    policyMs: meanMs(10_000, 10 * minute),
     gossipMs: meanMs(5000, 10 * minute),
     commitFails: sometimes(random.float() * 0.2, 0),
     commitMs: sometimes(random.logarithmic(5, 60_000), 5),
@@ -92,6 +97,7 @@ export function randomFaults(random: Random): Faults {
     unprepared: sometimes(random.float() * 0.3, 0),
     filesMs: sometimes(60_000, 50),
     permanentLoss: sometimes(0.5, 0),
+    untrusted: sometimes(0.4, 0),
     clockError: sometimes(0.01, 0.0002),
   };
 }
@@ -114,6 +120,7 @@ export const noFaults: Faults = {
   drainMs: Number.POSITIVE_INFINITY,
   removeMs: Number.POSITIVE_INFINITY,
   joinMs: Number.POSITIVE_INFINITY,
+  policyMs: Number.POSITIVE_INFINITY,
   gossipMs: Number.POSITIVE_INFINITY,
   commitFails: 0,
   commitMs: 5,
@@ -123,5 +130,6 @@ export const noFaults: Faults = {
   unprepared: 0,
   filesMs: 50,
   permanentLoss: 0,
+  untrusted: 0,
   clockError: 0.0001,
 };

@@ -21,6 +21,7 @@ const liveness = 'src/cluster/nodes/model/liveness.ts';
 const outbox = 'src/tasks/model/scheduler/outbox.ts';
 const after = 'src/tasks/model/scheduler/after-attempt.ts';
 const rules = 'src/tasks/model/placement/rules.ts';
+const trust = 'src/tasks/model/placement/trust.ts';
 const queue = 'src/tasks/controller/queue.ts';
 const commitLoop = 'src/platform/store/controller/commit-loop.ts';
 
@@ -379,6 +380,49 @@ export const mutations: readonly Mutation[] = [
     file: liveness,
     from: 'nowMs - lastContactMs <= toleratedSilenceMs(facts)',
     to: 'true',
+  },
+  // Policies, trust and volumes
+  {
+    name: 'policy: a task that an admit rule rejects is placed',
+    file: rules,
+    from: '!(policy?.rejection ?? policy?.refusal(node))',
+    to: '!policy?.refusal(node)',
+  },
+  {
+    name: 'policy: a place rule that depends on the load is ignored',
+    file: rules,
+    from: '!(policy?.rejection ?? policy?.refusal(node))',
+    to: '!policy?.rejection',
+  },
+  {
+    name: 'policy: a change does not apply to queued tasks',
+    file: tasks,
+    from: 'task.setPolicy(policy);',
+    to: '',
+  },
+  {
+    name: 'trust: work with secrets may run on an untrusted node',
+    file: trust,
+    from: "['secrets', 'volumes',",
+    to: "['volumes',",
+  },
+  {
+    name: 'trust: ordinary work may run on an untrusted node',
+    file: trust,
+    from: "spec.allow_untrusted === true ? null : 'default'",
+    to: 'null',
+  },
+  {
+    name: 'volume: a task is placed on another node than its volume',
+    file: rules,
+    from: 'volumes?.findOnOtherNode(id, demand.volumes) === undefined',
+    to: 'true',
+  },
+  {
+    name: 'volume: a restarted controller forgets the locations',
+    file: 'src/services/volumes/controller.ts',
+    from: 'this.locations.put(name, nodeId);\n      if (!isUnused)',
+    to: 'if (!isUnused)',
   },
   // Gossip
   {

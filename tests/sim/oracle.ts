@@ -3,7 +3,7 @@
  * processes.
  */
 
-import type { DataOf } from '../../src/platform/link/model/messages.ts';
+import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import { taskLimits } from '../../src/tasks/limits.ts';
 import { addResources, noResources } from '../../src/tasks/model/placement/candidate.ts';
 import { demandOf } from '../../src/tasks/model/placement/demand.ts';
@@ -11,6 +11,7 @@ import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { isTerminal } from '../../src/tasks/model/states.ts';
 import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
+import { needsTrust, VolumeOracle } from './constraints.ts';
 import type { Daemon } from './daemon.ts';
 import { checkGangs } from './gangs.ts';
 import type { Machine } from './machine.ts';
@@ -32,6 +33,7 @@ const killAfterResumeMs = 2 * watchdogMs + killMsMax;
 export class Oracle {
   readonly #world: World;
   readonly #store: SimStore;
+  readonly #volumes: VolumeOracle;
   readonly #acknowledged = new Set<string>();
   readonly #rejected = new Set<string>();
   readonly #cancelRequested = new Set<string>();
@@ -43,6 +45,7 @@ export class Oracle {
   constructor(world: World, store: SimStore) {
     this.#world = world;
     this.#store = store;
+    this.#volumes = new VolumeOracle(world, store);
   }
 
   get runCount(): number {
@@ -165,6 +168,24 @@ export class Oracle {
       this.#world.fail(`${key} is rejected, but was started`);
   }
 
+  /** Called when the dispatcher places a task. A later change of the policy does not affect the attempt. */
+  placed(key: string, spec: TaskSpec, nodeId: string): void {
+    const { policy, members } = this.#store;
+    const node = members.get(nodeId);
+    if (node && policy?.allows(spec, node) === false)
+      this.#world.fail(`${key} is assigned to ${nodeId}, which the policy excludes`);
+  }
+
+  /** Called with each message that the controller sends to a node. */
+  sends(nodeId: string, draft: OutgoingMessage): void {
+    if (draft.message_type !== 'task_assign' || !this.#store.members.get(nodeId)?.isUntrusted)
+      return;
+    const { task_id: taskId } = draft.data.task;
+    const spec = this.#store.tasks.get(taskId)?.spec;
+    if (spec && needsTrust(spec))
+      this.#world.fail(`${taskId} requires trust, but is sent to the untrusted node ${nodeId}`);
+  }
+
   /** Called when the driver launches an attempt. */
   launches(machine: Machine, key: string): void {
     if (machine.daemon && this.#cancelled.get(machine.daemon)?.has(key)) {
@@ -187,6 +208,7 @@ export class Oracle {
     this.#live.set(taskId, others.add(process));
     for (const other of others) if (other !== process) this.#checkOverlap(process, other);
     this.#checkCapacity(machine);
+    this.#volumes.processStarted(process);
   }
 
   #checkOverlap(process: Process, other: Process): void {

@@ -8,6 +8,7 @@ import type { Batch, Send } from '../../src/tasks/model/scheduler/outbox.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import type { Timing } from '../../src/tasks/model/timing.ts';
 import { type Mirror, mustWait } from './mirror.ts';
+import type { Oracle } from './oracle.ts';
 import { keyOf } from './store.ts';
 import type { World } from './world.ts';
 
@@ -17,6 +18,7 @@ const lateMsMax = 10;
 /** Checks each batch of one dispatcher against the specified rules, as modelled by `Mirror`. */
 export class Referee {
   readonly #world: World;
+  readonly #oracle: Oracle;
   readonly #timing: Timing;
   readonly #dispatcher: Dispatcher;
   readonly #mirror: Mirror;
@@ -25,8 +27,15 @@ export class Referee {
   readonly #lost = new Set<string>();
   readonly #demands = new WeakMap<TaskSpec, Resources>();
 
-  constructor(world: World, timing: Timing, dispatcher: Dispatcher, mirror: Mirror) {
+  constructor(
+    world: World,
+    oracle: Oracle,
+    timing: Timing,
+    dispatcher: Dispatcher,
+    mirror: Mirror,
+  ) {
     this.#world = world;
+    this.#oracle = oracle;
     this.#timing = timing;
     this.#dispatcher = dispatcher;
     this.#mirror = mirror;
@@ -54,6 +63,8 @@ export class Referee {
     const key = keyOf({ taskId, attempt });
     if (this.#assigned.has(key) || !this.#dispatcher.isCurrent({ nodeId, session, draft })) return;
     this.#assigned.add(key);
+    const task = this.#dispatcher.view.task(taskId);
+    if (task) this.#oracle.placed(key, task.spec, nodeId);
     const sight = this.#mirror.observations.get(nodeId);
     const failAssignment = (detail: string) =>
       this.#world.fail(`${key} is assigned to ${nodeId}, ${detail}`);

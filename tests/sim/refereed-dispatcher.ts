@@ -5,6 +5,7 @@ import { Dispatcher, type DispatcherInput } from '../../src/tasks/model/schedule
 import type { Batch, ImmediateEvent } from '../../src/tasks/model/scheduler/outbox.ts';
 import { defaultTiming, type Moment } from '../../src/tasks/model/timing.ts';
 import { Mirror } from './mirror.ts';
+import type { Oracle } from './oracle.ts';
 import { Referee } from './referee.ts';
 import type { World } from './world.ts';
 
@@ -15,6 +16,7 @@ export class RefereedDispatcher extends Dispatcher {
 
   constructor(
     world: World,
+    oracle: Oracle,
     timing = defaultTiming,
     volumes?: VolumeLocations,
     ownerOf?: OwnerOf,
@@ -23,7 +25,7 @@ export class RefereedDispatcher extends Dispatcher {
     super(timing, volumes, ownerOf, ownNodeId);
     this.#world = world;
     this.#mirror = new Mirror(timing, ownNodeId);
-    this.#referee = new Referee(world, timing, this, this.#mirror);
+    this.#referee = new Referee(world, oracle, timing, this, this.#mirror);
   }
 
   override restore(...args: Parameters<Dispatcher['restore']>): readonly ImmediateEvent[] {

@@ -1,14 +1,16 @@
 /** The simulated controller's durable store. */
 import type { NodeRecord } from '../../src/cluster/identity/model/node-record.ts';
 import type { Write } from '../../src/platform/store/ports.ts';
+import type { VolumeRecord } from '../../src/services/volumes/controller.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
 import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
 import { isTerminal } from '../../src/tasks/model/states.ts';
 import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
+import type { SimPolicy } from './constraints.ts';
 import type { World } from './world.ts';
 
 /** The fields of a node's record that a simulation chooses. */
-export type StoredMember = Pick<NodeRecord, 'id' | 'name' | 'draining'>;
+export type StoredMember = Pick<NodeRecord, 'id' | 'name' | 'draining' | 'isUntrusted' | 'labels'>;
 
 /** The tasks and attempts in one commit. */
 export type TaskChanges = Pick<Batch, 'inserts' | 'updates' | 'attempts'>;
@@ -29,6 +31,7 @@ export class SimStore {
   readonly tasks = new Map<string, TaskRecord>();
   readonly attempts = new Map<string, AttemptRecord>();
   readonly members = new Map<string, NodeRecord>();
+  policy: SimPolicy | null = null;
   /** Documents by collection, then by id. */
   readonly #collections = new Map<string, Map<string, unknown>>([['nodes', this.members]]);
   readonly #active = new Set<string>();
@@ -67,6 +70,12 @@ export class SimStore {
 
   documents(collection: string): { readonly id: string; readonly body: unknown }[] {
     return [...this.#collection(collection)].map(([id, body]) => ({ id, body }));
+  }
+
+  /** Returns the id of the node that has the volume, or undefined if the volume does not exist. */
+  volumeNode(name: string): string | undefined {
+    // Only `Volumes` writes this collection.
+    return (this.#collection('volumes').get(name) as VolumeRecord | undefined)?.nodeId;
   }
 
   #collection(name: string): Map<string, unknown> {

@@ -1,6 +1,7 @@
 /** Generates the simulation's workload. */
 import { makeTaskId } from '../../src/lib/ids.ts';
 import type { TaskSpec } from '../../src/tasks/model/spec.ts';
+import { hasLostVolume, volumeNamesOf, workloadNames } from './constraints.ts';
 import type { Controller } from './controller.ts';
 import { mustWait } from './mirror.ts';
 import { commandOf } from './process.ts';
@@ -18,6 +19,7 @@ export class Workload {
   readonly #gapMs: number;
   /** Probability of cancelling a task on each submission. */
   #cancelProbability: number;
+  readonly #volumeProbability: number;
   readonly #hasGangs: boolean;
   #hasEnded = false;
   #sequence = 0;
@@ -29,6 +31,7 @@ export class Workload {
     this.#store = store;
     this.#gapMs = world.random.logarithmic(500, 60_000);
     this.#cancelProbability = world.random.chance(0.5) ? 0.3 : 0.05;
+    this.#volumeProbability = world.random.chance(0.5) ? 0.2 : 0;
   }
 
   start(): void {
@@ -49,8 +52,8 @@ export class Workload {
   }
 
   /**
-   * Cancels tasks that can never end: those that match no node, and those waiting for a permanently
-   * lost node.
+   * Cancels tasks that can never end: those that match no node, and those that wait for a permanently
+   * lost node or for a volume on one.
    */
   cancelStuckTasks(goneNodeId: string | null): void {
     const nodes = (spec: TaskSpec) =>
@@ -58,7 +61,8 @@ export class Workload {
     for (const { id, spec, nodeId } of this.#store.activeTasks()) {
       const isWaiting = mustWait(spec) && nodeId === goneNodeId;
       const lacksNodes = spec.nodes !== undefined && (nodes(spec)?.length ?? 0) < spec.nodes;
-      if (isWaiting || lacksNodes || spec.requirements?.tags?.includes(noTag))
+      const lacksVolume = hasLostVolume(this.#store, volumeNamesOf(spec), goneNodeId);
+      if (isWaiting || lacksNodes || lacksVolume || spec.requirements?.tags?.includes(noTag))
         this.#controller.cancel(id);
     }
   }
@@ -73,7 +77,7 @@ export class Workload {
     if (active.length > 100) return;
     if (this.#hasGangs && random.chance(0.4)) return this.#submitGang();
     const count = random.chance(0.7) ? 1 : random.integer(2, 10);
-    const spec = this.#spec();
+    const spec = random.chance(this.#volumeProbability) ? this.#volumeSpec() : this.#spec();
     this.#controller.submit(Array.from({ length: count }, () => ({ id: this.#newId(), spec })));
   }
 
@@ -87,6 +91,13 @@ export class Workload {
 
   #newId(): string {
     return makeTaskId(this.#controller.clock.wallNow(), ++this.#sequence, 0);
+  }
+
+  /** The task fits on every node, because its volume may be on any of them. */
+  #volumeSpec(): TaskSpec {
+    const { requirements: _anywhere, ...spec } = this.#spec();
+    const volumes = { [`v${this.#world.random.integer(1, 3)}`]: '/data' };
+    return { ...spec, volumes, resources: { cpus: 0.1, memory_bytes: 2 ** 26 } };
   }
 
   #spec(): TaskSpec {
@@ -104,6 +115,9 @@ export class Workload {
         cpus: random.pick([0.1, 0.5, 1, 2]),
         memory_bytes: random.pick([64, 256, 1024]) * 2 ** 20,
       },
+      name: random.pick(workloadNames),
+      ...(random.chance(0.5) ? { allow_untrusted: true } : {}),
+      ...(random.chance(0.1) ? { secrets: { token: 'TOKEN' } } : {}),
       priority,
       ...(priority !== 'urgent' && random.chance(0.5) ? { preemptible: true } : {}),
       on_disconnect: onDisconnect,
