@@ -214,6 +214,16 @@ test('a service on every node starts on open nodes, and keeps the replicas of of
   assert.deepEqual([pins(result), actions(result)], [['b'], [1, 'gone']]);
 });
 
+test('a version of a service on every node does not become stable while no node can run it', () => {
+  const nodes = {
+    openFor: () => [],
+    offline: () => ['a'],
+    spreadTargets: () => ({ eligible: [], next: null }),
+  };
+  const service = updated({ ...web, isEach: true });
+  assert.equal(plan(service, [replica('old')], { nodes }).service.isProven, false);
+});
+
 test('the youngest replica of a crowded node moves, and stops when its replacement is ready', () => {
   const service = { ...web, replicas: 2 };
   const crowded = [replica('r1'), replica('r2', { ageMs: 1 })];

@@ -569,11 +569,13 @@ export function reconcileEach(
   });
   const failure = steps.find((step) => step.failure !== null)?.failure ?? null;
   if (failure !== null) return { ...noSteps, startOn: [], failure };
+  // A version that no node can run has not become ready, so it must not count as stable.
+  const lacksSlots = here.length === 0 && shape.replicas > 0;
   return {
     startOn: steps.flatMap(({ slot, start }) => (start > 0 ? [slot] : [])),
     stop: [...idsOf(stray), ...steps.flatMap(({ stop }) => stop)],
     failure: null,
-    isSettled: stray.length === 0 && steps.every(({ isSettled }) => isSettled),
+    isSettled: !lacksSlots && stray.length === 0 && steps.every(({ isSettled }) => isSettled),
     reconcileAfterMs: Math.min(
       Number.POSITIVE_INFINITY,
       ...steps.map(({ reconcileAfterMs }) => reconcileAfterMs),
