@@ -160,8 +160,25 @@ export class Volumes {
         isUnused: true,
         ...(project && { project }),
       };
-      return fresh.map((name) => this.#volumes.put(name, { name, ...about }));
+      return fresh.map((name) => this.#create({ name, ...about }));
     });
+  }
+
+  /** Returns the step that records a volume, which the scheduler has already given a location. */
+  #create(volume: VolumeRecord): Step {
+    const { name } = volume;
+    const step = this.#volumes.put(name, volume);
+    return {
+      write: step.write,
+      apply: () => {
+        const undo = step.apply();
+        this.locations.setUnstored(name, false);
+        return () => {
+          undo();
+          this.locations.setUnstored(name, this.find(name) === undefined);
+        };
+      },
+    };
   }
 
   /** Records the volumes with which an attempt has started for the first time. */

@@ -5,6 +5,8 @@ interface VolumeLocation {
   readonly nodeId: string;
   /** The tasks that are using the volume, by id. */
   readonly users: Map<string, VolumeAccess>;
+  /** See `setUnstored`. */
+  isUnstored?: boolean;
 }
 
 interface VolumeDemand {
@@ -33,6 +35,21 @@ export class VolumeLocations {
   delete(name: string): void {
     this.#locations.delete(name);
     this.#created.delete(name);
+  }
+
+  /**
+   * Sets whether the commit with a new volume's record has failed. No attempt has then been sent with the
+   * volume, so its location is forgotten as soon as no task is placed with it.
+   */
+  setUnstored(name: string, isUnstored: boolean): void {
+    const location = this.#locations.get(name);
+    if (location) location.isUnstored = isUnstored;
+    this.#forgetIfAbandoned(name);
+  }
+
+  #forgetIfAbandoned(name: string): void {
+    const location = this.#locations.get(name);
+    if (location?.isUnstored && location.users.size === 0) this.delete(name);
   }
 
   /** Records that the volume's node has created its directory. */
@@ -80,6 +97,9 @@ export class VolumeLocations {
   }
 
   release(taskId: string, names: readonly string[]): void {
-    for (const name of names) this.#locations.get(name)?.users.delete(taskId);
+    for (const name of names) {
+      this.#locations.get(name)?.users.delete(taskId);
+      this.#forgetIfAbandoned(name);
+    }
   }
 }
