@@ -5,7 +5,10 @@ import { MusterError } from '../../src/lib/errors.ts';
 import type { Clock as ClockPort } from '../../src/lib/ports/clock.ts';
 import type { LinkSession } from '../../src/platform/link/controller/links.ts';
 import type { LinkMessage } from '../../src/platform/link/model/messages.ts';
+import { commitWith } from '../../src/platform/store/controller/collection.ts';
 import { policyOf } from '../../src/policy/testing/policies.ts';
+import { Services } from '../../src/services/controller/services.ts';
+import type { ServiceRecord } from '../../src/services/model/service.ts';
 import { Volumes } from '../../src/services/volumes/controller.ts';
 import type { TaskRecord } from '../../src/tasks/model/records.ts';
 import { ackDraft } from '../../src/tasks/model/scheduler/outbox.ts';
@@ -35,6 +38,7 @@ interface ControllerProcess extends ReturnType<typeof createScheduler> {
   readonly host: Host;
   readonly connection: StoreConnection;
   readonly gangs: GangSubmitter;
+  readonly services: Services;
   readonly sessions: Set<Session>;
 }
 
@@ -80,6 +84,10 @@ export class Controller {
     return this.#process?.queue.dispatcher;
   }
 
+  get services(): Pick<Services, 'find' | 'routes'> | undefined {
+    return this.#process?.services;
+  }
+
   get host(): Host | undefined {
     return this.#process?.host;
   }
@@ -110,21 +118,30 @@ export class Controller {
       (owner) => owner,
       () => undefined,
     );
+    const services: Services = new Services({
+      store,
+      clock,
+      random,
+      wake: () => scheduler.queue.wake(),
+      addressOf: (nodeId) => scheduler.nodeDirectory.addressOf(nodeId),
+      mayCreateVolumes: () => true,
+      publishRoutes: () => this.#oracle.publishes(services.routes ?? { services: [] }),
+    });
     const scheduler = createScheduler({
       store,
       clock,
       random,
       timing: this.#timing,
-      reconcilers: [gangs],
+      reconcilers: [services, gangs],
       volumes,
       ...(this.ownNodeId !== null && { ownNodeId: this.ownNodeId }),
       defer: (run) => host.after(0, run),
       createDispatcher: (...args) => new RefereedDispatcher(world, this.#oracle, ...args),
       failed: (error) => world.abort(error),
     });
-    this.#process = { ...scheduler, host, connection, gangs, sessions: new Set() };
+    this.#process = { ...scheduler, host, connection, gangs, services, sessions: new Set() };
     this.#activatePolicy();
-    world.spawn(volumes.start().then(scheduler.start));
+    world.spawn(Promise.all([volumes.start(), services.start()]).then(scheduler.start));
     world.settle();
   }
 
@@ -229,6 +246,17 @@ export class Controller {
       ({ queue }) => queue.cancel(taskId, 'by a client'),
       () => this.#oracle.cancelAcknowledged(taskId),
     );
+  }
+
+  saveService(service: ServiceRecord): void {
+    const { name, generation, replicas } = service;
+    this.#world.note('controller', `saves ${name}: version ${generation}, ${replicas} replicas`);
+    this.#request(({ services }) => services.save(service, commitWith()));
+  }
+
+  removeService(service: ServiceRecord): void {
+    this.#world.note('controller', `removes ${service.name}`);
+    this.#request(({ services }) => services.remove(service, commitWith()));
   }
 
   /** Runs an API request. If the controller is down or crashes first, neither callback is called. */

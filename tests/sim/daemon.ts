@@ -1,5 +1,6 @@
 /** The simulated worker daemon, which wraps the production executor. */
 
+import type { NodePolicy } from '../../src/cluster/nodes/model/policy.ts';
 import type {
   DataOf,
   LinkMessage,
@@ -11,6 +12,8 @@ import {
   type ExecutorCommand,
   type ExecutorInput,
 } from '../../src/tasks/model/executor.ts';
+import type { Readiness } from '../../src/tasks/model/outcome.ts';
+import { features } from '../../src/tasks/model/placement/demand.ts';
 import { defaultPolicy } from '../../src/tasks/model/placement/node-policy.ts';
 import { Host } from './host.ts';
 import type { Directory, Machine } from './machine.ts';
@@ -22,11 +25,14 @@ import type { Timer, World } from './world.ts';
 /** Bounds of the reconnection backoff. */
 const backOffMinMs = 500;
 const backOffMaxMs = 30_000;
+const healthCheckMs = 1000;
+const policy: NodePolicy = { ...defaultPolicy, network_features: ['ports'] };
 
 /** State of an attempt from its assignment until it is retired. */
 interface TrackedAttempt {
   readonly assignment: Assignment;
   directory: Directory | null;
+  readiness: Readiness | null;
   isAborted: boolean;
   hasEnded: boolean;
 }
@@ -64,7 +70,7 @@ export class Daemon {
       whenClosed: 'finish' as const,
       drivers: new Set(['exec']),
       isolationLevels: new Set(['none', 'sandbox'] as const),
-      policy: defaultPolicy,
+      policy,
     };
     this.executor = new Executor(lending, timing);
   }
@@ -170,6 +176,7 @@ export class Daemon {
     const activeAttempts: TrackedAttempt = {
       assignment,
       directory: null,
+      readiness: null,
       isAborted: false,
       hasEnded: false,
     };
@@ -202,6 +209,20 @@ export class Daemon {
     const { taskId, attempt } = process.assignment;
     const startedAtWallMs = this.machine.clock.wallNow() - runningForMs;
     this.#handle({ type: 'started', taskId, attempt, startedAtWallMs, runningForMs });
+    if (process.assignment.spec.ports) this.#checkHealth(process);
+  }
+
+  /** Reports each change of a process's readiness, until the process is ready. */
+  #checkHealth(process: Process): void {
+    const tracked = this.#activeAttempts.get(process.key);
+    if (!tracked || !process.isAlive) return;
+    const readiness = { is_ready: process.hasListened, ports: { http: 8080 } };
+    if (readiness.is_ready !== tracked.readiness?.is_ready) {
+      tracked.readiness = readiness;
+      const { taskId, attempt } = process.assignment;
+      this.#send({ message_type: 'task_progress', data: { task_id: taskId, attempt, readiness } });
+    }
+    if (!readiness.is_ready) this.host.after(healthCheckMs, () => this.#checkHealth(process));
   }
 
   #unprepared({ taskId, attempt }: Assignment, lost: boolean): void {
@@ -322,9 +343,13 @@ export class Daemon {
         },
         capabilities: [...tags],
         drivers: ['exec'],
-        features: ['volumes', 'secrets', 'preemptible', 'nodes'],
+        features: [...features],
+        policy,
         isolation_levels: [0, 2],
-        attempts: this.executor.attempts(),
+        attempts: this.executor.attempts().map((one) => {
+          const { readiness } = this.#activeAttempts.get(`${one.task_id}/${one.attempt}`) ?? {};
+          return readiness ? { ...one, readiness } : one;
+        }),
         heartbeat_ms: environment.timing.heartbeatMs,
         addresses: [],
         https_port: 0,

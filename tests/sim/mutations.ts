@@ -1,5 +1,5 @@
 /**
- * Deliberate bugs in the scheduler and the executor, which mutate.ts uses to test the simulator.
+ * Deliberate bugs in the controller and the executor, which mutate.ts uses to test the simulator.
  */
 
 /** A source change that introduces a bug. The simulator must detect it. */
@@ -22,6 +22,8 @@ const outbox = 'src/tasks/model/scheduler/outbox.ts';
 const after = 'src/tasks/model/scheduler/after-attempt.ts';
 const rules = 'src/tasks/model/placement/rules.ts';
 const trust = 'src/tasks/model/placement/trust.ts';
+const service = 'src/services/model/service.ts';
+const routes = 'src/services/model/routes.ts';
 const queue = 'src/tasks/controller/queue.ts';
 const commitLoop = 'src/platform/store/controller/commit-loop.ts';
 
@@ -423,6 +425,49 @@ export const mutations: readonly Mutation[] = [
     file: 'src/services/volumes/controller.ts',
     from: 'this.locations.put(name, nodeId);\n      if (!isUnused)',
     to: 'if (!isUnused)',
+  },
+  // Services
+  {
+    name: 'service: an update stops old replicas before their replacements are ready',
+    file: service,
+    from: 'ready + serving.length - enough',
+    to: 'current.length + serving.length - enough',
+  },
+  {
+    name: 'service: surplus replicas keep running',
+    file: service,
+    from: '[...surplus, ...idle,',
+    to: '[...idle,',
+  },
+  {
+    name: 'service: a failed update is not rolled back',
+    file: 'src/services/model/plan.ts',
+    from: 'if (steps.failure !== null) {',
+    to: 'if (false) {',
+  },
+  {
+    name: 'service: a version that no node can run becomes stable',
+    file: service,
+    from: '!lacksSlots && ',
+    to: '',
+  },
+  {
+    name: 'service: the replicas of a removed service keep running',
+    file: 'src/services/controller/services.ts',
+    from: 'this.#stopRemoved(id, tasks, result);',
+    to: 'void id;',
+  },
+  {
+    name: 'service: a replica is routed before it is ready',
+    file: routes,
+    from: '.filter(({ isServing }) => isServing)',
+    to: '',
+  },
+  {
+    name: 'service: a stopping replica is routed',
+    file: routes,
+    from: ' || cancelReason !== null',
+    to: '',
   },
   // Gossip
   {

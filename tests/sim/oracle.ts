@@ -3,6 +3,7 @@
  * processes.
  */
 
+import type { ServiceRoutes } from '../../src/gateway/model/routes.ts';
 import type { DataOf, OutgoingMessage } from '../../src/platform/link/model/messages.ts';
 import { taskLimits } from '../../src/tasks/limits.ts';
 import { addResources, noResources } from '../../src/tasks/model/placement/candidate.ts';
@@ -112,8 +113,12 @@ export class Oracle {
       this.#world.fail(`${task.id} is ${task.state}, but ${detail}`);
     if (task.endedAt === null) mismatch('it has no end time');
     if (task.state === 'cancelled') {
-      // `checkGangs` checks the cancellation of a rank.
-      if (task.spec.nodes === undefined && !this.#cancelRequested.has(task.id))
+      // `checkGangs` checks the cancellation of a rank. The planner cancels replicas.
+      if (
+        task.spec.nodes === undefined &&
+        task.spec.lifetime !== 'service' &&
+        !this.#cancelRequested.has(task.id)
+      )
         mismatch('no client cancelled it');
       return;
     }
@@ -184,6 +189,20 @@ export class Oracle {
     const spec = this.#store.tasks.get(taskId)?.spec;
     if (spec && needsTrust(spec))
       this.#world.fail(`${taskId} requires trust, but is sent to the untrusted node ${nodeId}`);
+  }
+
+  /** Checks that a new routing table lists only replicas that have become ready and are still wanted. */
+  publishes(routes: ServiceRoutes): void {
+    for (const { name, nodeId, key } of routedReplicas(routes)) {
+      const fail = (problem: string) => this.#world.fail(`${name} is routed to ${key}, ${problem}`);
+      const run = this.#runs.get(key);
+      if (!run?.hasListened) return fail('which has never been ready');
+      if (run.machine.id !== nodeId) fail(`which does not run on ${nodeId}`);
+      const task = this.#store.tasks.get(run.assignment.taskId);
+      if (task?.spec.name !== name) return fail('which belongs to another service');
+      if (task.attempt > run.assignment.attempt) fail('which is superseded');
+      if (task.cancelReason !== null || isTerminal(task.state)) fail('which was stopped');
+    }
   }
 
   /** Called when the driver launches an attempt. */
@@ -262,10 +281,10 @@ export class Oracle {
     this.#world.fail(`${machine.id} rejects ${ref.task_id} despite free capacity: ${ref.reason}`);
   }
 
-  /** Checks that every task with a stored cancellation has ended. */
+  /** Checks that every task with a stored cancellation has ended, except for replicas, which still change. */
   checkCancelsDone(): void {
     for (const task of this.#store.activeTasks()) {
-      if (task.cancelReason === null) continue;
+      if (task.cancelReason === null || task.spec.lifetime === 'service') continue;
       this.#world.fail(`${task.id} was cancelled and is still ${task.state} on ${task.nodeId}`);
     }
   }
@@ -321,9 +340,9 @@ export class Oracle {
     }
     const completed = new Set<string>();
     for (const { taskId, attempt, state } of this.#store.attempts.values()) {
-      // A rank that has completed runs again if its job is retried.
-      if (state !== 'completed' || this.#store.tasks.get(taskId)?.spec.nodes !== undefined)
-        continue;
+      // A rank that has completed runs again if its job is retried, and a replica always does.
+      const { nodes, lifetime } = this.#store.tasks.get(taskId)?.spec ?? {};
+      if (state !== 'completed' || nodes !== undefined || lifetime === 'service') continue;
       if (completed.has(taskId)) this.#world.fail(`${taskId} completed more than once`);
       if (this.#store.tasks.get(taskId)?.attempt !== attempt) {
         this.#world.fail(
@@ -333,4 +352,15 @@ export class Oracle {
       completed.add(taskId);
     }
   }
+}
+
+/** Lists the entries of a routing table with their attempt keys. */
+export function routedReplicas({ services }: ServiceRoutes) {
+  return services.flatMap(({ name, replicas }) =>
+    replicas.map(({ id, node_id: nodeId }) => ({
+      name,
+      nodeId,
+      key: id.slice(0, id.lastIndexOf('/')),
+    })),
+  );
 }

@@ -16,7 +16,7 @@ export function commandOf({ runMs, exitCode, onTerm }: Behaviour): string[] {
   return ['sim', String(runMs), String(exitCode), onTerm];
 }
 
-function behaviourOf([, runMs, exitCode, onTerm]: readonly string[]): Behaviour {
+export function behaviourOf([, runMs, exitCode, onTerm]: readonly string[]): Behaviour {
   // `commandOf` builds every command, so `onTerm` is valid.
   return {
     runMs: Number(runMs),
@@ -33,6 +33,8 @@ export interface Exit {
   readonly isLeaseExpired: boolean;
 }
 
+/** Time after which a process with ports accepts connections. */
+export const listenMs = 3000;
 /** Maximum time for a supervisor to detect lease expiry. */
 export const watchdogMs = 1000;
 /** Maximum time for a daemon to detect that a process has exited. */
@@ -77,6 +79,12 @@ export class Process {
 
   get isAlive(): boolean {
     return this.startedMs >= 0 && this.endedMs < 0;
+  }
+
+  /** Whether the process has run long enough to accept connections. It may have ended since. */
+  get hasListened(): boolean {
+    const untilMs = this.hasEnded ? this.endedMs : this.#world.nowMs;
+    return this.startedMs >= 0 && untilMs - this.startedMs >= listenMs;
   }
 
   get hasEnded(): boolean {

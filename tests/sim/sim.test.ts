@@ -9,9 +9,15 @@ import { SeedFailure, simulate } from './simulate.ts';
 import { SimFailure, World } from './world.ts';
 
 test('the invariants hold on every seed', () => {
-  let preemptions = 0;
-  for (const seed of seedsOr(seeds, 1000)) preemptions += simulate(seed).preemptionCount;
-  assert.ok(preemptions > 0, 'the workload causes preemptions');
+  const runs = [...seedsOr(seeds, 1000)].map((seed) => simulate(seed));
+  assert.ok(
+    runs.some(({ preemptionCount }) => preemptionCount > 0),
+    'the workload causes preemptions',
+  );
+  assert.ok(
+    runs.some(({ replicaCount }) => replicaCount > 0),
+    'the workload includes services',
+  );
 });
 
 test('a seed replays exactly', () => {

@@ -8,6 +8,7 @@ import { Controller } from './controller.ts';
 import { type Faults, randomFaults } from './faults.ts';
 import { Machine } from './machine.ts';
 import { Oracle } from './oracle.ts';
+import { ServiceWorkload } from './services.ts';
 import { SimStore } from './store.ts';
 import { Workload } from './workload.ts';
 import { World } from './world.ts';
@@ -42,6 +43,7 @@ export interface Summary {
   readonly eventCount: number;
   readonly taskCount: number;
   readonly attemptCount: number;
+  readonly replicaCount: number;
   readonly preemptionCount: number;
 }
 
@@ -99,16 +101,20 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
   };
   const chaos = new Chaos({ environment, store, newMachine });
   const workload = new Workload(world, controller, store, hasGangs);
+  const services = new ServiceWorkload(world, controller, store);
   // Even seeds treat the first machine as the controller's own, whose contact proves nothing.
   if (seed % 2 === 0) controller.ownNodeId = 'n0';
   controller.start();
   for (let count = random.integer(1, 5); count > 0; count--) chaos.join();
   workload.start();
+  // A multi-node job may need whole nodes, which replicas would never release.
+  if (!hasGangs && random.chance(0.5)) services.start();
   chaos.start();
   world.runUntil(random.logarithmic(120_000, 1_800_000));
   world.note('all', 'no more faults');
   chaos.end();
   workload.endCancels();
+  services.end();
   world.runUntil(world.nowMs + reconnectMs);
   const strays = oracle.strays();
   world.runUntil(world.nowMs + strayMsMax);
@@ -118,7 +124,11 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
   workload.end();
   // A commit in progress may still add a task.
   world.runUntil(world.nowMs + 10_000);
-  workload.cancelStuckTasks(chaos.gone?.id ?? null);
+  const goneNodeId = chaos.gone?.id ?? null;
+  workload.cancelStuckTasks(goneNodeId);
+  world.runUntil(world.nowMs + endMsMax, () => !store.hasBatchTasks);
+  const machines = chaos.machines.filter(({ id }) => store.members.has(id) && id !== goneNodeId);
+  services.finish(machines, goneNodeId, faults.delayMs);
   world.runUntil(world.nowMs + endMsMax, () => store.activeCount === 0);
   world.runUntil(world.nowMs + cleanMs + delaysMax * faults.delayMs);
   oracle.finish();
@@ -130,6 +140,8 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
     eventCount: world.eventCount,
     taskCount: store.tasks.size,
     attemptCount: oracle.runCount,
+    replicaCount: [...store.tasks.values()].filter(({ spec }) => spec.lifetime === 'service')
+      .length,
     preemptionCount: [...store.attempts.values()].filter(({ state }) => state === 'preempted')
       .length,
   };

@@ -1,6 +1,7 @@
 /** The simulated controller's durable store. */
 import type { NodeRecord } from '../../src/cluster/identity/model/node-record.ts';
 import type { Write } from '../../src/platform/store/ports.ts';
+import type { ServiceRecord } from '../../src/services/model/service.ts';
 import type { VolumeRecord } from '../../src/services/volumes/controller.ts';
 import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
 import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
@@ -72,6 +73,11 @@ export class SimStore {
     return [...this.#collection(collection)].map(([id, body]) => ({ id, body }));
   }
 
+  services(): readonly ServiceRecord[] {
+    // Only `Services` writes this collection.
+    return [...this.#collection('services').values()] as ServiceRecord[];
+  }
+
   /** Returns the id of the node that has the volume, or undefined if the volume does not exist. */
   volumeNode(name: string): string | undefined {
     // Only `Volumes` writes this collection.
@@ -96,6 +102,11 @@ export class SimStore {
 
   get activeCount(): number {
     return this.#active.size;
+  }
+
+  /** Whether a task other than a replica is active. */
+  get hasBatchTasks(): boolean {
+    return this.#active.values().some((id) => this.tasks.get(id)?.spec.lifetime !== 'service');
   }
 
   #put(task: TaskRecord): void {

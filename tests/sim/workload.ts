@@ -59,6 +59,7 @@ export class Workload {
     const nodes = (spec: TaskSpec) =>
       this.#controller.dispatcher?.nodesFor(spec, 'local').filter(({ id }) => id !== goneNodeId);
     for (const { id, spec, nodeId } of this.#store.activeTasks()) {
+      if (spec.lifetime === 'service') continue;
       const isWaiting = mustWait(spec) && nodeId === goneNodeId;
       const lacksNodes = spec.nodes !== undefined && (nodes(spec)?.length ?? 0) < spec.nodes;
       const lacksVolume = hasLostVolume(this.#store, volumeNamesOf(spec), goneNodeId);
