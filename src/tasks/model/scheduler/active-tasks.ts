@@ -396,6 +396,7 @@ export class ActiveTasks {
     record.outcome = outcome;
     task.isUnreachable = false;
     task.preemptionReason = null;
+    task.isEvicted = false;
     task.wasPreempted = state === 'preempted';
     // After a long stable run, earlier failures should not affect the backoff.
     if (endedAt - (record.startedAt ?? endedAt) >= lossCountResetMs) {

@@ -676,7 +676,9 @@ export class Dispatcher {
     const task = this.#tasks.get(ref.task_id);
     const isCurrent =
       task?.isPlaced && task.record.nodeId === nodeId && task.record.attempt === ref.attempt;
-    return isCurrent && isTrustedFor(this.#nodes.get(nodeId) ?? {}, task.record.spec)
+    return isCurrent &&
+      !task.isEvicted &&
+      isTrustedFor(this.#nodes.get(nodeId) ?? {}, task.record.spec)
       ? task
       : undefined;
   }
@@ -862,7 +864,11 @@ export class Dispatcher {
    * therefore replaced only after the node's lease has expired.
    */
   #evict(at: Moment, node: SchedulerNode, task: ActiveTask): void {
-    this.#send(node, cancelDraft(task.ref, 'SIGKILL', true));
+    task.isEvicted = true;
+    // Do not wait for a commit. Heartbeats renew the attempt's lease even while commits fail.
+    const draft = cancelDraft(task.ref, 'SIGKILL', true);
+    if (node.session !== null)
+      this.#outbox.sendImmediately({ nodeId: node.id, session: node.session, draft });
     const expiredMs = node.trustedLeaseUntilMs + this.#timing.exclusiveMarginMs;
     if (task.record.spec.on_disconnect === 'exclusive' && at.nowMs < expiredMs) {
       return this.#nodes.sweepBefore(expiredMs);
@@ -895,7 +901,7 @@ export class Dispatcher {
   #sweepTask(at: Moment, node: SchedulerNode, taskId: string, sentMs: number | null): void {
     const task = this.#tasks.get(taskId);
     if (!task) return;
-    if (!isTrustedFor(node, task.record.spec)) return this.#evict(at, node, task);
+    if (task.isEvicted || !isTrustedFor(node, task.record.spec)) return this.#evict(at, node, task);
     const lostAtMs = this.#lossMs(at, node, task);
     if (lostAtMs <= at.nowMs) return this.#markLost(at, node, task, sentMs);
     this.#nodes.sweepBefore(lostAtMs);
