@@ -77,6 +77,7 @@ export class Chaos {
     this.#every(faults.policyMs, () =>
       this.#controller.setPolicy(this.#world.random.pick([null, ...policies])),
     );
+    this.#every(faults.distrustMs, () => this.#distrust());
     this.#every(faults.gossipMs, () => this.#gossip());
     this.#every(faults.joinMs, () => {
       if (this.machines.length < nodesMax && this.#controller.isUp) this.join();
@@ -231,6 +232,14 @@ export class Chaos {
     const { id } = this.#machine();
     const member = this.#store.members.get(id);
     if (member && this.#controller.isUp) this.#controller.drain(id, !member.draining);
+  }
+
+  #distrust(): void {
+    const machine = this.#machine();
+    const { id } = machine;
+    if (machine === this.machines[0] || this.#store.members.get(id)?.isUntrusted !== false) return;
+    this.#controller.setTrust(id, false);
+    this.#undoAfter(this.#pauseMs(), () => this.#controller.setTrust(id, true));
   }
 
   /** Removes a random node, or readmits it if it was removed. The first node is never removed. */

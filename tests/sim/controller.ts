@@ -294,6 +294,14 @@ export class Controller {
     this.#updateNode({ ...record, draining: enabled });
   }
 
+  setTrust(nodeId: string, isTrusted: boolean): void {
+    const record = this.#store.members.get(nodeId);
+    if (!record) return;
+    this.#world.note('controller', `${isTrusted ? 'trusts' : 'distrusts'} ${nodeId}`);
+    if (!isTrusted) this.#oracle.distrusted(nodeId);
+    this.#updateNode({ ...record, isUntrusted: !isTrusted });
+  }
+
   admit(member: StoredMember): void {
     this.#world.note('controller', `admits ${member.id}`);
     this.#updateNode({

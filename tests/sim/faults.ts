@@ -37,6 +37,8 @@ export interface Faults {
   readonly joinMs: number;
   /** An admin replaces or removes the placement policy. */
   readonly policyMs: number;
+  /** A node is marked as untrusted, and later as trusted again. */
+  readonly distrustMs: number;
   /** The gossip verdict for a node changes at random. It may be wrong. */
   readonly gossipMs: number;
   /** Probability that a commit fails although the disk is not full. */
@@ -88,6 +90,7 @@ export function randomFaults(random: Random): Faults {
     removeMs: meanMs(60_000, 20 * minute),
     joinMs: meanMs(60_000, 20 * minute),
     policyMs: meanMs(10_000, 10 * minute),
+    distrustMs: meanMs(30_000, 20 * minute),
     gossipMs: meanMs(5000, 10 * minute),
     commitFails: sometimes(random.float() * 0.2, 0),
     commitMs: sometimes(random.logarithmic(5, 60_000), 5),
@@ -121,6 +124,7 @@ export const noFaults: Faults = {
   removeMs: Number.POSITIVE_INFINITY,
   joinMs: Number.POSITIVE_INFINITY,
   policyMs: Number.POSITIVE_INFINITY,
+  distrustMs: Number.POSITIVE_INFINITY,
   gossipMs: Number.POSITIVE_INFINITY,
   commitFails: 0,
   commitMs: 5,

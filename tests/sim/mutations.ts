@@ -415,6 +415,12 @@ export const mutations: readonly Mutation[] = [
     to: 'null',
   },
   {
+    name: 'trust: restoring trust revives an evicted attempt',
+    file: dispatcher,
+    from: 'task.isEvicted = true;',
+    to: '',
+  },
+  {
     name: 'volume: a task is placed on another node than its volume',
     file: rules,
     from: 'volumes?.findOnOtherNode(id, demand.volumes) === undefined',

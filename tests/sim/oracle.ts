@@ -38,6 +38,7 @@ export class Oracle {
   readonly #acknowledged = new Set<string>();
   readonly #rejected = new Set<string>();
   readonly #cancelRequested = new Set<string>();
+  readonly #distrusted = new Set<string>();
   /** Every process that has started, by attempt key. */
   readonly #runs = new Map<string, Process>();
   readonly #live = new Map<string, Set<Process>>();
@@ -173,6 +174,15 @@ export class Oracle {
       this.#world.fail(`${key} is rejected, but was started`);
   }
 
+  distrusted(nodeId: string): void {
+    this.#distrusted.add(nodeId);
+  }
+
+  /** Whether the task requires trust and the node has lost it at some time. Such work is killed at once. */
+  mayEvict(nodeId: string, spec: TaskSpec): boolean {
+    return this.#distrusted.has(nodeId) && needsTrust(spec);
+  }
+
   /** Called when the dispatcher places a task. A later change of the policy does not affect the attempt. */
   placed(key: string, spec: TaskSpec, nodeId: string): void {
     const { policy, members } = this.#store;
@@ -200,6 +210,8 @@ export class Oracle {
       if (run.machine.id !== nodeId) fail(`which does not run on ${nodeId}`);
       const task = this.#store.tasks.get(run.assignment.taskId);
       if (task?.spec.name !== name) return fail('which belongs to another service');
+      if (this.#store.members.get(nodeId)?.isUntrusted && needsTrust(task.spec))
+        fail('whose node is untrusted');
       if (task.attempt > run.assignment.attempt) fail('which is superseded');
       if (task.cancelReason !== null || isTerminal(task.state)) fail('which was stopped');
     }
@@ -324,6 +336,7 @@ export class Oracle {
   retired(machine: Machine, key: AttemptKey): void {
     const task = this.#store.tasks.get(key.taskId);
     if (!task || task.attempt > key.attempt || isTerminal(task.state)) return;
+    if (this.mayEvict(machine.id, task.spec)) return;
     const isPlaced = task.state === 'assigned' || task.state === 'running';
     if (task.nodeId !== machine.id || (!isPlaced && this.#store.attempts.has(keyOf(key)))) return;
     this.#world.fail(`${machine.id} discards ${keyOf(key)} before its result is stored`);

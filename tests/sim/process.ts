@@ -114,6 +114,7 @@ export class Process {
     const nowMs = this.machine.clock.now();
     if (signal === 'SIGTERM') this.#termMs = Math.min(this.#termMs, nowMs);
     if (signal !== 'SIGKILL' || this.assignment.spec.on_disconnect === 'exclusive') return;
+    if (this.machine.environment.oracle.mayEvict(this.machine.id, this.assignment.spec)) return;
     if (nowMs - this.#termMs >= this.machine.environment.timing.killGraceMs - graceSlackMs) return;
     this.#world.fail(`${this.key} is killed without its grace period`);
   }

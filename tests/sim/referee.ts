@@ -120,6 +120,10 @@ export class Referee {
       this.#world.fail(
         `${keyOf(attempt)} (${onDisconnect}) is marked lost ${detail}: ${attempt.reason}`,
       );
+    if (attempt.reason?.endsWith('is no longer trusted')) {
+      if (!this.#oracle.mayEvict(attempt.nodeId, task.spec)) failEarlyLoss('without a cause');
+      return;
+    }
     if (onDisconnect === 'exclusive') {
       const { overdueMs } = sight;
       if (overdueMs < this.#timing.exclusiveMarginMs)
