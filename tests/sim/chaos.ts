@@ -4,7 +4,7 @@ import { policies } from './constraints.ts';
 import type { Controller } from './controller.ts';
 import { type Faults, noFaults } from './faults.ts';
 import { type Machine, type SimEnvironment } from './machine.ts';
-import type { SimStore, StoredMember } from './store.ts';
+import type { SimNode, SimStore } from './store.ts';
 import type { World } from './world.ts';
 
 const verdicts = ['unknown', 'alive', 'failed', 'unsure', 'left'] as const;
@@ -24,7 +24,7 @@ export class Chaos {
   /** Callbacks that revert the active faults. */
   readonly #undo = new Set<() => void>();
   /** The record with which each machine is admitted. */
-  readonly #members = new Map<Machine, StoredMember>();
+  readonly #admitted = new Map<Machine, SimNode>();
   #hasEnded = false;
   readonly #verdicts = new Map<string, GossipVerdict>();
 
@@ -45,15 +45,15 @@ export class Chaos {
     const machine = this.#newMachine(index);
     this.machines.push(machine);
     const { random } = this.#world;
-    const member = {
+    const node = {
       id: machine.id,
       name: machine.id,
       draining: false,
       isUntrusted: index > 0 && random.chance(this.#environment.faults.untrusted),
       labels: { zone: random.pick(['a', 'b']) },
     };
-    this.#members.set(machine, member);
-    this.#controller.admit(member);
+    this.#admitted.set(machine, node);
+    this.#controller.admit(node);
     machine.startDaemon();
   }
 
@@ -230,14 +230,14 @@ export class Chaos {
 
   #drain(): void {
     const { id } = this.#machine();
-    const member = this.#store.members.get(id);
-    if (member && this.#controller.isUp) this.#controller.drain(id, !member.draining);
+    const node = this.#store.nodes.get(id);
+    if (node && this.#controller.isUp) this.#controller.drain(id, !node.draining);
   }
 
   #distrust(): void {
     const machine = this.#machine();
     const { id } = machine;
-    if (machine === this.machines[0] || this.#store.members.get(id)?.isUntrusted !== false) return;
+    if (machine === this.machines[0] || this.#store.nodes.get(id)?.isUntrusted !== false) return;
     this.#controller.setTrust(id, false);
     this.#undoAfter(this.#pauseMs(), () => this.#controller.setTrust(id, true));
   }
@@ -246,10 +246,10 @@ export class Chaos {
   #remove(): void {
     const { random } = this.#world;
     const machine = this.#machine();
-    const member = this.#members.get(machine);
-    if (!member || machine === this.machines[0] || !this.#controller.isUp) return;
-    if (this.#store.members.has(machine.id)) this.#controller.remove(machine.id);
-    else this.#controller.admit(member);
+    const node = this.#admitted.get(machine);
+    if (!node || machine === this.machines[0] || !this.#controller.isUp) return;
+    if (this.#store.nodes.has(machine.id)) this.#controller.remove(machine.id);
+    else this.#controller.admit(node);
     if (random.chance(0.2)) this.#crashController();
   }
 }

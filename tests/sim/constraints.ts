@@ -50,7 +50,7 @@ export function hasLostVolume(
   goneNodeId: string | null,
 ): boolean {
   const nodeIds = names.flatMap((name) => store.volumeNode(name) ?? []);
-  return nodeIds.some((id) => id === goneNodeId || !store.members.has(id));
+  return nodeIds.some((id) => id === goneNodeId || !store.nodes.has(id));
 }
 
 /** Checks that each volume stays on one machine, and has one writer at a time. */

@@ -26,7 +26,7 @@ import type { Machine } from './machine.ts';
 import type { Oracle } from './oracle.ts';
 import { RefereedDispatcher } from './refereed-dispatcher.ts';
 import { Session } from './session.ts';
-import type { SimStore, StoredMember } from './store.ts';
+import type { SimNode, SimStore } from './store.ts';
 import { StoreConnection } from './store-connection.ts';
 import type { World } from './world.ts';
 
@@ -178,7 +178,7 @@ export class Controller {
   /** Accepts a connection from a daemon. Returns null if the controller is down or the node is unknown. */
   accept(machine: Machine, worker: Receiver): Session | null {
     const process = this.#process;
-    if (!process || !this.#store.members.has(machine.id)) return null;
+    if (!process || !this.#store.nodes.has(machine.id)) return null;
     const link: LinkSession = {
       id: ++this.#sessionCount,
       address: machine.id,
@@ -288,24 +288,24 @@ export class Controller {
   }
 
   drain(nodeId: string, enabled: boolean): void {
-    const record = this.#store.members.get(nodeId);
+    const record = this.#store.nodes.get(nodeId);
     if (!record) return;
     this.#world.note('controller', `${enabled ? 'drains' : 'undrains'} ${nodeId}`);
     this.#updateNode({ ...record, draining: enabled });
   }
 
   setTrust(nodeId: string, isTrusted: boolean): void {
-    const record = this.#store.members.get(nodeId);
+    const record = this.#store.nodes.get(nodeId);
     if (!record) return;
     this.#world.note('controller', `${isTrusted ? 'trusts' : 'distrusts'} ${nodeId}`);
     if (!isTrusted) this.#oracle.distrusted(nodeId);
     this.#updateNode({ ...record, isUntrusted: !isTrusted });
   }
 
-  admit(member: StoredMember): void {
-    this.#world.note('controller', `admits ${member.id}`);
+  admit(node: SimNode): void {
+    this.#world.note('controller', `admits ${node.id}`);
     this.#updateNode({
-      ...member,
+      ...node,
       state: 'active',
       roles: ['worker'],
       localRole: 'submitter',
@@ -319,14 +319,14 @@ export class Controller {
   }
 
   remove(nodeId: string): void {
-    const record = this.#store.members.get(nodeId);
+    const record = this.#store.nodes.get(nodeId);
     this.#world.note('controller', `removes ${nodeId}`);
     if (record) this.#updateNode({ ...record, state: 'removed' });
   }
 
   #updateNode(record: NodeRecord): void {
-    if (record.state === 'removed') this.#store.members.delete(record.id);
-    else this.#store.members.set(record.id, record);
+    if (record.state === 'removed') this.#store.nodes.delete(record.id);
+    else this.#store.nodes.set(record.id, record);
     this.#process?.nodeDirectory.update(record);
   }
 

@@ -185,16 +185,15 @@ export class Oracle {
 
   /** Called when the dispatcher places a task. A later change of the policy does not affect the attempt. */
   placed(key: string, spec: TaskSpec, nodeId: string): void {
-    const { policy, members } = this.#store;
-    const node = members.get(nodeId);
+    const { policy, nodes } = this.#store;
+    const node = nodes.get(nodeId);
     if (node && policy?.allows(spec, node) === false)
       this.#world.fail(`${key} is assigned to ${nodeId}, which the policy excludes`);
   }
 
   /** Called with each message that the controller sends to a node. */
   sends(nodeId: string, draft: OutgoingMessage): void {
-    if (draft.message_type !== 'task_assign' || !this.#store.members.get(nodeId)?.isUntrusted)
-      return;
+    if (draft.message_type !== 'task_assign' || !this.#store.nodes.get(nodeId)?.isUntrusted) return;
     const { task_id: taskId } = draft.data.task;
     const spec = this.#store.tasks.get(taskId)?.spec;
     if (spec && needsTrust(spec))
@@ -210,7 +209,7 @@ export class Oracle {
       if (run.machine.id !== nodeId) fail(`which does not run on ${nodeId}`);
       const task = this.#store.tasks.get(run.assignment.taskId);
       if (task?.spec.name !== name) return fail('which belongs to another service');
-      if (this.#store.members.get(nodeId)?.isUntrusted && needsTrust(task.spec))
+      if (this.#store.nodes.get(nodeId)?.isUntrusted && needsTrust(task.spec))
         fail('whose node is untrusted');
       if (task.attempt > run.assignment.attempt) fail('which is superseded');
       if (task.cancelReason !== null || isTerminal(task.state)) fail('which was stopped');
@@ -315,7 +314,7 @@ export class Oracle {
   /** Checks that these stray processes have exited, except on nodes that were removed. */
   checkStraysExited(strays: readonly Process[]): void {
     for (const { key, machine, isAlive } of strays) {
-      if (!isAlive || !this.#store.members.has(machine.id)) continue;
+      if (!isAlive || !this.#store.nodes.has(machine.id)) continue;
       this.#world.fail(`stray attempt ${key} is still running on ${machine.id}`);
     }
   }

@@ -94,7 +94,7 @@ export class ServiceWorkload {
   /**
    * Checks that the services converge, and that a rolling update without faults keeps all replicas available.
    * Then removes the services. Call it after all faults and all other tasks have ended.
-   * @param machines The machines that are members and are not lost permanently.
+   * @param machines The machines that are enrolled and are not lost permanently.
    * @param delayMs The upper bound of the mean network delay, which remains after the faults have ended.
    */
   finish(machines: readonly Machine[], goneNodeId: string | null, delayMs: number): void {
@@ -145,13 +145,11 @@ export class ServiceWorkload {
   /** Describes how the true processes and the routes differ from the stored service, or returns null. */
   #divergenceOf(service: ServiceRecord, machines: readonly Machine[]): string | null {
     const { name, spec, isEach } = service;
-    const { members, tasks } = this.#store;
+    const { nodes, tasks } = this.#store;
     const isReplica = ({ assignment }: Process) =>
       tasks.get(assignment.taskId)?.spec.name === name && assignment.spec.lifetime === 'service';
     const running = machines.flatMap(({ processes }) => [...processes].filter(isReplica));
-    const eligible = machines.filter(
-      ({ id }) => !members.get(id)?.isUntrusted || !needsTrust(spec),
-    );
+    const eligible = machines.filter(({ id }) => !nodes.get(id)?.isUntrusted || !needsTrust(spec));
     const wanted = isEach ? eligible.length : service.replicas;
     if (running.length !== wanted) return `${name} runs ${running.length} of ${wanted} replicas`;
     if (isEach && new Set(running.map(({ machine }) => machine)).size < wanted)

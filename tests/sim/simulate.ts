@@ -127,7 +127,7 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
   const goneNodeId = chaos.gone?.id ?? null;
   workload.cancelStuckTasks(goneNodeId);
   world.runUntil(world.nowMs + endMsMax, () => !store.hasBatchTasks);
-  const machines = chaos.machines.filter(({ id }) => store.members.has(id) && id !== goneNodeId);
+  const machines = chaos.machines.filter(({ id }) => store.nodes.has(id) && id !== goneNodeId);
   services.finish(machines, goneNodeId, faults.delayMs);
   world.runUntil(world.nowMs + endMsMax, () => store.activeCount === 0);
   world.runUntil(world.nowMs + cleanMs + delaysMax * faults.delayMs);
@@ -147,7 +147,7 @@ function runScenario(world: World, seed: number, faults: Faults, hasGangs: boole
   };
 }
 
-/** Checks that no state remains in memory or on the members' disks. */
+/** Checks that no state remains in memory or on the nodes' disks. */
 function checkClean(world: World, chaos: Chaos, controller: Controller, store: SimStore): void {
   const { dispatcher } = controller;
   if (!dispatcher || dispatcher.activeCount > 0) world.fail('the dispatcher still holds tasks');
@@ -158,7 +158,7 @@ function checkClean(world: World, chaos: Chaos, controller: Controller, store: S
     }
   }
   for (const machine of chaos.machines) {
-    if (!store.members.has(machine.id) || machine === chaos.gone) continue;
+    if (!store.nodes.has(machine.id) || machine === chaos.gone) continue;
     const { daemon, directories, processes } = machine;
     if (!daemon?.link) world.fail(`${machine.id} has no link`);
     if (daemon.executor.attempts().length > 0) world.fail(`${machine.id} still holds attempts`);

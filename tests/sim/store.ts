@@ -11,7 +11,7 @@ import type { SimPolicy } from './constraints.ts';
 import type { World } from './world.ts';
 
 /** The fields of a node's record that a simulation chooses. */
-export type StoredMember = Pick<NodeRecord, 'id' | 'name' | 'draining' | 'isUntrusted' | 'labels'>;
+export type SimNode = Pick<NodeRecord, 'id' | 'name' | 'draining' | 'isUntrusted' | 'labels'>;
 
 /** The tasks and attempts in one commit. */
 export type TaskChanges = Pick<Batch, 'inserts' | 'updates' | 'attempts'>;
@@ -31,10 +31,10 @@ export function taskChangesOf(writes: readonly Write[]): TaskChanges {
 export class SimStore {
   readonly tasks = new Map<string, TaskRecord>();
   readonly attempts = new Map<string, AttemptRecord>();
-  readonly members = new Map<string, NodeRecord>();
+  readonly nodes = new Map<string, NodeRecord>();
   policy: SimPolicy | null = null;
   /** Documents by collection, then by id. */
-  readonly #collections = new Map<string, Map<string, unknown>>([['nodes', this.members]]);
+  readonly #collections = new Map<string, Map<string, unknown>>([['nodes', this.nodes]]);
   readonly #active = new Set<string>();
   readonly #world: World;
 
