@@ -12,16 +12,17 @@ import type { FormError } from '../model/task-form.ts';
 /** A failed request, with the code, message, details and suggestion of the API's error envelope. */
 export class ApiError extends Error {
   readonly code: string;
+  readonly reasonCode: ErrorEnvelope['reason_code'];
   readonly details: string | null;
   readonly suggestion: string | null;
   /** Path of the invalid field, such as `['resources', 'cpus']`; empty for other errors. */
   readonly field: readonly string[];
 
-  constructor(error: Pick<ErrorEnvelope, 'error_code' | 'message' | 'details' | 'suggestion'>) {
+  constructor(error: Omit<ErrorEnvelope, 'status' | 'timestamp' | 'request_id'>) {
     super(error.message);
-    const [, path] = /^the field (\S+) is (?:not valid|missing)$/.exec(error.message) ?? [];
-    this.field = path?.split('/') ?? [];
+    this.field = error.field?.split('/') ?? [];
     this.code = error.error_code;
+    this.reasonCode = error.reason_code;
     this.details = error.details;
     this.suggestion = error.suggestion;
   }
@@ -34,6 +35,8 @@ export function unwrapForm<Parsed extends { readonly ok: true }>(
   if (result.ok) return result;
   throw new ApiError({
     error_code: 'INVALID_ARGUMENT',
+    reason_code: 'invalid_field',
+    field: result.field,
     message: `the field ${result.field} is not valid`,
     details: result.problem,
     suggestion: null,

@@ -162,8 +162,8 @@ function Editor({
 
 /** Turns a problem in the policy file into an error of its field, which disappears on the next edit. */
 function showAtSource(thrown: unknown): never {
-  const { message, details, suggestion } = toApiError(thrown);
-  if (message !== 'the policy is not valid') throw thrown;
+  const { reasonCode, details, suggestion } = toApiError(thrown);
+  if (reasonCode !== 'invalid_policy') throw thrown;
   return unwrapForm<never>({ ok: false, field: 'source', problem: `${details}; ${suggestion}` });
 }
 

@@ -4,19 +4,16 @@ import { formatDuration } from '../lib/duration.ts';
 import { type MusterError, reworded } from '../lib/errors.ts';
 import { formatSize } from '../lib/size.ts';
 
-/** The message and details of a range error from `src/platform/http/validation.ts`. */
-const rangeError =
-  /^the field (\S+) is not valid\nthe value must be ([\d.]+).* or (more|less); received ([\d.]+)/;
-
 /** Returns the error unchanged unless it is a range error for the value of one of the command's flags. */
 export function inTermsOfFlag(error: MusterError, command: Command): MusterError {
-  const [, field, limit, side, value] = rangeError.exec(`${error.message}\n${error.details}`) ?? [];
-  if (field === undefined) return error;
-  const flag = flagFor(command, field, Number(value));
+  const { field, range } = error.reason ?? {};
+  if (field === undefined || range === undefined) return error;
+  const { value, limit } = range;
+  const flag = flagFor(command, field, value);
   if (flag === undefined) return error;
   return reworded(error, {
     message: `--${flag}: the value is out of range`,
-    details: `expected ${withUnit(field, Number(limit))} or ${side}`,
+    details: `expected ${withUnit(field, limit)} or ${value < limit ? 'more' : 'less'}`,
     suggestion: undefined,
   });
 }

@@ -2,7 +2,14 @@
 
 import { existsSync } from 'node:fs';
 import { groupSocketPath, rootHome } from '../lib/data-directory.ts';
-import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../lib/errors.ts';
+import {
+  type ErrorCode,
+  type ErrorReason,
+  errorMeanings,
+  MusterError,
+  reasonCodes,
+  toMusterError,
+} from '../lib/errors.ts';
 import { printable } from '../lib/printable.ts';
 import { isRequestId } from '../lib/request-context.ts';
 import { tlsError } from '../lib/tls-errors.ts';
@@ -165,9 +172,27 @@ export function errorFromResponse(httpStatus: number, body: string, target: stri
     .filter(Boolean)
     .join('; ');
   return new MusterError(code, textOr(envelope['message'], 'the request was rejected'), {
+    reason: reasonOf(envelope),
     ...(details ? { details } : {}),
     ...(suggestion ? { suggestion } : {}),
   });
+}
+
+/** Returns the reason in an error envelope, or undefined if it has none that this release knows. */
+function reasonOf({
+  reason_code: text,
+  field,
+  range,
+}: Partial<Record<string, unknown>>): ErrorReason | undefined {
+  const code = reasonCodes.find((known) => known === text);
+  if (code === undefined) return undefined;
+  const { value, limit }: Partial<Record<string, unknown>> =
+    typeof range === 'object' ? { ...range } : {};
+  return {
+    code,
+    ...(typeof field === 'string' && { field }),
+    ...(typeof value === 'number' && typeof limit === 'number' && { range: { value, limit } }),
+  };
 }
 
 /** Converts an error from accessing a local file or directory to a `MusterError`. */

@@ -79,7 +79,7 @@ async function runDnsCommand(
   } catch (error) {
     // The message and the output could contain credentials, and every viewer can read the failure.
     const status =
-      error instanceof ProgramError ? (error.output.exitCode ?? error.reason) : 'unknown';
+      error instanceof ProgramError ? (error.output.exitCode ?? error.failure) : 'unknown';
     throw new MusterError('UNAVAILABLE', `acme.dns_command failed with status ${status}`);
   }
 }

@@ -36,7 +36,31 @@ export const errorMeanings = {
 
 export type ErrorCode = keyof typeof errorMeanings;
 
+/**
+ * Identifies a particular failure more precisely than its `ErrorCode`. Code that treats one failure
+ * specially tests this value, because the wording of a message can change in any release.
+ */
+export interface ErrorReason {
+  readonly code: (typeof reasonCodes)[number];
+  /** With `invalid_field`: the path of the field, such as `resources/cpus`. */
+  readonly field?: string;
+  /** With `invalid_field`, for a number that is out of range: the number and the limit that it violates. */
+  readonly range?: { readonly value: number; readonly limit: number };
+  /** With `image_volumes`: the `VOLUME` paths of the image that have no storage. */
+  readonly paths?: readonly string[];
+}
+
+export const reasonCodes = [
+  'disk_full',
+  'image_volumes',
+  'invalid_field',
+  'invalid_policy',
+  'proxy_failed',
+  'untrusted_node',
+] as const;
+
 export interface ErrorExtras {
+  readonly reason?: ErrorReason | undefined;
   /** Specifics, such as the field, limit or node involved. Shown to users. */
   readonly details?: string | undefined;
   /** What to do next. Shown to users. */
@@ -48,6 +72,7 @@ export interface ErrorExtras {
 /** Muster's standard error, with a code, a message, and optional details and suggestion. */
 export class MusterError extends Error {
   readonly code: ErrorCode;
+  readonly reason: ErrorReason | undefined;
   readonly details: string | undefined;
   readonly suggestion: string | undefined;
 
@@ -55,9 +80,22 @@ export class MusterError extends Error {
     super(message, extras.cause === undefined ? undefined : { cause: extras.cause });
     this.name = 'MusterError';
     this.code = code;
+    this.reason = extras.reason;
     this.details = extras.details;
     this.suggestion = extras.suggestion;
   }
+}
+
+/** Returns the error for a field of a request or spec. `field` is a path, such as `resources/cpus`. */
+export function invalidField(
+  field: string,
+  { range, ...extras }: Omit<ErrorExtras, 'reason'> & { readonly range?: ErrorReason['range'] },
+): MusterError {
+  const reason = { code: 'invalid_field', field, ...(range && { range }) } as const;
+  return new MusterError('INVALID_ARGUMENT', `the field ${field} is not valid`, {
+    ...extras,
+    reason,
+  });
 }
 
 /** OS error codes that map to something more specific than INTERNAL. */
@@ -126,6 +164,7 @@ export function toMusterError(error: unknown): MusterError {
     if (known) {
       const [musterCode, message, suggestion] = known;
       return new MusterError(musterCode, message, {
+        reason: code === 'ENOSPC' ? { code: 'disk_full' } : undefined,
         details: error.message,
         suggestion,
         cause: error,
@@ -158,17 +197,30 @@ function textOf(thrown: unknown): string {
 /** A `MusterError` as plain data, because error classes are lost when sent between threads. */
 export interface ErrorData {
   readonly code: ErrorCode;
+  readonly reason?: ErrorReason | undefined;
   readonly message: string;
   readonly details: string | undefined;
   readonly suggestion: string | undefined;
 }
 
-export function toErrorData({ code, message, details, suggestion }: MusterError): ErrorData {
-  return { code, message, details, suggestion };
+export function toErrorData({
+  code,
+  reason,
+  message,
+  details,
+  suggestion,
+}: MusterError): ErrorData {
+  return { code, ...(reason && { reason }), message, details, suggestion };
 }
 
-export function fromErrorData({ code, message, details, suggestion }: ErrorData): MusterError {
-  return new MusterError(code, message, { details, suggestion });
+export function fromErrorData({
+  code,
+  reason,
+  message,
+  details,
+  suggestion,
+}: ErrorData): MusterError {
+  return new MusterError(code, message, { reason, details, suggestion });
 }
 
 /** Formats an error's message and details on one line. */
@@ -185,8 +237,9 @@ export function reworded(
   { message, ...extras }: ErrorExtras & { readonly message?: string },
 ): MusterError {
   const known = toMusterError(error);
-  const { details, suggestion } = known;
+  const { reason, details, suggestion } = known;
   return new MusterError(known.code, message ?? known.message, {
+    reason,
     details,
     suggestion,
     cause: error,

@@ -27,6 +27,11 @@ export const Service = namedObject('Service', {
   name: Type.String(),
   state: Type.Enum([...serviceStates]),
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
+  reason_code: Type.Optional(
+    Type.Enum(['dependency_blocked'], {
+      description: 'the service cannot start until a dependency is repaired',
+    }),
+  ),
   replicas: Type.Integer({ minimum: 0, description: 'desired number of replicas' }),
   each_node: Type.Boolean({ description: 'whether one replica runs on every matching node' }),
   ...GatewaySettings.properties,

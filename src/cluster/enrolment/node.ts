@@ -136,7 +136,7 @@ async function findCluster(
     throw new MusterError('UNAVAILABLE', 'none of the addresses in the join code is reachable', {
       details: problems.map(({ message }, at) => `${code.addresses[at]}: ${message}`).join('; '),
       suggestion:
-        problems.find(({ message }) => message.startsWith('the proxy '))?.suggestion ??
+        problems.find(({ reason }) => reason?.code === 'proxy_failed')?.suggestion ??
         'check that no firewall blocks the connection; to join from another network, set `advertise` on the controller and create a new code',
     });
   }

@@ -142,7 +142,7 @@ async function resolvePath(path: string, timeoutMs: number) {
     const [type, missing = '', real = ''] = output.replace(/\n$/, '').split('\0');
     return { type, missing, real };
   } catch (error) {
-    if (!(error instanceof ProgramError && error.reason === 'timed_out'))
+    if (!(error instanceof ProgramError && error.failure === 'timed_out'))
       throw notShared(path, 'no such directory on this machine');
     throw new MusterError('UNAVAILABLE', `directory ${path} is not responding`, {
       details: 'the directory may be on an unreachable network file system',

@@ -19,6 +19,15 @@ import { type Socket, socketsAt } from './listening-sockets.ts';
 import { type NetworkAccess, notListeningError } from './network-namespaces.ts';
 import { attemptsOf, processesWithSocket } from './port-owners.ts';
 
+interface ProbeResult {
+  /** Null if the probe succeeded. */
+  readonly problem: string | null;
+  /** Whether the server sent an HTTP status. */
+  readonly isHttp?: boolean;
+  /** Whether the request failed in a way in which a plain request to a TLS server fails. */
+  readonly mayExpectTls?: boolean;
+}
+
 const host = '127.0.0.1';
 /** Start of the range of allocated ports, which lies below the kernel's ephemeral port range. */
 const firstPort = 20_000;
@@ -144,15 +153,10 @@ export class LoopbackPorts implements LocalPorts {
   }
 
   async probe(port: number, timeoutMs: number, path?: string): Promise<string | null> {
-    const problem = await this.#probe(port, timeoutMs, path, false);
-    if (
-      path === undefined ||
-      !/status 400$|not HTTP$|without a response$|ECONNRESET/.test(problem ?? '')
-    )
-      return problem;
-    // A server that expects TLS fails a plain request in one of these ways.
+    const plain = await this.#probe(port, timeoutMs, path, false);
+    if (path === undefined || !plain.mayExpectTls) return plain.problem;
     const overTls = await this.#probe(port, timeoutMs, path, true);
-    return overTls === null || overTls.includes('responded with status') ? overTls : problem;
+    return overTls.isHttp ? overTls.problem : plain.problem;
   }
 
   async #probe(
@@ -160,30 +164,34 @@ export class LoopbackPorts implements LocalPorts {
     timeoutMs: number,
     path: string | undefined,
     usesTls: boolean,
-  ): Promise<string | null> {
-    const { promise, resolve } = Promise.withResolvers<string | null>();
+  ): Promise<ProbeResult> {
+    const { promise, resolve } = Promise.withResolvers<ProbeResult>();
     let socket: TcpSocket;
     try {
       socket = await this.#loopback.socket(port);
       if (usesTls) socket = startUnverifiedTls(socket, 'localhost');
     } catch (error) {
-      return toMusterError(error).message;
+      return { problem: toMusterError(error).message };
     }
     socket
-      .setTimeout(timeoutMs, () => resolve(`no response within ${timeoutMs / 1000} s`))
-      .on('error', ({ message }) =>
+      .setTimeout(timeoutMs, () => resolve({ problem: `no response within ${timeoutMs / 1000} s` }))
+      .on('error', ({ code, message }: NodeJS.ErrnoException) =>
         resolve(
-          message.includes('ECONNREFUSED')
-            ? notListeningError(port).message
-            : `port ${port}: ${message}`,
+          code === 'ECONNREFUSED'
+            ? { problem: notListeningError(port).message }
+            : { problem: `port ${port}: ${message}`, mayExpectTls: code === 'ECONNRESET' },
         ),
       );
     if (path === undefined) {
-      if (!socket.connecting) resolve(null);
-      socket.on('connect', () => resolve(null));
+      if (!socket.connecting) resolve({ problem: null });
+      socket.on('connect', () => resolve({ problem: null }));
     } else {
       let received = '';
-      const onClosed = () => resolve(`${path} closed the connection without a response`);
+      const onClosed = () =>
+        resolve({
+          problem: `${path} closed the connection without a response`,
+          mayExpectTls: true,
+        });
       socket
         .setEncoding('latin1')
         .on('data', (text: string) => {
@@ -192,9 +200,13 @@ export class LoopbackPorts implements LocalPorts {
           const [, status] =
             /^(?:HTTP\/1\.\d 1\d\d.*\r?\n\r?\n)*HTTP\/1\.\d (\d{3})/s.exec(received) ?? [];
           if (status !== undefined && !status.startsWith('1'))
-            resolve(Number(status) < 400 ? null : `${path} responded with status ${status}`);
+            resolve({
+              problem: Number(status) < 400 ? null : `${path} responded with status ${status}`,
+              isHttp: true,
+              mayExpectTls: status === '400',
+            });
           else if (received.length > headBytesMax)
-            resolve(`${path} sent a response that is not HTTP`);
+            resolve({ problem: `${path} sent a response that is not HTTP`, mayExpectTls: true });
         })
         // The socket stays half open when the server closes it, so `close` alone may never come.
         .on('end', onClosed)

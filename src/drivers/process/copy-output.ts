@@ -104,7 +104,8 @@ async function serve(request: OutputRequest): Promise<void> {
     sendToDaemon({ kind: 'finished', pipes });
   } catch (error) {
     await release(pipes);
-    sendToDaemon({ kind: 'failed', pipes, problem: String(error) });
+    const isDiskFull = error instanceof Error && 'code' in error && error.code === 'ENOSPC';
+    sendToDaemon({ kind: 'failed', pipes, problem: String(error), isDiskFull });
   }
 }
 

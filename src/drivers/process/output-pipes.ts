@@ -231,7 +231,7 @@ export class OutputPipes {
     const pair = this.#pairs.get(message.pipes);
     if (!pair) return;
     for (const reader of pair.readers.splice(0)) closeSync(reader);
-    if (message.kind === 'failed') return this.#fail(pair, message.problem);
+    if (message.kind === 'failed') return this.#fail(pair, message.problem, message.isDiskFull);
     if (message.kind === 'ready') {
       copier.hasServed = true;
       if (pair.state === 'requested') pair.state = 'ready';
@@ -241,7 +241,7 @@ export class OutputPipes {
     pair.finished.resolve();
   }
 
-  #fail(pair: PipePair, problem: string): void {
+  #fail(pair: PipePair, problem: string, isDiskFull = false): void {
     for (const reader of pair.readers.splice(0)) closeSync(reader);
     if (pair.state === 'ready') this.#onLost(pair.request.directory);
     this.#log.error('attempt output may be incomplete', {
@@ -250,7 +250,7 @@ export class OutputPipes {
     });
     pair.ready.reject(
       new MusterError(
-        problem.includes('ENOSPC') ? 'STORAGE_FULL' : 'UNAVAILABLE',
+        isDiskFull ? 'STORAGE_FULL' : 'UNAVAILABLE',
         'cannot capture the output of the attempt',
         {
           details: problem,

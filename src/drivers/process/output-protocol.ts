@@ -30,7 +30,12 @@ export type ToCopier = OutputRequest | { readonly kind: 'finish'; readonly pipes
  */
 export type FromCopier =
   | { readonly kind: 'ready' | 'finished'; readonly pipes: string }
-  | { readonly kind: 'failed'; readonly pipes: string; readonly problem: string };
+  | {
+      readonly kind: 'failed';
+      readonly pipes: string;
+      readonly problem: string;
+      readonly isDiskFull: boolean;
+    };
 
 /** A marker in the attempt directory, created if some output could not be written to disk. */
 export const unwrittenFile = 'unwritten';

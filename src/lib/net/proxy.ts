@@ -57,6 +57,7 @@ export async function connectThroughProxy(proxyUrl: string, to: Address): Promis
     'UNAVAILABLE',
     `the proxy ${addressText(proxy)} did not connect to ${target}: ${result}`,
     {
+      reason: { code: 'proxy_failed' },
       suggestion:
         status === '407' || status === '401'
           ? 'check the credentials in HTTPS_PROXY=http://USER:PASSWORD@HOST:PORT'
@@ -77,6 +78,7 @@ function parseProxyUrl(text: string): { readonly proxy: Address; readonly author
   } catch {
     // Omit the original error, because it contains the URL with its password.
     throw new MusterError('UNAVAILABLE', 'the proxy in HTTPS_PROXY is not an http:// URL', {
+      reason: { code: 'proxy_failed' },
       suggestion: 'use http://HOST:PORT or http://USER:PASSWORD@HOST:PORT, percent-encoded',
     });
   }

@@ -34,7 +34,7 @@ for (const [name, run] of Object.entries(runners)) {
 
     test('a failure has the status and the error output, but not the arguments', async () => {
       await assert.rejects(run('sh', ['-c', 'echo out; echo bad >&2; exit 3', 'secret']), {
-        reason: 'failed',
+        failure: 'failed',
         message: 'sh exited with status 3',
         details: 'bad',
         output: { stdout: 'out\n', stderr: 'bad\n', exitCode: 3 },
@@ -45,15 +45,15 @@ for (const [name, run] of Object.entries(runners)) {
     });
 
     test('a missing program is distinguished from one that cannot start', async () => {
-      await assert.rejects(run('muster-absent', []), { reason: 'not_installed' });
+      await assert.rejects(run('muster-absent', []), { failure: 'not_installed' });
       const plain = join(directory, 'plain');
       writeFileSync(plain, '');
-      await assert.rejects(run(plain, []), { reason: 'not_started' });
+      await assert.rejects(run(plain, []), { failure: 'not_started' });
     });
 
     test('time and output are limited', async () => {
-      await assert.rejects(run('sleep', ['1000'], { timeoutMs: 50 }), { reason: 'timed_out' });
-      await assert.rejects(run('yes', [], { outputBytesMax: 1000 }), { reason: 'output_limit' });
+      await assert.rejects(run('sleep', ['1000'], { timeoutMs: 50 }), { failure: 'timed_out' });
+      await assert.rejects(run('yes', [], { outputBytesMax: 1000 }), { failure: 'output_limit' });
     });
   });
 }

@@ -111,13 +111,13 @@ const detailsLengthMax = 1000;
  * message omits the arguments, which can contain secrets.
  */
 export class ProgramError extends MusterError {
-  readonly reason: ProgramFailure;
+  readonly failure: ProgramFailure;
   readonly output: ProgramOutput;
 
-  constructor(program: string, reason: ProgramFailure, problem: string, output = noOutput) {
+  constructor(program: string, failure: ProgramFailure, problem: string, output = noOutput) {
     const details = output.stderr.trim().slice(-detailsLengthMax) || undefined;
     super('UNAVAILABLE', `${basename(program)} ${problem}`, { details });
-    this.reason = reason;
+    this.failure = failure;
     this.output = output;
   }
 }
@@ -184,9 +184,9 @@ export async function runProgram(
   const onLimit = () => fail('output_limit', `wrote more than ${outputBytesMax} bytes`);
   const stdout = collect(child.stdout, outputBytesMax, onLimit);
   const stderr = collect(child.stderr, outputBytesMax, onLimit);
-  function fail(reason: ProgramFailure, problem: string): void {
+  function fail(failure: ProgramFailure, problem: string): void {
     const output = { stdout: stdout(), stderr: stderr(), exitCode: child.exitCode };
-    reject(new ProgramError(program, reason, problem, output));
+    reject(new ProgramError(program, failure, problem, output));
   }
   child.on('error', (error) => reject(startError(program, error)));
   child.on('close', (code, signalName) =>

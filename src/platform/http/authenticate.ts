@@ -182,6 +182,7 @@ function untrustedForwarder({ name }: NodeRecord): MusterError {
     'PERMISSION_DENIED',
     `node ${name} is untrusted and cannot forward credentials`,
     {
+      reason: { code: 'untrusted_node' },
       suggestion:
         'connect to a trusted node, and replace any API key or password that you sent to this one',
     },

@@ -7,6 +7,7 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
 import { until } from '../../../tests/support/until.ts';
+import { errorFromResponse } from '../../client/errors.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { platformLimits } from '../limits.ts';
@@ -115,6 +116,15 @@ const badSpecs: readonly [what: string, spec: unknown, says: RegExp][] = [
     /reschedule/,
   ],
 ];
+
+test('an invalid field has a reason code, its path and the violated limit', async () => {
+  const response = await client.call('GET', '/api/v1/tasks?page=0', { key });
+  assert.deepEqual(errorFromResponse(response.status, response.text, 'the node').reason, {
+    code: 'invalid_field',
+    field: 'page',
+    range: { value: 0, limit: 1 },
+  });
+});
 
 for (const [what, spec, expected] of badSpecs) {
   test(`a task with ${what} is rejected with an error that names the field and the constraint`, async () => {

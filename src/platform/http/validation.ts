@@ -2,7 +2,7 @@
  * Validates path parameters, queries and bodies against their schemas, and builds helpful errors.
  */
 
-import { MusterError } from '../../lib/errors.ts';
+import { invalidField, MusterError } from '../../lib/errors.ts';
 import type { JsonSchema, TSchema } from '../../lib/schema.ts';
 import { mostSimilar } from '../../lib/suggestions.ts';
 import { findViolation, type Violation } from '../../lib/validate.ts';
@@ -78,7 +78,10 @@ function validationError(fault: Violation, partName: string): MusterError {
     const names = Object.keys(value ?? {}).slice(0, typoCandidatesMax);
     const misspelt = names.find((one) => !known.includes(one) && mostSimilar(one, known));
     if (misspelt !== undefined) return unknownField(field, misspelt, schema);
-    return invalid(`the field ${field(name)} is missing`, fieldHint(schema.properties?.[name]));
+    return new MusterError('INVALID_ARGUMENT', `the field ${field(name)} is missing`, {
+      reason: { code: 'invalid_field', field: field(name) },
+      details: fieldHint(schema.properties?.[name]),
+    });
   }
   if (keyword === 'additionalProperties') {
     // A record allows any key that matches its pattern.
@@ -95,14 +98,19 @@ function validationError(fault: Violation, partName: string): MusterError {
       `it ${requirement}`,
     );
   }
-  const subject = path === '' ? partName : `the field ${path}`;
   // A value that is too long may be a secret, so report only its length.
   const received =
     keyword === 'maxLength' && typeof value === 'string'
       ? `${value.length} characters`
       : `${preview(value)}${inUnits(path, value)}`;
   const problem = `the value ${describeViolation(fault)}; received ${received}`;
-  return invalid(`${subject} is not valid`, problem, fieldHint(schema));
+  const suggestion = fieldHint(schema);
+  const limit = keyword === 'minimum' || keyword === 'maximum' ? schema[keyword] : undefined;
+  const range =
+    typeof limit === 'number' && typeof value === 'number' ? { value, limit } : undefined;
+  return path === ''
+    ? invalid(`${partName} is not valid`, problem, suggestion)
+    : invalidField(path, { details: problem, suggestion, range });
 }
 
 function unknownField(

@@ -38,7 +38,11 @@ export function invalidPolicy(
   suggestion: string,
 ): MusterError {
   const details = line === null ? problem : `line ${line}: ${problem}`;
-  return new MusterError('INVALID_ARGUMENT', 'the policy is not valid', { details, suggestion });
+  return new MusterError('INVALID_ARGUMENT', 'the policy is not valid', {
+    reason: { code: 'invalid_policy' },
+    details,
+    suggestion,
+  });
 }
 
 /** The 1-based line of an offset in a text. */

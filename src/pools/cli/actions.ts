@@ -182,8 +182,8 @@ export async function addPool(cli: Cli, [name = '', ...args]: Arguments, options
   try {
     await add(node.id);
   } catch (error) {
-    const { code, message } = toMusterError(error);
-    if (code === 'PERMISSION_DENIED' && !message.includes('untrusted')) {
+    const { code, reason } = toMusterError(error);
+    if (code === 'PERMISSION_DENIED' && reason?.code !== 'untrusted_node') {
       const command = `muster pools add ${name} --node ${node.name}${untrusted ? ' --untrusted' : ''}`;
       throw reworded(error, {
         suggestion: `the pool is now defined on this node; to add it to the cluster, an admin runs: ${command}`,

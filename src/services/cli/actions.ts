@@ -321,6 +321,7 @@ const serviceView = sparseViewOf<ServiceView>('name', {
   name: {},
   state,
   reason: {},
+  reason_code: [],
   ready,
   url: {},
   domains: { value: (it) => it.domains.join(', ') || null },

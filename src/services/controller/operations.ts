@@ -581,13 +581,14 @@ export class ServiceOperations {
     const isIsolating = states.some((one) => !one.isUnreachable && isExposed(service, one));
     const status = stateOf({ ...service, replicas }, states, isIsolating);
     const isPending = status.state === 'starting' || status.state === 'updating';
-    const waitReason = isPending
+    const wait = isPending
       ? this.#deps.services.waitReason(service, dispatcher, this.#now())
       : null;
     return {
       name: service.name,
       ...status,
-      reason: waitReason ?? status.reason ?? problems[0] ?? null,
+      reason: wait?.reason ?? status.reason ?? problems[0] ?? null,
+      ...(wait?.isBlocked && { reason_code: 'dependency_blocked' as const }),
       replicas,
       each_node: service.isEach ?? false,
       ...settings,

@@ -24,6 +24,7 @@ import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.t
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import { blobsOf } from '../../tasks/model/storage-spec.ts';
 import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
+import type { DependencyWait } from '../compose/model/coordination.ts';
 import type { ProjectRecord } from '../compose/model/project.ts';
 import { planRelocation } from '../compose/model/relocation.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
@@ -284,7 +285,7 @@ export class Services implements Reconciler {
   }
 
   /** Why the service may not start a replica yet, or null if it may. */
-  waitReason(service: ServiceRecord, tasks: DispatcherView, at: Moment): string | null {
+  waitReason(service: ServiceRecord, tasks: DispatcherView, at: Moment): DependencyWait | null {
     if (service.project === undefined) return null;
     return waitReasonOf(service, this.#observeProject(service.project.name, tasks, at).services);
   }

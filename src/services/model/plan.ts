@@ -15,7 +15,12 @@ import type { TaskRecord } from '../../tasks/model/records.ts';
 import type { TaskSpec } from '../../tasks/model/spec.ts';
 import { hostMountsOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
 import type { Moment } from '../../tasks/model/timing.ts';
-import { coordinate, mayRollBack, unmetDependency } from '../compose/model/coordination.ts';
+import {
+  coordinate,
+  type DependencyWait,
+  mayRollBack,
+  unmetDependency,
+} from '../compose/model/coordination.ts';
 import { decideSleep } from './idle-timeout.ts';
 import { addImageVolumes } from './image-volumes.ts';
 import { notRebalancing, type Rebalancing, rebalance } from './rebalancer.ts';
@@ -271,7 +276,7 @@ function orderedSteps({ service, replicas, project }: PlannerInput, stop: readon
 export function waitReasonOf(
   service: ServiceRecord,
   others: readonly ObservedService[],
-): string | null {
+): DependencyWait | null {
   return unmetDependency(service, (name) => {
     const other = others.find((one) => one.service.name === name);
     return other && { service: other.service, tasks: other.replicas };

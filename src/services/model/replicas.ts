@@ -130,9 +130,7 @@ export function replicasOf(
         ? remainingMinReadyMs(record, at.wallMs, task.readiness?.lacks_check)
         : 0,
       refusedVolumePaths:
-        record.state === 'running'
-          ? []
-          : refusedVolumePaths(record.reason ?? task.previousAttemptEnd),
+        record.state === 'running' ? [] : refusedVolumePaths(record.outcome ?? task.previousCause),
     };
   });
 }

@@ -3,7 +3,7 @@ import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { type ApiRole, hasRole } from '../../accounts/model/roles.ts';
 import { isSandboxed } from '../../drivers/model/isolation.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { invalidField, MusterError } from '../../lib/errors.ts';
 import { checkSpec } from '../model/check-spec.ts';
 import { placementRole } from '../model/placement/demand.ts';
 import { hostNetworkSuggestion } from '../model/placement/explanation.ts';
@@ -62,7 +62,7 @@ export const checkUploads: CheckStep = (spec, { fileSizes, where = '' }) => {
 
 export const checkSingleNode: CheckStep = ({ nodes }, { isElement, where = '' }) => {
   if (nodes === undefined || isElement) return;
-  throw new MusterError('INVALID_ARGUMENT', `the field ${where}nodes is not valid`, {
+  throw invalidField(`${where}nodes`, {
     details: 'a multi-node job cannot be a single task, part of a batch, or on a schedule',
     suggestion: 'submit it with muster run --nodes, or to POST /api/v1/arrays',
   });

@@ -11,7 +11,7 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { taskLimits } from '../limits.ts';
-import { Usage } from '../model/outcome.ts';
+import { attemptReasonCodes, Usage } from '../model/outcome.ts';
 import { policyRuleKinds, policyRuleModes } from '../model/placement/task-policy.ts';
 import { OutputFile, TaskSpec } from '../model/spec.ts';
 import { type AttemptState, attemptTransitions, taskStates } from '../model/states.ts';
@@ -85,6 +85,9 @@ export const Task = namedObject('Task', {
   name: nullable(Type.String()),
   state: State,
   reason: nullable(Type.String({ description: 'human-readable reason for the state' })),
+  reason_code: Type.Optional(
+    Type.Enum([...attemptReasonCodes], { description: 'identifies some causes of a failed task' }),
+  ),
   owner: Type.String({ description: 'the submitter, e.g. local or key:ci' }),
   priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
   driver: Type.String(),
@@ -298,6 +301,7 @@ export const tasks = defineEndpoints('tasks', {
 export interface LiveTaskView
   extends Omit<
     TaskView,
+    | 'reason_code'
     | 'outputs'
     | 'outputs_missing'
     | 'usage'

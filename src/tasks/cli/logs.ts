@@ -22,7 +22,6 @@ import { printable } from '../../lib/printable.ts';
 import type { RequestEntryView } from '../../observability/requests/api.ts';
 import type { OutputStreamName } from '../api/logs.ts';
 import { taskLimits } from '../limits.ts';
-import { notStarted } from '../model/states.ts';
 import { copyLocalLog, readLocalChunk, replicasWithoutController } from './local-logs.ts';
 import { disconnectReporter } from './notices.ts';
 
@@ -113,8 +112,8 @@ export async function showLocalLogs(
 
 /** Explains the empty output of a task whose command could not be started. */
 async function explainNoOutput(cli: Cli, id: string): Promise<void> {
-  const { reason } = await cli.request('GET /tasks/:id', { id });
-  if (reason?.startsWith(notStarted)) await cli.note(`muster: ${printable(reason)}`);
+  const { reason, reason_code: code } = await cli.request('GET /tasks/:id', { id });
+  if (code === 'not_started' && reason !== null) await cli.note(`muster: ${printable(reason)}`);
 }
 
 function streamsOf({ stdout, stderr }: LogOptions): readonly OutputStreamName[] {

@@ -77,8 +77,8 @@ export function requeueNotice(
 }
 
 /** Explains the exit code 127 of a setup command. Returns undefined for any other result. */
-export function setupHint({ reason }: Pick<TaskView, 'reason'>): string | undefined {
-  if (!reason?.startsWith('the setup command failed: exit code 127')) return undefined;
+export function setupHint(task: Pick<TaskView, 'reason_code'>): string | undefined {
+  if (task.reason_code !== 'setup_failed') return undefined;
   return 'muster: the setup command cannot use programs in home directories; install the program in /usr/local/bin on the nodes, or upload it with --input';
 }
 

@@ -124,7 +124,7 @@ test('the exit code is the command’s, and other outcomes are explained on stde
     ],
     [{ state: 'cancelled', exit_code: null, reason: 'by key:ci' }, 1, /: cancelled \(by key:ci\)/],
     [
-      { state: 'failed', exit_code: 127, reason: 'the setup command failed: exit code 127' },
+      { state: 'failed', exit_code: 127, reason_code: 'setup_failed' },
       127,
       /cannot use programs in home directories.*--input/,
     ],

@@ -142,6 +142,7 @@ export const taskView = viewOf<TaskView>('id', {
   request_id: { title: 'request' },
   trace_id: { title: 'trace' },
   // These fields have no row of their own. They appear in other rows, or in the table of attempts.
+  reason_code: [],
   signal: [],
   array: [],
   group: [],

@@ -411,6 +411,7 @@ function stopping(): MusterError {
 
 function diskFull(): MusterError {
   return new MusterError('STORAGE_FULL', 'the disk is full', {
+    reason: { code: 'disk_full' },
     details: "the remaining space is reserved for the controller's own data",
     suggestion: "free some space on the controller's disk",
   });

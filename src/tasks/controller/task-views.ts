@@ -1,6 +1,7 @@
 /** Converts task and attempt records to their API views. */
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { AttemptView, EstimateView, TaskView } from '../api/tasks.ts';
+import { attemptReasonCodes } from '../model/outcome.ts';
 import type { Estimate } from '../model/placement/run-history.ts';
 import type { AttemptRecord, TaskRecord } from '../model/records.ts';
 import type { VolumeMount } from '../model/spec.ts';
@@ -13,6 +14,7 @@ export type NodeNames = (nodeId: string) => string | null;
 /** The summary view, used in lists and in the response to a submission. */
 export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
   const { spec, outcome } = task;
+  const reasonCode = attemptReasonCodes.find((known) => known === outcome?.reason_code);
   const array = task.group?.index === undefined ? null : task.group.id;
   return {
     id: task.id,
@@ -34,6 +36,7 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     ended_at: isoTimeOrNull(task.endedAt),
     execution_ms: outcome?.execution_ms ?? null,
     isolation_level: outcome?.isolation_level ?? null,
+    ...(task.state === 'failed' && reasonCode && { reason_code: reasonCode }),
     outputs: outcome?.outputs ?? [],
     outputs_missing: outcome?.lacks_outputs ?? false,
     usage: outcome?.usage ?? null,

@@ -7,7 +7,7 @@ import type { Call } from '../../accounts/controller/audit.ts';
 import { type Identities } from '../../accounts/controller/identities.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { invalidField, MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isArrayId } from '../../lib/ids.ts';
 import { sortRows } from '../../lib/list-query.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -489,7 +489,7 @@ function statesOf(text: string): TaskState[] {
   const isState = (word: string): word is TaskState => Object.hasOwn(taskTransitions, word);
   return text.split(',').map((word) => {
     if (isState(word)) return word;
-    throw new MusterError('INVALID_ARGUMENT', 'the field state is not valid', {
+    throw invalidField('state', {
       details: `${JSON.stringify(word.slice(0, 40))} is not one of: ${taskStates.join(', ')}`,
     });
   });
@@ -498,7 +498,7 @@ function statesOf(text: string): TaskState[] {
 function timeOf(text: string): number {
   const at = Date.parse(text);
   if (!Number.isNaN(at)) return at;
-  throw new MusterError('INVALID_ARGUMENT', 'the field since is not valid', {
+  throw invalidField('since', {
     details: `${JSON.stringify(text)} is not a valid time`,
     suggestion: 'use ISO 8601, such as 2026-01-31T12:00:00Z',
   });

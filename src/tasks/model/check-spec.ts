@@ -7,7 +7,7 @@ import { imageVariableName } from '../../drivers/images/model/documents.ts';
 import { parseImageName } from '../../drivers/images/model/reference.ts';
 import { driverLimits } from '../../drivers/limits.ts';
 import { microvmContainerSettings } from '../../drivers/microvm/model/microvm.ts';
-import { MusterError } from '../../lib/errors.ts';
+import { invalidField, MusterError } from '../../lib/errors.ts';
 import { isTemporaryName } from '../checkpoints/model/checkpoint.ts';
 import { taskLimits } from '../limits.ts';
 import { reuseObstacle } from '../receipts/model/reuse.ts';
@@ -73,11 +73,7 @@ const checks: readonly ((spec: TaskSpec) => Violation | undefined)[] = [
 ];
 
 function toError({ field, details, tooLarge }: Violation, where: string): MusterError {
-  if (!tooLarge) {
-    return new MusterError('INVALID_ARGUMENT', `the field ${where}${field} is not valid`, {
-      details,
-    });
-  }
+  if (!tooLarge) return invalidField(where + field, { details });
   return new MusterError('PAYLOAD_TOO_LARGE', 'the task is too large', {
     details: where + details,
     suggestion: 'pass long data in an input file',

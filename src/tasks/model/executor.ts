@@ -34,7 +34,7 @@ import {
   type LocalReplicaStatus,
   offlineMsMin,
 } from './local-restart.ts';
-import { type AttemptOutcome, describeExit } from './outcome.ts';
+import { type AttemptOutcome, describeExit, refusalForVolumes } from './outcome.ts';
 import { addResources, noResources, subtractResources } from './placement/candidate.ts';
 import { type Demand, demandOf } from './placement/demand.ts';
 import { type GpuReservation, GpuReservations } from './placement/gpu-reservations.ts';
@@ -227,7 +227,12 @@ export class Executor {
         const tracked = this.#current(input);
         if (tracked && input.lost && closedReason !== null)
           tracked.ending ??= { status: 'returned', reason: closedReason };
-        const outcome = { exit_code: null, execution_ms: 0, reason: input.reason };
+        const outcome = {
+          exit_code: null,
+          execution_ms: 0,
+          reason: input.reason,
+          ...(input.volumePaths && refusalForVolumes(input.volumePaths)),
+        };
         return this.#ended(nowMs, { ...input, outcome, interrupted: input.lost });
       }
       case 'unhealthy': {
@@ -831,6 +836,8 @@ export type ExecutorInput =
       readonly taskId: string;
       readonly attempt: number;
       readonly reason: string;
+      /** The `VOLUME` paths of the image that have no storage, if that is the cause. */
+      readonly volumePaths?: readonly string[] | undefined;
       readonly lost: boolean;
     }
   /** The process is running but has failed its health check. */

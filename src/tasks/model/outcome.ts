@@ -57,6 +57,27 @@ const Transfers = Type.Object({
 });
 export type Transfers = Static<typeof Transfers>;
 
+/**
+ * The causes of an attempt's failure that other code treats specially:
+ * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
+ * - `not_started`: the command could not be executed.
+ * - `setup_failed`: the setup command failed, and the exit status and output are those of that command.
+ */
+export const attemptReasonCodes = ['image_volumes', 'not_started', 'setup_failed'] as const;
+export type AttemptReasonCode = (typeof attemptReasonCodes)[number];
+
+/** Bounds `volume_paths`, so that the result fits into one message of the control link. */
+const volumePathsMax = 64;
+const volumePathLengthMax = 1024;
+
+/** Returns the fields of an outcome for an attempt that was refused because of these `VOLUME` paths. */
+export function refusalForVolumes(paths: readonly string[]) {
+  const reported = paths
+    .filter(({ length }) => length <= volumePathLengthMax)
+    .slice(0, volumePathsMax);
+  return { reason_code: 'image_volumes' satisfies AttemptReasonCode, volume_paths: reported };
+}
+
 /** How an attempt ended, as reported by its node in `task_result`. */
 export const AttemptOutcome = Type.Object({
   /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
@@ -65,6 +86,12 @@ export const AttemptOutcome = Type.Object({
   signal: Type.Optional(Type.String({ maxLength: 16 })),
   /** The cause, if the exit status does not explain it: `OOM killed: …`, `timed out after 1m`. */
   reason: Type.Optional(Type.String({ maxLength: 4096 })),
+  /** An `AttemptReasonCode`. Other values are accepted, because a later release may add codes. */
+  reason_code: Type.Optional(Type.String({ maxLength: 32 })),
+  /** With the code `image_volumes`: the `VOLUME` paths that have no storage. */
+  volume_paths: Type.Optional(
+    Type.Array(Type.String({ maxLength: volumePathLengthMax }), { maxItems: volumePathsMax }),
+  ),
   execution_ms: Type.Number({ minimum: 0 }),
   /** The isolation level that was actually applied, 0–4. */
   isolation_level: Type.Optional(Type.Integer({ minimum: 0, maximum: 4 })),

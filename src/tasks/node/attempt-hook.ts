@@ -13,7 +13,7 @@ import type { NetworkMode } from '../../drivers/network/model/network-mode.ts';
 import type { DriverExit } from '../../drivers/ports.ts';
 import type { Assignment } from '../model/assignment.ts';
 import type { Fetched } from '../model/local-restart.ts';
-import type { Readiness } from '../model/outcome.ts';
+import type { AttemptReasonCode, Readiness } from '../model/outcome.ts';
 import type { TaskSpec } from '../model/spec.ts';
 import type { UnfinishedAttempt } from '../ports/attempt-directories.ts';
 import type { AttemptReport } from './attempt-report.ts';
@@ -100,9 +100,11 @@ export interface ExitedAttempt extends Attempt {
 /** Thrown by a `prepare` step to make the exit and the output of an init command the attempt's result. */
 export class InitFailure extends Error {
   readonly exit: DriverExit;
+  readonly reasonCode: AttemptReasonCode;
 
-  constructor(exit: DriverExit, reason: string) {
+  constructor(exit: DriverExit, reasonCode: AttemptReasonCode, reason: string) {
     super(reason);
+    this.reasonCode = reasonCode;
     this.exit = { ...exit, reason };
   }
 }

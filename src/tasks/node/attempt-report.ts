@@ -3,7 +3,7 @@ import { isSandboxed, levelNumber } from '../../drivers/model/isolation.ts';
 import type { DriverExit } from '../../drivers/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Assignment } from '../model/assignment.ts';
-import type { AttemptOutcome, OutputTail } from '../model/outcome.ts';
+import type { AttemptOutcome, AttemptReasonCode, OutputTail } from '../model/outcome.ts';
 import { notStarted } from '../model/states.ts';
 import type { AttemptDirectories } from '../ports/attempt-directories.ts';
 
@@ -63,6 +63,7 @@ export async function readReport(
       stderr,
       ...(exit.signal === undefined ? {} : { signal: exit.signal }),
       ...(reason ? { reason: reason.slice(0, reasonLengthMax) } : {}),
+      ...(exit.neverRan && { reason_code: 'not_started' satisfies AttemptReasonCode }),
     },
   };
 }

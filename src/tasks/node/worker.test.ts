@@ -146,6 +146,8 @@ async function startWorker(
       await settle();
     },
     /** The status and the reason of each result that was sent. */
+    outcomes: () =>
+      sent.flatMap(({ message_type: type, data }) => (type === 'task_result' ? [data.result] : [])),
     results: () =>
       sent.flatMap(({ message_type: type, data }) =>
         type === 'task_result' ? [[data.status, data.result.reason]] : [],
@@ -272,7 +274,7 @@ test('a hook decides when an attempt serves requests, and can fail it', async (t
 const initHook: Partial<AttemptHook> = {
   async prepare(attempt, prepared) {
     const exit = await attempt.runInit({ command: ['init'] }, prepared);
-    if (exit.exitCode !== 0) throw new InitFailure(exit, 'init failed');
+    if (exit.exitCode !== 0) throw new InitFailure(exit, 'setup_failed', 'init failed');
   },
 };
 
@@ -300,6 +302,22 @@ test('the failure of an init command is the result of the attempt', async (t) =>
   rig.start();
   await rig.exit({ exitCode: 3 });
   assert.deepEqual([rig.calls(), rig.results()], [[], [['failed', 'init failed']]]);
+  assert.equal(rig.outcomes()[0]?.reason_code, 'setup_failed');
+});
+
+test('a command that never ran is reported with a reason code', async (t) => {
+  const rig = await startWorker(t);
+  await rig.assign();
+  await rig.exit({ exitCode: 127, neverRan: true });
+  assert.equal(rig.outcomes()[0]?.reason_code, 'not_started');
+});
+
+test('a refusal for the VOLUME paths of an image reports the paths as data', async (t) => {
+  const reason = { code: 'image_volumes', paths: ['/db'] } as const;
+  const prepare = () => Promise.reject(new MusterError('UNAVAILABLE', 'any text', { reason }));
+  const rig = await startWorker(t, { a: { prepare } });
+  await rig.assign();
+  assert.deepEqual(rig.outcomes()[0]?.volume_paths, ['/db']);
 });
 
 test('an adopted attempt is not prepared again, and keeps serving requests', async (t) => {

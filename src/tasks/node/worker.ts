@@ -427,7 +427,7 @@ export class Worker {
         restarts,
       });
     } catch (error) {
-      if (error instanceof InitFailure) await this.#initFailed(attempt, error.exit);
+      if (error instanceof InitFailure) await this.#initFailed(attempt, error);
       else this.#launchFailed(attempt.assignment, toMusterError(error));
     }
   }
@@ -473,7 +473,7 @@ export class Worker {
   }
 
   /** Reports the exit and the output of an init command as the attempt's result. */
-  async #initFailed(attempt: ActiveAttempt, exit: DriverExit): Promise<void> {
+  async #initFailed(attempt: ActiveAttempt, { exit, reasonCode }: InitFailure): Promise<void> {
     const { directory } = attempt;
     if (directory === null || this.#isStopped) return;
     this.#handle({ type: 'exited', ...attempt.assignment });
@@ -481,7 +481,8 @@ export class Worker {
     const assignment = { ...attempt.assignment, spec: { command: ['sh'], network: true } };
     const exited = { assignment, directory, exit, isUnfinished: false };
     const report = await readReport(this.#deps.directories, exited);
-    await this.#ended(attempt, directory, report, exit);
+    const outcome = { ...report.outcome, reason_code: reasonCode };
+    await this.#ended(attempt, directory, { ...report, outcome }, exit);
   }
 
   #keepStopped(key: AttemptKey): void {
@@ -523,7 +524,8 @@ export class Worker {
     if (problem.code === 'STORAGE_FULL' || !this.#deps.directories.isWritable)
       this.#deps.onDiskUnwritable();
     this.#attempts.get(taskId)?.ended.resolve();
-    this.#handle({ type: 'unprepared', taskId, attempt, reason, lost });
+    const volumePaths = problem.reason?.paths;
+    this.#handle({ type: 'unprepared', taskId, attempt, reason, volumePaths, lost });
   }
 
   #find(key: AttemptKey): ActiveAttempt | undefined {

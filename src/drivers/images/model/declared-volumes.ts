@@ -1,7 +1,7 @@
 /**
  * Keeps a service from starting while a `VOLUME` path of its image has no persistent storage. Only the
  * node can read every image, including built and private ones. Its refusal lists the paths, and the
- * controller reads them from the attempt's reason to add volumes.
+ * controller reads them from the attempt's outcome to add volumes.
  */
 import { MusterError } from '../../../lib/errors.ts';
 import { isWithin, normalise } from './image-paths.ts';
@@ -9,9 +9,14 @@ import { isWithin, normalise } from './image-paths.ts';
 /** Kernel file systems, and directories whose content programs expect to lose at a reboot. */
 const volatilePath = /^(?:\/(?:dev|proc|sys|run|var\/run|var\/lock)(?:\/|$)|(?:\/var)?\/tmp$|$)/;
 
-/** The controller matches this text, so a change requires a new `linkVersion`. */
-const refusal = 'the image declares a VOLUME that needs storage';
-const refusalPattern = new RegExp(`${refusal}: (/\\S*(?: /\\S*)*) \\(`);
+/** How workers of earlier releases report the paths. Their outcomes have no `volume_paths`. */
+const legacyRefusal = /the image declares a VOLUME that needs storage: (\/\S*(?: \/\S*)*) \(/;
+
+/** The fields of an attempt's outcome that are relevant here. */
+interface Outcome {
+  readonly volume_paths?: readonly string[] | undefined;
+  readonly reason?: string | undefined;
+}
 
 /** The fields of a launch that are relevant here. */
 interface Mounts {
@@ -53,17 +58,20 @@ export function checkDeclaredVolumes(
   );
   if (paths.length === 0) return;
   const list = paths.map((path) => encodeURI(path.toWellFormed())).join(' ');
-  throw new MusterError('UNAVAILABLE', refusal, {
+  // Controllers of earlier releases parse this text with `legacyRefusal`.
+  throw new MusterError('UNAVAILABLE', 'the image declares a VOLUME that needs storage', {
+    reason: { code: 'image_volumes', paths: paths.map((path) => path.toWellFormed()) },
     details: `${list} (mount a volume or a shared directory there, or a tmpfs to discard the data)`,
   });
 }
 
-/** Returns the paths for which `checkDeclaredVolumes` refused an attempt, given the attempt's reason. */
-export function refusedVolumePaths(reason: string | null): readonly string[] {
+/** Returns the paths for which `checkDeclaredVolumes` refused an attempt, given its outcome. */
+export function refusedVolumePaths(outcome: Outcome | null): readonly string[] {
+  if (outcome?.volume_paths) return outcome.volume_paths;
   try {
     return (
-      refusalPattern
-        .exec(reason ?? '')?.[1]
+      legacyRefusal
+        .exec(outcome?.reason ?? '')?.[1]
         ?.split(' ')
         .map(decodeURI) ?? []
     );

@@ -1,5 +1,5 @@
 /** The envelopes that wrap JSON responses and errors. */
-import { errorMeanings } from '../../../lib/errors.ts';
+import { errorMeanings, reasonCodes } from '../../../lib/errors.ts';
 import { Count, nullable, Time, Type, type Wire } from '../../../lib/schema.ts';
 import { namedObject } from './endpoint.ts';
 
@@ -26,6 +26,21 @@ export const ErrorResponse = namedObject('Error', {
   status: Type.Literal('error'),
   timestamp: Time,
   error_code: Type.Enum(Object.keys(errorMeanings)),
+  reason_code: Type.Optional(
+    Type.Enum([...reasonCodes], { description: 'identifies some errors more precisely' }),
+  ),
+  field: Type.Optional(
+    Type.String({ description: 'with `invalid_field`: its path, such as `resources/cpus`' }),
+  ),
+  range: Type.Optional(
+    Type.Object(
+      { value: Type.Number(), limit: Type.Number() },
+      {
+        description:
+          'with `invalid_field`: a number that is out of range, and the limit that it violates',
+      },
+    ),
+  ),
   message: Type.String({ description: 'description of the error' }),
   details: nullable(
     Type.String({ description: 'additional context, such as the values involved' }),

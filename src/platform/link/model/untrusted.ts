@@ -50,6 +50,7 @@ export const withheldFromEphemeral: ReadonlySet<MessageType> = new Set([
 
 export function requiresTrust(kind: MessageType): MusterError {
   return new MusterError('PERMISSION_DENIED', `the node is untrusted, and ${kind} requires trust`, {
+    reason: { code: 'untrusted_node' },
     suggestion: 'an admin can run: muster nodes trust NODE',
   });
 }

@@ -148,11 +148,12 @@ export function isUnbounded(call: Call): boolean {
 }
 
 function isFull(error: unknown): boolean {
-  return fromSqliteError(error, '').message === diskFullError().message;
+  return fromSqliteError(error, '').reason?.code === 'disk_full';
 }
 
 export function diskFullError(): MusterError {
   return new MusterError('STORAGE_FULL', 'the disk is full', {
+    reason: { code: 'disk_full' },
     details: 'the remaining space is reserved for task results and cleanup',
     suggestion:
       'free some space on the disk that holds the database; Muster then recovers automatically',

@@ -104,6 +104,7 @@ export function fromSqliteError(error: unknown, path: string): MusterError {
   switch (error.errcode & 0xff) {
     case primaryCodes.full:
       return new MusterError('STORAGE_FULL', 'the disk is full', {
+        reason: { code: 'disk_full' },
         ...extras,
         suggestion:
           'free some space on the disk that holds the database; Muster then recovers automatically',

@@ -12,7 +12,7 @@ import { ready, state, stateTones } from '../../cli/columns.ts';
 import { withAddress, withInterruptNote } from '../../cli/deployment.ts';
 import { logSourcesOf, printReplicaLogs, type ReplicaLogOptions } from '../../cli/replica-logs.ts';
 import type { ProjectView } from '../api.ts';
-import { blockedPrefix, toleratedRestarts } from '../model/coordination.ts';
+import { toleratedRestarts } from '../model/coordination.ts';
 
 type Arguments = readonly string[];
 type ProjectServiceView = ProjectView['services'][number];
@@ -73,7 +73,7 @@ function outcomeOf(service: ServiceView, deployedVersion: number): string | null
   const { state: current, reason, failure, tasks = [] } = service;
   if (failure?.version === deployedVersion)
     return `the update failed and was rolled back: ${failure.reason}`;
-  if (reason?.startsWith(blockedPrefix)) return reason;
+  if (service.reason_code === 'dependency_blocked') return reason;
   if (current === 'starting' || current === 'updating') return undefined;
   if (current !== 'failing' && current !== 'failed') return null;
   const mayRecover = tasks.some(({ restarts }) => restarts > 0 && restarts <= toleratedRestarts);

@@ -49,11 +49,14 @@ test('each condition waits for the current version of the dependency', () => {
     tasks: readonly ReplicaState[],
     fields: Partial<ServiceRecord> = {},
     isRequired = true,
-  ) =>
-    unmetDependency(
+  ) => {
+    const wait = unmetDependency(
       service({ member: { ...member, dependsOn: [{ name: 'db', condition, isRequired }] } }),
       () => ({ service: service(fields), tasks }),
     );
+    if (wait) assert.equal(wait.isBlocked, wait.reason.startsWith('blocked'));
+    return wait?.reason ?? null;
+  };
   assert.equal(
     reason('service_started', [replica({ state: 'assigned' })]),
     'waiting for db to start',

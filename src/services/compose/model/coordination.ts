@@ -13,11 +13,18 @@ interface Observed {
   readonly tasks: readonly ReplicaState[];
 }
 
+/** Why a service may not start a replica yet. */
+export interface DependencyWait {
+  readonly reason: string;
+  /** Whether the service will not start until the user repairs the dependency. */
+  readonly isBlocked: boolean;
+}
+
 /** Describes the first dependency that keeps the service from starting, or returns null. */
 export function unmetDependency(
   { member }: ServiceRecord,
   find: (name: string) => Observed | undefined,
-): string | null {
+): DependencyWait | null {
   for (const dependency of member?.dependsOn ?? []) {
     const { name, condition, isRequired } = dependency;
     const other = find(name);
@@ -25,14 +32,11 @@ export function unmetDependency(
     if (obstacle === null || (obstacle !== '' && !isRequired)) continue;
     const goal = goals[condition];
     return obstacle === ''
-      ? `waiting for ${name} to ${goal}`
-      : `${blockedPrefix}${name} ${obstacle}`;
+      ? { reason: `waiting for ${name} to ${goal}`, isBlocked: false }
+      : { reason: `blocked: the dependency ${name} ${obstacle}`, isBlocked: true };
   }
   return null;
 }
-
-/** Starts the reason of a service that will not start until the user repairs a dependency. */
-export const blockedPrefix = 'blocked: the dependency ';
 
 const goals = {
   service_started: 'start',

@@ -231,7 +231,7 @@ function reportInvalidSpec({ at }: Draft, spec: TaskSpec): void {
   const violation = findViolation(TaskSpec, spec);
   const error = violation ? undefined : checkSpec(spec);
   if (!violation && !error) return;
-  const path = violation?.path.slice(1) ?? /the field (\S+)/.exec(error?.message ?? '')?.[1] ?? '';
+  const path = violation?.path.slice(1) ?? error?.reason?.field ?? '';
   const [field = ''] = path.replace(/^container\//, '').split('/');
   const rule =
     violation && `${violation.keyword} ${JSON.stringify(violation.schema[violation.keyword])}`;

@@ -21,7 +21,6 @@ import {
   taskExitCode,
 } from '../../cli/notices.ts';
 import { fetchOutputs, normalizeGlob, prepareDirectory, selectOutputs } from '../../cli/outputs.ts';
-import { notStarted } from '../../model/states.ts';
 import type { JobArrayResultView, JobArrayView } from '../api.ts';
 import { decisiveRank, followRanks } from './follow-ranks.ts';
 
@@ -252,7 +251,7 @@ async function printResult(
   const prefix = isPrefixed ? `${task.node ?? '?'}: ` : '';
   // If the command could not start, print the reason, which is more informative than the sandbox's
   // own error output.
-  if (task.reason?.startsWith(notStarted)) {
+  if (task.reason_code === 'not_started' && task.reason !== null) {
     return await cli.err.write(`${prefix}${tag}${printable(task.reason)}\n`);
   }
   const streams = [

@@ -2,7 +2,7 @@
 
 import type { Vote } from '../../receipts/model/result.ts';
 import type { Rendezvous } from '../multi-node.ts';
-import type { Readiness } from '../outcome.ts';
+import type { AttemptOutcome, Readiness } from '../outcome.ts';
 import {
   type Demand,
   demandKey,
@@ -76,6 +76,8 @@ export class ActiveTask implements ReadyTask {
   queuedAt: number | null = null;
   /** Description of how the previous attempt ended, or null if this controller has not seen one. */
   previousAttemptEnd: string | null = null;
+  /** The cause that the node reported for the previous attempt, if this controller has seen one. */
+  previousCause: Pick<AttemptOutcome, 'reason' | 'volume_paths'> | null = null;
   /** Ids of the dependencies that have not ended. Absent if the task has no dependencies. */
   pendingDependencies?: Set<string>;
   /**

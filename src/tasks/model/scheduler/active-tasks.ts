@@ -291,6 +291,8 @@ export class ActiveTasks {
   assigned(at: Moment, task: ActiveTask, nodeId: string): void {
     const { record } = task;
     task.previousAttemptEnd = record.reason ?? (record.outcome && describeExit(record.outcome));
+    // The outcome of a process that ran is not retained, because it holds the tails of the output.
+    task.previousCause = record.outcome?.stdout === undefined ? record.outcome : null;
     this.#transition(at.wallMs, task, 'assigned', null);
     const waitMs = Math.max(0, at.wallMs - (task.queuedAt ?? record.createdAt));
     this.#outbox.emit({ type: 'assigned', waitMs });

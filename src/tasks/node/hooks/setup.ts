@@ -62,7 +62,7 @@ async function runSetup(attempt: PreparingAttempt, prepared: Prepared): Promise<
   if (exit.exitCode === 0 && exit.reason === undefined && isComplete) return;
   const cause =
     exit.reason ?? (exit.signal ? `killed by ${exit.signal}` : `exit code ${exit.exitCode}`);
-  throw new InitFailure(exit, `the setup command failed: ${cause}`);
+  throw new InitFailure(exit, 'setup_failed', `the setup command failed: ${cause}`);
 }
 
 interface EnvironmentRequest {
