@@ -13,11 +13,7 @@ export const files: readonly (readonly [
   load: () => Promise<CommandModule>,
 ])[] = [
   ['Workloads:', 'run plan', () => import('../tasks/cli/run-commands.ts')],
-  [
-    'Workloads:',
-    'map submit schedules arrays',
-    () => import('../tasks/arrays/cli/commands.ts'),
-  ],
+  ['Workloads:', 'map submit schedules arrays', () => import('../tasks/arrays/cli/commands.ts')],
   [
     'Workloads:',
     'tasks ps show wait stop cancel retry why fetch prune',

@@ -200,7 +200,7 @@ export function testGroup(home: string, name = '') {
 /** Starts the API server of a member that is not a controller. */
 export async function testForwardingServer(
   cluster: TestCluster,
-  joined: JoinedNode,
+  node: JoinedNode,
   controllers: () => readonly ForwardTarget[] = () => [cluster.controller],
   at: { readonly host?: string; readonly port?: number; readonly failover?: Failover } = {},
 ): Promise<{
@@ -208,7 +208,7 @@ export async function testForwardingServer(
   readonly socketPath: string;
   readonly hostCalls: string[];
 }> {
-  const socketPath = join(cluster.home, `${joined.nodeId.slice(0, 8)}.sock`);
+  const socketPath = join(cluster.home, `${node.nodeId.slice(0, 8)}.sock`);
   const hostCalls: string[] = [];
   const apiServer = createForwardingServer({
     clock: createSystemClock(),
@@ -216,16 +216,16 @@ export async function testForwardingServer(
     host: at.host ?? '127.0.0.1',
     port: at.port ?? 0,
     socketPath,
-    group: { ...testGroup(cluster.home, joined.nodeId.slice(0, 4)), nodeId: joined.nodeId },
-    credentials: () => joined.credentials,
-    authorities: () => joined.membership,
+    group: { ...testGroup(cluster.home, node.nodeId.slice(0, 4)), nodeId: node.nodeId },
+    credentials: () => node.credentials,
+    authorities: () => node.membership,
     console: cluster.console,
     channels: new WebSocketAcceptor(createSystemClock()),
     daemon: hostOf(hostCalls),
     members: () => [testMember],
     network: () => testNetwork,
     nodeLog: testNodeLog,
-    self: () => ({ id: joined.nodeId, name: 'self' }),
+    self: () => ({ id: node.nodeId, name: 'self' }),
     measured: () => null,
     controllers,
     ...(at.failover && {
