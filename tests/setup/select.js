@@ -30,7 +30,8 @@ export function selectStages(tier, { root, only, patterns = [] }) {
         suggestTier((other) => other.stages.includes(unknown)),
     );
   }
-  const chosen = stagesOf(tier).filter(({ name }) => only?.includes(name) ?? true);
+  const isAllowed = (/** @type {Stage} */ { name }) => only?.includes(name) ?? true;
+  const chosen = stagesOf(tier).filter(isAllowed);
   if (patterns.length === 0) return chosen;
 
   /** @type {Map<Stage, readonly string[]>} */
@@ -40,7 +41,13 @@ export function selectStages(tier, { root, only, patterns = [] }) {
     const found = findFiles(chosen, root, (file) => matches(pattern, file));
     // The soak repeats files of earlier stages, so only the first stage that has the file counts.
     if (found.length === 0)
-      found.push(...findFiles(stages, root, (file) => file === pattern).slice(0, 1));
+      found.push(
+        ...findFiles(stages.filter(isAllowed), root, (file) => file === pattern).slice(0, 1),
+      );
+    if (found.length === 0 && only !== undefined)
+      throw new UsageError(
+        `No test file of ${tier.command} -- --only ${only.join()} matches "${text}".`,
+      );
     if (found.length === 0) {
       const hasMatch = (/** @type {Tier} */ other) =>
         other !== tier &&

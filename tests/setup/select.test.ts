@@ -83,3 +83,11 @@ test('a selection that matches nothing is an error that names the right tier', (
     /Use npm run test:system/,
   );
 });
+
+test('a path outside the stages of --only is an error', () => {
+  const patterns = ['src/lib/size.test.ts'];
+  assert.throws(
+    () => selectStages(tiers.portable, { root, only: ['lint'], patterns }),
+    /No test file of npm test -- --only lint matches "src\/lib\/size\.test\.ts"\.$/,
+  );
+});
