@@ -183,7 +183,18 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
       domains: ['shop.example.org'],
     }),
   ],
-  'service.link': async () => submissions({ ...plain, links: { [await newService()]: 80 } }),
+  async 'service.link'() {
+    const spec = { ...plain, links: { [await newService()]: 80 } };
+    await admin.create('POST users', {
+      name: 'lea',
+      role: 'operator',
+      password: 'a long password',
+    });
+    const full = await callerWith('lea-full', 'operator', 'lea');
+    const narrow = await callerWith('lea-narrow', 'submitter', 'lea');
+    await full.create('POST services', { name: 'linked', spec });
+    return [...submissions(spec), narrow.tries('POST services/linked/restart')];
+  },
   async 'service.claimName'() {
     await ann.create('POST tasks', { ...plain, links: { reserved: 80 } });
     return [bob.tries('POST services', { name: 'reserved', spec: plain }, 409)];
@@ -273,7 +284,13 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
     admin.tries('POST secrets', { name: await newSecret(), value: 'y' }, 409),
     admin.tries('POST services', { name: await newService(), spec: plain }, 409),
   ],
-  'workload.usePrivileges': () => submissions({ ...plain, image: 'alpine', ...privileged }),
+  async 'workload.usePrivileges'() {
+    const spec = { ...plain, image: 'alpine', ...privileged };
+    const id = await admin.create('POST tasks', spec);
+    await admin.create('POST services', { name: 'privileged', spec });
+    const routes = [`PUT tasks/${id}/stdin`, 'POST services/privileged/restart'];
+    return [...submissions(spec), ...routes.map((route) => operator.tries(route))];
+  },
   'workload.weakenIsolation': () => submissions({ ...plain, isolation: 'none' }),
   'workload.useHostNetwork': () => submissions({ ...plain, host_network: true }),
   async 'workload.receive'() {
