@@ -18,6 +18,7 @@ import { stages } from './stages.js';
  * @type {Readonly<Record<string, readonly string[]>>}
  */
 export const endToEndPaths = {
+  access: ['e2e/hostile-users'],
   accounts: ['e2e/hostile-users', 'browser/sign-in'],
   client: ['e2e/clients'],
   cluster: ['e2e/joining', 'e2e/controllers', 'e2e/lending'],
