@@ -4,9 +4,11 @@
  * Invariants: one save of an attempt runs at a time. A save replaces the stored checkpoint completely or not
  * at all. A save that fails or is skipped is reported to the controller.
  */
+
 import { posix } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { AttemptKey, DriverExit } from '../../drivers/ports.ts';
+import { backoffMs } from '../../lib/backoff.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
 import { formatSize } from '../../lib/size.ts';
@@ -45,8 +47,7 @@ const quietMs = 1000;
 /** After this many tries, a save stops waiting for a quiet moment, or reports why it cannot run. */
 const triesMax = 5;
 /** Bounds of the backoff between the tries of a periodic save. */
-const retryMsMin = 1000;
-const retryMsMax = 30_000;
+const retryBackoff = { firstMs: 1000, maxMs: 30_000 };
 
 /** The task is writing to the directory, so a later try may succeed. */
 class BusyError extends MusterError {
@@ -137,7 +138,7 @@ export class CheckpointSaver {
       const isSaved = await this.#save(null);
       this.#failures = 0;
       this.#postponements = isSaved ? 0 : this.#postponements + 1;
-      this.#schedule(isSaved ? this.#intervalMs : retryMsMin);
+      this.#schedule(isSaved ? this.#intervalMs : retryBackoff.firstMs);
     } catch (error) {
       if (this.#isStopped) return;
       const problem = toMusterError(error);
@@ -145,8 +146,8 @@ export class CheckpointSaver {
       this.#failures += 1;
       this.#postponements = 0;
       if (!isTransient || this.#failures >= triesMax) await this.#reportFailure(problem);
-      const backoffMs = Math.min(retryMsMax, retryMsMin * 2 ** (this.#failures - 1));
-      this.#schedule(isTransient ? Math.min(backoffMs, this.#intervalMs) : this.#intervalMs);
+      const delayMs = backoffMs(retryBackoff, this.#failures - 1);
+      this.#schedule(isTransient ? Math.min(delayMs, this.#intervalMs) : this.#intervalMs);
     }
   }
 
