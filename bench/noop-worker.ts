@@ -3,7 +3,7 @@
  * client and executor, but completes every attempt immediately instead of calling a driver.
  */
 
-import type { TlsCredentials } from '../src/cluster/identity/ports.ts';
+import type { TlsCredentials } from '../src/cluster/identity/model/credentials.ts';
 import { createSystemClock } from '../src/lib/system/clock.ts';
 import { createSystemRandom } from '../src/lib/system/random.ts';
 import { LinkEnvelope } from '../src/platform/link/model/line-codec.ts';

@@ -1,7 +1,6 @@
 /** Controller module for users, API keys, sessions, host accounts and the audit log. */
 
-import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
-import type { ClusterCa } from '../cluster/pki/controller.ts';
+import type { NodeRecord } from '../cluster/identity/model/node-record.ts';
 import { canonicalAddress } from '../lib/ip-address.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
@@ -33,8 +32,11 @@ export interface AccountsAdapters {
 }
 
 interface AccountsDeps {
-  readonly ca: ClusterCa;
-  readonly enrolment: Enrolment;
+  readonly ca: { readonly fingerprint: string };
+  readonly enrolment: {
+    node(id: string): NodeRecord | undefined;
+    listNodes(): readonly NodeRecord[];
+  };
   /** Called when a key, a session or a user has changed. */
   onCredentialsChanged(this: void): void;
   /** Returns the name of a service that admits this user by name. */

@@ -12,7 +12,7 @@ export type { IdentityView, SessionView, SigninLinkView } from '../accounts/api/
 export type { UserView } from '../accounts/api/users.ts';
 export type { ApiRole } from '../accounts/model/roles.ts';
 export type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
-export type { ClusterView, ControllerView, StatusView } from '../cluster/api.ts';
+export type { ClusterView, StatusView } from '../cluster/api.ts';
 export type { ControllerStateView, ControllersView } from '../cluster/controllers/api.ts';
 export type {
   DiscoveredNodeView,
@@ -23,6 +23,7 @@ export type {
 } from '../cluster/discovery/api.ts';
 export type {
   ActiveJoinCodeView,
+  ControllerView,
   JoinCodeView,
   JoinRequestView,
 } from '../cluster/enrolment/api.ts';
@@ -46,6 +47,7 @@ export type {
 } from '../cluster/nodes/api.ts';
 export type { CaView } from '../cluster/pki/api.ts';
 export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';
+export type { AccessLogEntryView } from '../gateway/api.ts';
 export type { ExecutableView } from '../install/api.ts';
 export { type ErrorCode, MusterError } from '../lib/errors.ts';
 export type { LogLineView } from '../lib/log-line.ts';
@@ -71,7 +73,7 @@ export type {
 } from '../platform/http/model/live-table.ts';
 export type { PolicyTestView, PolicyView } from '../policy/api.ts';
 export type { PoolView } from '../pools/api.ts';
-export type { AccessLogEntryView, ServiceView } from '../services/api.ts';
+export type { ServiceView } from '../services/api.ts';
 export type { ProjectPlanView, ProjectView } from '../services/compose/api.ts';
 export type { GrantView } from '../services/grants/api.ts';
 export type { SecretView } from '../services/secrets/api.ts';

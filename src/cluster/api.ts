@@ -3,6 +3,7 @@
 import { Count, nullable, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../platform/http/api/endpoint.ts';
 import { BackupState } from './backups/model/status.ts';
+import { Controller } from './enrolment/api.ts';
 
 export const Status = namedObject('Status', {
   cluster: Type.Object({ id: Type.String(), name: Type.String() }),
@@ -71,14 +72,6 @@ export const Status = namedObject('Status', {
   store: Type.Object({ healthy: Type.Boolean(), message: nullable(Type.String()) }),
 });
 export type StatusView = Wire<typeof Status>;
-
-const Controller = Type.Object({
-  id: Type.String(),
-  name: Type.String(),
-  https: Type.String({ description: 'host:port' }),
-  link: Type.String({ description: 'host:port' }),
-});
-export type ControllerView = Wire<typeof Controller>;
 
 export const Cluster = namedObject('Cluster', {
   id: Type.String(),

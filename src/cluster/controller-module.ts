@@ -6,9 +6,10 @@ import type { ControllerContext, ControllerModule } from '../platform/controller
 import type { Retention } from '../tasks/controller/retention.ts';
 import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
-import { type ControllerView, cluster as clusterEndpoints, type StatusView } from './api.ts';
+import { cluster as clusterEndpoints, type StatusView } from './api.ts';
 import { clusterOperations, type TaskSummary } from './controller.ts';
 import type { ControllersView } from './controllers/api.ts';
+import type { ControllerView } from './enrolment/api.ts';
 import type { LocalControllerHandle } from './identity/ports.ts';
 import type { NodeDirectory } from './nodes/controller/directory.ts';
 import type { ClusterCa } from './pki/controller.ts';

@@ -5,20 +5,19 @@
 import type { Clock } from '../lib/ports/clock.ts';
 import { isoTime } from '../lib/wall-time.ts';
 import type { Alerts } from '../observability/alerts/controller/alerts.ts';
+import type { ThisNode } from '../platform/controller/module.ts';
 import type { Operations } from '../platform/http/api/endpoint.ts';
 import type { Retention } from '../tasks/controller/retention.ts';
 import type { Uploads } from '../tasks/controller/uploads.ts';
 import type { NodeStatus } from '../tasks/model/scheduler/scheduler-node.ts';
 import type { TaskState } from '../tasks/model/states.ts';
 import type { Blobs } from '../tasks/ports/blobs.ts';
-import type { ClusterView, ControllerView, cluster as endpoints, StatusView } from './api.ts';
+import type { ClusterView, cluster as endpoints, StatusView } from './api.ts';
 import type { ControllersView } from './controllers/api.ts';
+import type { ControllerView } from './enrolment/api.ts';
 import type { ClusterRecord } from './identity/model/node-record.ts';
 import type { Authority } from './identity/ports.ts';
 import type { NodeDirectory } from './nodes/controller/directory.ts';
-
-/** Display information about the node that serves the request. */
-export type ThisNode = StatusView['node'];
 
 /** The part of the cluster status that the scheduler provides. */
 export interface TaskSummary {

@@ -134,4 +134,13 @@ export const clusterLimits = {
    * Recent beacons cached so that a duplicate that arrives by another route is not processed again.
    */
   beaconDedupCacheMax: 1024,
+  /** Length of a node name. */
+  nodeNameLengthMax: 63,
+  /** IP addresses in a node's certificate. */
+  nodeAddressesMax: 16,
+  /**
+   * Devices of each kind (GPUs, disks, network interfaces) that a node reports. Further devices are
+   * omitted.
+   */
+  devicesPerNodeMax: 64,
 } as const;

@@ -7,9 +7,7 @@ import { success } from '../platform/http/envelope.ts';
 import type { RouteContext } from '../platform/http/route-context.ts';
 import { jsonResponses, routeMetadata } from '../platform/http/route-schema.ts';
 import { streamingRoutes } from '../platform/http/streams.ts';
-import type { clusterModule } from './controller-module.ts';
 import type { LocalControllerHandle } from './identity/ports.ts';
-import type { nodesModule } from './nodes/controller-module.ts';
 
 interface MembershipRoutesDeps extends Pick<LocalControllerHandle, 'running'> {
   /** Removes the calling node from the cluster. */
@@ -19,8 +17,8 @@ interface MembershipRoutesDeps extends Pick<LocalControllerHandle, 'running'> {
 /** Adds the hand-written routes of the cluster. */
 export function addClusterRoutes(
   { app }: RouteContext,
-  { instance }: ReturnType<typeof clusterModule>,
-  { leave }: ReturnType<typeof nodesModule>,
+  { instance }: { readonly instance: LocalControllerHandle },
+  { leave }: Pick<MembershipRoutesDeps, 'leave'>,
 ): void {
   membershipRoutes(app, { leave, running: instance.running });
 }

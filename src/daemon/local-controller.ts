@@ -22,6 +22,7 @@ import type { ControllerRole } from '../cluster/controllers/role.ts';
 import type { ControllerAddress } from '../cluster/enrolment/model/join-messages.ts';
 import { readAuthorityFiles } from '../cluster/identity/authority-files.ts';
 import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
+import type { ClusterContext } from '../cluster/node/context.ts';
 import { relayProtocol } from '../gateway/model/relay.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Platform } from '../lib/executable.ts';
@@ -32,7 +33,6 @@ import { version } from '../lib/version.ts';
 import { leaderLeaseMs, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions, ServedApp } from '../platform/http/server.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
-import type { NodeContext } from '../platform/node/context.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
 import { FileBlobs } from '../tasks/files/blob-store.ts';
 import type { BackupView } from './api.ts';
@@ -54,7 +54,7 @@ const leaderSettings = /^(alerts|pam|oidc|files|controllers|console|gateway|acme
 
 export interface LocalControllerDeps {
   readonly home: string;
-  readonly context: NodeContext;
+  readonly context: ClusterContext;
   readonly host: Host;
   /** The store, if it is already open. It is closed when the node stops. */
   readonly store: ControllerStore | null;

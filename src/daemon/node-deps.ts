@@ -6,6 +6,7 @@ import { snapshotPath, TextSnapshot } from '../cluster/gossip/snapshot-file.ts';
 import { nextStartTime } from '../cluster/identity/identity-directory.ts';
 import { probeController } from '../cluster/identity/local-identity.ts';
 import { localAddressesOf } from '../cluster/inventory/probes/host-probe.ts';
+import type { ClusterDeps } from '../cluster/node/context.ts';
 import { createCertificateRequest } from '../cluster/pki/x509/certificate-request.ts';
 import { freePort } from '../drivers/network/free-port.ts';
 import { splitHostPort } from '../lib/ip-address.ts';
@@ -17,12 +18,11 @@ import { createSystemClock } from '../lib/system/clock.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { HttpsJoinClient } from '../platform/link/controller-client.ts';
-import type { NodeDeps } from '../platform/node/context.ts';
 
 /** Outlasts the direct attempt and the one through the proxy, so that the proxy's error is reported. */
 const proxiedReachMs = 15_000;
 
-export function createNodeDeps(home: string, config: Config): NodeDeps {
+export function createNodeDeps(home: string, config: Config): ClusterDeps {
   const clock = createSystemClock();
   return {
     config,

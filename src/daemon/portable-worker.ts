@@ -6,11 +6,11 @@ import { PortableDriver } from '../drivers/portable/portable-driver.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { needsLinux, type PortableSystem, withSlashes } from '../lib/operating-system.ts';
 import type { Clock } from '../lib/ports/clock.ts';
-import type { SystemAdapters } from '../platform/node/context.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
 import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
 import { pathStorage } from '../tasks/files/path-directory.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
+import type { SystemAdapters } from './node/worker-adapters.ts';
 
 export function portableAdapters(
   system: PortableSystem,

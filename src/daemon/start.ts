@@ -12,8 +12,9 @@ import {
   resolveLocalIdentity,
 } from '../cluster/identity/local-identity.ts';
 import { readMembership, saveMembership } from '../cluster/identity/membership-file.ts';
+import type { NodeIdentity } from '../cluster/identity/model/credentials.ts';
 import { createMembershipState } from '../cluster/identity/node/membership.ts';
-import type { NodeIdentity } from '../cluster/identity/ports.ts';
+import type { ClusterContext, ClusterDeps } from '../cluster/node/context.ts';
 import { checkPorts } from '../drivers/network/free-port.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
@@ -31,7 +32,6 @@ import {
   outboundCauseOf,
   textOf,
 } from '../platform/config/model/config.ts';
-import type { NodeContext, NodeDeps } from '../platform/node/context.ts';
 import {
   type ControllerStore,
   freeSpaceForStartup,
@@ -145,7 +145,7 @@ export async function startNode(options: StartOptions): Promise<RunningNode> {
 /** Creates a new cluster or joins an existing one. */
 async function createOrJoinCluster(
   { home, config, join, log, report }: StartOptions,
-  machine: NodeDeps,
+  machine: ClusterDeps,
   identity: NodeIdentity,
   store: ControllerStore | null,
 ): Promise<JoinAnswer> {
@@ -222,17 +222,17 @@ function databaseInUse(): MusterError {
   });
 }
 
-function portsOf(config: Config): NodeContext['ports'] {
+function portsOf(config: Config): ClusterContext['ports'] {
   const port = (name: 'https' | 'link' | 'gossip') => Number(textOf(config, `ports.${name}`));
   return { https: port('https'), link: port('link'), gossip: port('gossip') };
 }
 
 async function contextOf(
   { home, config, host, log, logPath }: StartOptions,
-  machine: NodeDeps,
+  machine: ClusterDeps,
   identity: NodeIdentity,
   joined: JoinAnswer,
-): Promise<NodeContext> {
+): Promise<ClusterContext> {
   const { clock } = machine;
   const tapped = createTappedLog(log, clock, observabilityLimits.logLinesRetainedMax);
   const bounded = { ...tapped, ...createRateLimitedLog(tapped, clock) };

@@ -22,7 +22,7 @@ import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
 import { redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
 import { createTlsDialer } from '../platform/link/tls/connection.ts';
-import type { NodeContext, SystemAdapters } from '../platform/node/context.ts';
+import type { NodeContext } from '../platform/node/context.ts';
 import { localProviders } from '../pools/local-providers.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
 import { wake, wakeInterfaces } from '../sleep/machine.ts';
@@ -30,6 +30,7 @@ import { FileBlobs } from '../tasks/files/blob-store.ts';
 import { FileEnvironments } from '../tasks/files/environment-store.ts';
 import { defaultTiming } from '../tasks/model/timing.ts';
 import type { Host } from './host.ts';
+import type { SystemAdapters } from './node/worker-adapters.ts';
 import type { WorkerAdapters } from './node/worker-modules.ts';
 
 export async function createWorkerDeps(

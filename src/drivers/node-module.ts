@@ -2,13 +2,18 @@
 
 import { toMusterError } from '../lib/errors.ts';
 import type { DataOf } from '../platform/link/model/messages.ts';
-import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { ControllerClient } from '../tasks/ports/controller-client.ts';
+import type { WorkerDriver } from './ports.ts';
+
+export interface DriversAdapters {
+  readonly driver: WorkerDriver;
+}
 
 export function driversModule(
   { log }: NodeContext,
-  { driver }: NodeWorkerDeps,
+  { driver }: DriversAdapters,
   { client }: { readonly client: ControllerClient },
 ): NodeModule {
   /** Never rejects: on failure, the receiver sees the stream end early. */

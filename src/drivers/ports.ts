@@ -2,6 +2,7 @@
 
 import type { Readable, Writable } from 'node:stream';
 import type { Usage } from '../tasks/model/outcome.ts';
+import type { HeldImage, SentImage } from '../tasks/ports/controller-client.ts';
 import type { BuildOptions } from './container/model/build-options.ts';
 import type { ContainerOptions } from './container/model/container-options.ts';
 import type { ImageCheck } from './images/model/image-check.ts';
@@ -41,25 +42,6 @@ export interface DriverCapabilities {
   readonly microvm?: MicrovmMode;
   /** Human-readable reasons for missing levels, e.g. `sandbox: bubblewrap is not installed`. */
   readonly notes: readonly string[];
-}
-
-/** An image that a node has locally and can send to other nodes in its cluster. */
-export interface HeldImage {
-  /**
-   * The digest that identifies the image: that of its config, or of a manifest or index that refers
-   * to the config.
-   */
-  readonly digest: string;
-  /** Approximate transfer size. */
-  readonly sizeBytes: number;
-}
-
-/** An image being received from another node. The reader must verify it against its digest. */
-export interface SentImage extends HeldImage {
-  /** Name of the sending node. */
-  readonly node: string;
-  /** An archive in `docker save` format. */
-  readonly body: Readable;
 }
 
 /** The container image that a task specifies, and the ways to obtain it. */

@@ -1,6 +1,6 @@
 /** API schema and endpoints for custom TLS certificates. */
 
-import { Time, Type, type Wire } from '../lib/schema.ts';
+import { Count, Time, Type, type Wire } from '../lib/schema.ts';
 import {
   defineEndpoints,
   endpoint,
@@ -10,6 +10,20 @@ import {
 } from '../platform/http/api/endpoint.ts';
 import { SecretName } from '../tasks/model/spec.ts';
 import { gatewayLimits } from './limits.ts';
+
+export const AccessLogEntry = namedObject('AccessLogEntry', {
+  id: Type.String({ description: 'unique id of the entry' }),
+  time: Time,
+  node: Type.String({ description: 'node whose gateway received the request' }),
+  service: Type.String(),
+  address: Type.String({ description: 'client address' }),
+  method: Type.String(),
+  path: Type.String(),
+  status: Type.Integer({ description: 'HTTP status; 0 if no response was sent' }),
+  bytes: Count,
+  duration_ms: Count,
+});
+export type AccessLogEntryView = Wire<typeof AccessLogEntry>;
 
 /**
  * A custom certificate. The private key is sent only to gateways and is never returned by the API.

@@ -14,7 +14,6 @@ import type { LanProbe } from '../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
-import type { Services } from '../services/controller/services.ts';
 import { certificates as certificateEndpoints } from './api.ts';
 import { ServiceAccess } from './controller/access.ts';
 import { AcmeCertificates } from './controller/acme-certificates.ts';
@@ -23,6 +22,7 @@ import { ServiceHosts } from './controller/hosts.ts';
 import { Gateways } from './controller/reports.ts';
 import { ServiceCertificates } from './controller/service-certificates.ts';
 import { modelEndpointName } from './model/model-routing.ts';
+import type { GatewaySettings } from './model/settings.ts';
 import type { AcmeIssuer, Relay, RelayDeps } from './ports.ts';
 
 export interface GatewayAdapters {
@@ -40,7 +40,13 @@ interface GatewayModuleDeps {
   readonly enrolment: Enrolment;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
-  readonly services: Services;
+  readonly services: {
+    /** The services that have a public port. */
+    readonly routed: readonly ({ readonly id: string; readonly name: string } & GatewaySettings)[];
+    /** Whether gateways serve the model endpoint. */
+    readonly hasModels: boolean;
+    find(name: string): object | undefined;
+  };
   readonly accounts: {
     readonly keys: Keys;
     readonly sessions: Sessions;

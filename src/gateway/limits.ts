@@ -71,4 +71,6 @@ export const gatewayLimits = {
   accessPathLengthMax: 256,
   /** Characters of the HTTP method in an access log entry. A longer method is truncated. */
   accessMethodLengthMax: 32,
+  /** Replicas per service. */
+  serviceReplicasMax: 100,
 } as const;

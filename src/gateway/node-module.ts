@@ -1,18 +1,34 @@
 /** Node module that supervises the gateway process and passes it routes and certificates. */
 
 import { authFailureReporter } from '../accounts/node.ts';
+import type { WorkerDriver } from '../drivers/ports.ts';
 import { toMusterError } from '../lib/errors.ts';
+import type { Endpoint } from '../lib/ports/network.ts';
 import { version } from '../lib/version.ts';
 import { defaultMemoryPort } from '../memory/ports.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
-import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import { servingPort } from '../tasks/node/hooks/host-ports.ts';
 import type { Worker } from '../tasks/node/worker.ts';
 import type { ControllerTarget } from '../tasks/ports/controller-client.ts';
 import { CertificatePrefetch } from './node/certificate-prefetch.ts';
 import { NodeGateway, serviceCertificate } from './node.ts';
+import type { ConsoleRedirect, GatewayProcesses, GatewayStore, ServiceKeys } from './ports.ts';
+
+export interface GatewayNodeAdapters {
+  readonly gateways: GatewayProcesses;
+  readonly serviceKeys: ServiceKeys;
+  readonly gatewayStore: GatewayStore;
+  /** Absent if the redirect is turned off. */
+  readonly consoleRedirect?: ConsoleRedirect | undefined;
+  readonly driver: WorkerDriver;
+  /** Connects the leader's relay to the local gateway. */
+  acceptRelay(leader: ControllerTarget, relayId: string, gateway: Endpoint): Promise<void>;
+  /** True on Windows and macOS, where a worker runs only `portableFeatures` and has no gateway. */
+  readonly isPortable?: boolean;
+}
 
 interface GatewayModuleDeps {
   readonly link: LinkClient;
@@ -32,7 +48,7 @@ export function gatewayModule(
     driver,
     acceptRelay,
     isPortable,
-  }: NodeWorkerDeps,
+  }: GatewayNodeAdapters,
   { link, worker, apiTarget, isOutbound }: GatewayModuleDeps,
 ) {
   const { config, clock, log, credentials, identity } = context;

@@ -5,8 +5,8 @@
 
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
 import { credentialsOf, validityOf } from '../cluster/identity/node/membership.ts';
-import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import { isValidAt, renewalDue } from '../cluster/pki/model/certificates.ts';
 import type { ProjectRoute } from '../drivers/network/projects/model/project-network.ts';
 import { toMusterError } from '../lib/errors.ts';

@@ -2,8 +2,8 @@
  * Messages between the daemon and the gateway process, and the storage interface for service keys.
  */
 import type { PeerCertificate, TLSSocket } from 'node:tls';
+import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
 import type { NodeRecord } from '../cluster/identity/model/node-record.ts';
-import type { TlsCredentials } from '../cluster/identity/ports.ts';
 import type {
   DetachedProcess,
   DetachedProcesses,

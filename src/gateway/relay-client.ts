@@ -2,7 +2,7 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../cluster/identity/ports.ts';
+import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
 import { dialTls } from '../lib/net/dial-tls.ts';
 import { readHead } from '../lib/net/read-head.ts';
 import { splice } from '../lib/net/splice.ts';

@@ -6,7 +6,7 @@ import { fileURLToPath } from 'node:url';
 import { MusterError, toErrorData, toMusterError } from '../lib/errors.ts';
 import { executableSuffix, type Platform } from '../lib/executable.ts';
 import { isSingleExecutable, moduleAddress } from '../lib/subprocess.ts';
-import { builtConsoleDirectory, builtSiteDirectory } from '../web/console-files.ts';
+import { builtConsoleDirectory, builtSiteDirectory } from './built-files.ts';
 import { type Environment, runtimeFor } from './runtimes.ts';
 import { markUnsigned } from './signed-file.ts';
 

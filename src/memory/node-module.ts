@@ -12,11 +12,18 @@ import { version } from '../lib/version.ts';
 import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { DataOf, LinkResponse } from '../platform/link/model/messages.ts';
 import type { LinkClient } from '../platform/link/node.ts';
-import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { Worker } from '../tasks/node/worker.ts';
 import { NodeMemory, type NodeMemoryDeps } from './node.ts';
 import { defaultLentFraction, type MemoryClusterRequest, type MemoryProcesses } from './ports.ts';
+
+export interface MemoryAdapters {
+  readonly memories: MemoryProcesses;
+  readonly gpuMemories: MemoryProcesses;
+  /** The resources that the machine can lend. */
+  capacity(): { readonly cpus: number; readonly memoryBytes: number };
+}
 
 /** Memory in use is reported to the scheduler in steps of this size. */
 const heldStepBytes = 64 << 20;
@@ -30,7 +37,7 @@ interface MemoryModuleDeps {
 
 export function memoryModule(
   context: NodeContext,
-  adapters: NodeWorkerDeps,
+  adapters: MemoryAdapters,
   { link, lending, measuring, worker }: MemoryModuleDeps,
 ): NodeModule & { hasRegions(this: void): boolean } {
   const { config, clock, log, random, credentials, identity, localAddresses, ports } = context;

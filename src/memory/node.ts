@@ -2,7 +2,7 @@
  * The daemon's side of remote memory: manages the memory process and relays its requests to the
  * cluster.
  */
-import type { TlsCredentials } from '../cluster/identity/ports.ts';
+import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';

@@ -37,8 +37,6 @@ export const platformLimits = {
   inFlightRequestBytesMax: 256 << 20,
   /** Size of a request body on endpoints that need no authentication, such as sign-in and join. */
   unauthenticatedRequestBytesMax: 64 << 10,
-  /** Length of a node name. */
-  nodeNameLengthMax: 63,
   /**
    * Attempts retained in a task's history; the oldest are deleted first. Services restart
    * indefinitely, so they can reach this limit.
@@ -83,8 +81,6 @@ export const platformLimits = {
   http2BodyBytesMax: 128 << 20,
   /** HTTP/2 body data buffered for one address. See `http2BodyBytesMax`. */
   http2BodyBytesPerAddressMax: 64 << 20,
-  /** IP addresses in a node's certificate. */
-  nodeAddressesMax: 16,
   /** Writes queued for the controller's disk. Further writes are rejected with HTTP 429. */
   queuedWritesMax: 250_000,
   /**
@@ -93,9 +89,4 @@ export const platformLimits = {
    * the reserve is left.
    */
   storeReserveBytes: 8 << 20,
-  /**
-   * Devices of each kind (GPUs, disks, network interfaces) that a node reports. Further devices are
-   * omitted.
-   */
-  devicesPerNodeMax: 64,
 } as const;

@@ -23,9 +23,7 @@ import type {
   DriverCapabilities,
   DriverExit,
   DriverLoad,
-  HeldImage,
   Launch,
-  SentImage,
 } from '../drivers/ports.ts';
 import type { PtyExit } from '../drivers/pty/ports.ts';
 import { VolumeJob } from '../drivers/volumes/model/jobs.ts';
@@ -43,6 +41,7 @@ import type {
   Snapshot,
   UnfinishedAttempt,
 } from '../tasks/ports/attempt-directories.ts';
+import type { HeldImage, SentImage } from '../tasks/ports/controller-client.ts';
 
 const fields = <const Fields extends Record<string, TSchema>>(properties: Fields) =>
   Type.Object(properties, { additionalProperties: false });

@@ -1,5 +1,7 @@
 /** API schemas and endpoints for services and the access log. */
 
+import { AccessLogEntry } from '../gateway/api.ts';
+import { gatewayLimits } from '../gateway/limits.ts';
 import { GatewaySettings } from '../gateway/model/settings.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../lib/schema.ts';
 import {
@@ -15,7 +17,6 @@ import {
 import { platformLimits } from '../platform/limits.ts';
 import { PolicyWarnings, Spec, State } from '../tasks/api/tasks.ts';
 import { TaskSpec } from '../tasks/model/spec.ts';
-import { serviceLimits } from './limits.ts';
 import { serviceStates } from './model/service.ts';
 
 const Version = Type.Integer({
@@ -96,26 +97,12 @@ export const Service = namedObject('Service', {
 });
 export type ServiceView = Wire<typeof Service>;
 
-export const AccessLogEntry = namedObject('AccessLogEntry', {
-  id: Type.String({ description: 'unique id of the entry' }),
-  time: Time,
-  node: Type.String({ description: 'node whose gateway received the request' }),
-  service: Type.String(),
-  address: Type.String({ description: 'client address' }),
-  method: Type.String(),
-  path: Type.String(),
-  status: Type.Integer({ description: 'HTTP status; 0 if no response was sent' }),
-  bytes: Count,
-  duration_ms: Count,
-});
-export type AccessLogEntryView = Wire<typeof AccessLogEntry>;
-
 const name = Type.String({
   maxLength: platformLimits.serviceNameLengthMax,
   pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$',
   description: 'lower-case letters, digits and hyphens; also used in the host name NAME.local',
 });
-const replicas = Type.Integer({ minimum: 0, maximum: serviceLimits.serviceReplicasMax });
+const replicas = Type.Integer({ minimum: 0, maximum: gatewayLimits.serviceReplicasMax });
 const eachNode = Type.Boolean({
   description: 'run one replica on every matching node instead of a fixed number',
 });

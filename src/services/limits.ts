@@ -22,8 +22,6 @@ export const serviceLimits = {
   composeTokensMax: 50_000,
   /** Items in a list of a Compose service, except `command` and `entrypoint`. A longer list is rejected. */
   composeListItemsMax: 1024,
-  /** Replicas per service. */
-  serviceReplicasMax: 100,
   /**
    * Replicas, across all services, in the routing table sent to gateways. The table must fit in one
    * control link message.

@@ -1,9 +1,11 @@
 /** Tests what a node does with the controller's permission to sleep. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
 import { ManualClock } from '../cluster/enrolment/testing/cluster.ts';
-import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeContext } from '../platform/node/context.ts';
+import type { SleepModuleAdapters } from './node-module.ts';
 import { sleepModule } from './node-module.ts';
 
 const log = { debug() {}, info() {}, warn() {}, error() {} };
@@ -38,7 +40,7 @@ async function stepsAfterGrant(isLinkReplaced: boolean): Promise<readonly string
   // The module uses only the fields that these objects have.
   const sleep = sleepModule(
     { clock, log } as unknown as NodeContext,
-    adapters as unknown as NodeWorkerDeps,
+    adapters as unknown as SleepModuleAdapters,
     deps as unknown as Parameters<typeof sleepModule>[2],
   );
   clock.advance(10_000);

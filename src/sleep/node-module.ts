@@ -1,10 +1,18 @@
 /** Node module that suspends an idle machine, and wakes its neighbours for the controller. */
+
+import type { Presence } from '../cluster/inventory/ports.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { LinkClient } from '../platform/link/node.ts';
-import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import type { Worker } from '../tasks/node/worker.ts';
+import type { SleepAdapters } from './ports.ts';
+
+export interface SleepModuleAdapters {
+  readonly presence: Presence;
+  readonly sleep: SleepAdapters;
+}
 
 /**
  * `systemctl suspend` returns before the machine sleeps, so the node stays disconnected for at least this
@@ -21,7 +29,7 @@ interface SleepModuleDeps {
 
 export function sleepModule(
   { clock, log }: NodeContext,
-  { presence, sleep: machine }: NodeWorkerDeps,
+  { presence, sleep: machine }: SleepModuleAdapters,
   { link, lending, worker, hasRegions }: SleepModuleDeps,
 ): NodeModule {
   let usedAtMs = clock.now();

@@ -11,7 +11,6 @@ import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
 import { uncaughtErrorLogEntry } from '../lib/errors.ts';
 import type { ProcessMonitor } from '../lib/ports/process.ts';
-import type { AlertChannel } from '../observability/alerts/ports.ts';
 import type { Events } from '../observability/events/controller.ts';
 import type { ClusterEvent } from '../observability/events/model/event-log.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
@@ -27,7 +26,6 @@ import { FileOperations } from './controller/files.ts';
 import { Images } from './controller/images.ts';
 import { LiveTaskOperations } from './controller/live-tasks.ts';
 import { LogOperations, Logs } from './controller/logs/logs.ts';
-import { browserChannel, TaskNotifications } from './controller/notifications.ts';
 import { orphanOperations } from './controller/orphans.ts';
 import { Queue, type TaskObserver, type VolumeTracker } from './controller/queue.ts';
 import type { Reconciler } from './controller/reconciler.ts';
@@ -46,29 +44,10 @@ export interface TasksAdapters {
   readonly fileRetention: FileRetentionPolicy;
   /** Absolute path of the directory that buffers the standard input of tasks. */
   readonly stdinDirectory: string;
-  readonly alertChannels: readonly AlertChannel[];
   readonly ownProcess: ProcessMonitor;
 }
 
 type Context = ControllerContext & TasksAdapters;
-
-/** Sends notifications when tasks and job arrays finish. */
-export function notificationsModule(context: Context, { events }: { readonly events: Events }) {
-  const { store, clock, log, cluster, alertChannels, consoleOrigin } = context;
-  const notifications = new TaskNotifications({
-    store,
-    clock,
-    log,
-    channels: [...alertChannels, browserChannel(clock, (all) => events.record(all))],
-    cluster: { id: cluster.id, name: cluster.name },
-    consoleOrigin,
-  });
-  const module: ControllerModule = {
-    start: () => notifications.start(),
-    stop: () => notifications.stop(),
-  };
-  return { ...module, notifications };
-}
 
 interface QueueDeps {
   readonly nodeDirectory: NodeDirectory;

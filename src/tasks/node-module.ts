@@ -1,14 +1,16 @@
 /** Node module that runs attempts and manages their retained files and the input cache. */
 
 import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.ts';
+import type { GpuProbe, SharedDirectories } from '../cluster/inventory/ports.ts';
 import type { LendingState } from '../cluster/lending/model/rules.ts';
 import type { Lending } from '../cluster/lending/node.ts';
 import { policyOf } from '../cluster/nodes/node/registration.ts';
+import type { WorkerDriver } from '../drivers/ports.ts';
 import { parseDuration } from '../lib/duration.ts';
 import { toMusterError } from '../lib/errors.ts';
 import { isEphemeral, textOf } from '../platform/config/model/config.ts';
 import type { LinkClient } from '../platform/link/node.ts';
-import type { NodeContext, NodeWorkerDeps } from '../platform/node/context.ts';
+import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
 import { taskLimits } from './limits.ts';
 import type { CurrentLending } from './model/executor.ts';
@@ -19,7 +21,24 @@ import { cacheOf } from './node/launch-spec.ts';
 import { LiveFiles } from './node/live-files.ts';
 import { RetainedFileSender } from './node/retained-files.ts';
 import { Worker } from './node/worker.ts';
+import type { AttemptDirectories } from './ports/attempt-directories.ts';
+import type { Blobs } from './ports/blobs.ts';
 import type { ControllerClient } from './ports/controller-client.ts';
+import type { Environments } from './ports/environments.ts';
+import type { ReplicaStore } from './ports/replica-store.ts';
+
+export interface WorkerModuleAdapters {
+  readonly driver: WorkerDriver;
+  readonly gpus: GpuProbe;
+  readonly directories: AttemptDirectories;
+  /** Downloaded input files. */
+  readonly cache: Blobs;
+  readonly environments: Environments;
+  readonly replicaStore: ReplicaStore;
+  readonly sharedDirectories: SharedDirectories;
+  /** Default environment variables of every attempt: PATH and LANG. */
+  readonly baseEnv: Readonly<Record<string, string>>;
+}
 
 /** Cached inputs are deleted after they have been unused for this long. */
 const cacheMs = 24 * 3600 * 1000;
@@ -40,7 +59,7 @@ interface TasksDeps {
 
 export function tasksModule(
   { config, clock, log, membership }: NodeContext,
-  adapters: NodeWorkerDeps,
+  adapters: WorkerModuleAdapters,
   { hooks, link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
 ) {
   const { driver, gpus, directories, cache, environments } = adapters;

@@ -1,19 +1,12 @@
 /** Reads the built web console from disk. */
+
 import { createHash } from 'node:crypto';
 import { readdir, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { builtConsoleDirectory } from '../install/built-files.ts';
 import type { ConsoleEncoding, ConsoleFile, ConsoleFiles } from '../lib/ports/process.ts';
-import { isSingleExecutable } from '../lib/subprocess.ts';
 import { readSharedFile } from './shared-reads.ts';
 import { contentTypeOf, readSiteFile } from './site-files.ts';
-
-/** The build output: `dist/console` in a clone or package, or embedded in the single executable. */
-export const builtConsoleDirectory = isSingleExecutable(import.meta.url)
-  ? join(import.meta.dirname, 'console')
-  : join(import.meta.dirname, '..', '..', 'dist', 'console');
-
-/** The built documentation site, which is next to the console. */
-export const builtSiteDirectory = join(builtConsoleDirectory, '..', 'docs');
 
 const suffixes: Readonly<Record<ConsoleEncoding, string>> = {
   br: '.br',

@@ -5,7 +5,7 @@ import { once } from 'node:events';
 import { connect as connectPlain } from 'node:net';
 import { afterEach, beforeEach, test } from 'node:test';
 import { connect, type TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../src/cluster/identity/ports.ts';
+import type { TlsCredentials } from '../../src/cluster/identity/model/credentials.ts';
 import type { NodeDirectory } from '../../src/cluster/nodes/controller/directory.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';

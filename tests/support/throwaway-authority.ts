@@ -1,6 +1,6 @@
 /** A temporary cluster CA for tests and benchmarks. */
 import { createHash, generateKeyPairSync, randomBytes } from 'node:crypto';
-import type { TlsCredentials } from '../../src/cluster/identity/ports.ts';
+import type { TlsCredentials } from '../../src/cluster/identity/model/credentials.ts';
 import { createAuthority, openAuthority } from '../../src/cluster/pki/x509/authority.ts';
 import { createCertificateRequest } from '../../src/cluster/pki/x509/certificate-request.ts';
 

@@ -11,6 +11,7 @@ import { limits } from '../../src/lib/limits.ts';
 import { formatSize } from '../../src/lib/size.ts';
 import { mcpLimits } from '../../src/mcp/limits.ts';
 import { memoryLimits } from '../../src/memory/limits.ts';
+import { eventLimits } from '../../src/observability/events/limits.ts';
 import { observabilityLimits } from '../../src/observability/limits.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
 import { policyLimits } from '../../src/policy/limits.ts';
@@ -40,8 +41,9 @@ const sections: readonly Section[] = [
   { title: 'Services', source: 'src/services/limits.ts', values: serviceLimits },
   { title: 'Gateway', source: 'src/gateway/limits.ts', values: gatewayLimits },
   { title: 'Remote memory', source: 'src/memory/limits.ts', values: memoryLimits },
+  { title: 'Events', source: 'src/observability/events/limits.ts', values: eventLimits },
   {
-    title: 'Alerts, events and logs',
+    title: 'Alerts and logs',
     source: 'src/observability/limits.ts',
     values: observabilityLimits,
   },

@@ -2,9 +2,11 @@
  * The audit log: role checks, rate-limited audit entries, and the middleware that applies both to
  * endpoints.
  */
+
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import {
   type AuthenticatedCaller,
   type Caller,
@@ -14,7 +16,6 @@ import {
 } from '../../platform/http/api/caller.ts';
 import { type AuditLine, type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
 import {
-  type EndpointContext,
   type EndpointMiddleware,
   roleCheckMiddleware,
   roleFor,
@@ -231,16 +232,6 @@ export function auditOperations(store: Store): Operations<typeof endpoints, unkn
 /** Converts an audit record to its API representation. */
 export function auditView({ requestId, ...line }: AuditRecord): AuditView {
   return { ...line, at: isoTime(line.at), request_id: requestId ?? null };
-}
-
-/** The context that a controller operation receives in addition to its input. */
-export interface Call extends EndpointContext {
-  readonly caller: AuthenticatedCaller;
-  /**
-   * Commits the operation's change with its audit entry, provided that the caller is still
-   * authorised.
-   */
-  readonly commit: AuditedCommit;
 }
 
 /** Returns middleware that enforces an endpoint's required role and audits its changes. */

@@ -4,6 +4,13 @@
  */
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
+import type {
+  Identity,
+  IdentitySource,
+  KeyIdentity,
+  LocalUser,
+  SessionIdentity,
+} from '../../platform/http/ports.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
 import {
   type ApiRole,
@@ -15,13 +22,6 @@ import {
   parseLinkActor,
   type UserRecord,
 } from '../model/roles.ts';
-import type {
-  Identity,
-  IdentitySource,
-  KeyIdentity,
-  LocalUser,
-  SessionIdentity,
-} from '../ports.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';

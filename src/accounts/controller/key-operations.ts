@@ -1,11 +1,11 @@
 /** Handlers for the API key endpoints. */
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import { creatorOfCaller, userOf } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { keys as endpoints, KeyView } from '../api/keys.ts';
 import type { ApiKeyRecord } from '../model/api-key.ts';
-import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 import type { Keys } from './keys.ts';
 

@@ -1,7 +1,6 @@
 /** API keys: storage and verification. */
 import { hash } from 'node:crypto';
 import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
-import type { Authority } from '../../cluster/identity/ports.ts';
 import { encodeBase32, fromHex } from '../../lib/bytes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -35,7 +34,7 @@ export interface KeysDeps {
   readonly clock: Clock;
   readonly random: RandomSource;
   /** The cluster CA, whose fingerprint is part of every key. */
-  readonly authority: Pick<Authority, 'fingerprint'>;
+  readonly authority: { readonly fingerprint: string };
   /** Called when a record has changed. */
   readonly onChange?: () => void;
 }

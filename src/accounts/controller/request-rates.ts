@@ -1,7 +1,7 @@
 /** Counts API requests against the rate limits of API keys and accounts. */
 import type { Clock } from '../../lib/ports/clock.ts';
 import { TokenBucket } from '../../lib/rate-limit.ts';
-import type { ExceededRateLimit, RateLimits } from '../ports.ts';
+import type { ExceededRateLimit, RateLimits } from '../../platform/http/ports.ts';
 import type { Keys } from './keys.ts';
 import type { Users } from './users.ts';
 

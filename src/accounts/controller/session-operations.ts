@@ -1,5 +1,6 @@
 /** Handlers for the session endpoints. */
 import { isoTime } from '../../lib/wall-time.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import {
   type AuthenticatedCaller,
   type Caller,
@@ -10,7 +11,6 @@ import {
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
 import type { sessions as endpoints, SessionView } from '../api/sessions.ts';
-import type { Call } from './audit.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 import { type ListedSession, sessionIdOf } from './sessions.ts';

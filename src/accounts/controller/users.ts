@@ -8,8 +8,8 @@ import {
   noSuch,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import type { AccountLimits } from '../../tasks/model/scheduler/fair-share.ts';
 import { accountLimits } from '../limits.ts';
+import type { AccountLimits } from '../model/roles.ts';
 import { type ApiRole, isUserName, type OidcSubject, type UserRecord } from '../model/roles.ts';
 import type { Passwords } from '../ports.ts';
 

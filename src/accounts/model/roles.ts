@@ -170,3 +170,19 @@ const userName = new RegExp(userNamePattern);
 export function isUserName(text: string): boolean {
   return userName.test(text);
 }
+
+/** The limits that an admin sets for an account. */
+export interface AccountLimits {
+  /** Display name. */
+  readonly name: string;
+  /**
+   * Fair-share weight. An account with weight 2 is entitled to twice as much as one with weight 1.
+   */
+  readonly weight: number;
+  /** Maximum number of concurrent tasks, or null for no limit. */
+  readonly maxRunning: number | null;
+  /** Quotas on the resources that the account's attempts reserve together. Absent or null: no limit. */
+  readonly maxCpus?: number | null;
+  readonly maxMemoryBytes?: number | null;
+  readonly maxGpus?: number | null;
+}

@@ -6,7 +6,6 @@
 import type { ChildProcess } from 'node:child_process';
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
-import type { HostSigninFacts } from '../../cluster/doctor/model/facts.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -21,6 +20,7 @@ import {
   startProgram,
 } from '../../lib/system/programs.ts';
 import { type Config, listOf, textOf } from '../../platform/config/model/config.ts';
+import type { HostSigninFacts } from '../model/host-signin.ts';
 import type { HostAccounts, HostAuthResult } from '../ports.ts';
 import { PasswordCheckLimiter } from '../scrypt-passwords.ts';
 import type { PamProtocol } from './helper.ts';

@@ -1,14 +1,13 @@
 /** Schedules the automatic backups of a single controller, and holds the recovery key. */
 
 import type { Readable } from 'node:stream';
-import type { Call } from '../../accounts/controller/audit.ts';
 import { backoffMs } from '../../lib/backoff.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import { printable } from '../../lib/printable.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { ControllerContext } from '../../platform/controller/module.ts';
+import type { Call, ControllerContext } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../../platform/link/model/messages.ts';

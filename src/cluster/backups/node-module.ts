@@ -1,9 +1,15 @@
 /** Node module that keeps the controller's encrypted backups on a worker. */
+
 import { toMusterError } from '../../lib/errors.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { ControllerClient } from '../../tasks/ports/controller-client.ts';
 import type { Archive } from './model/archives.ts';
+import type { ArchiveStore } from './ports.ts';
+
+export interface ArchiveAdapters {
+  readonly archives: ArchiveStore;
+}
 
 /** How long an offer waits for its download. It is well below the timeout of a link request. */
 const offerWaitMs = 3000;
@@ -16,7 +22,7 @@ interface Download {
 
 export function backupsModule(
   { clock, log }: NodeContext,
-  { archives }: NodeWorkerDeps,
+  { archives }: ArchiveAdapters,
   { client }: { readonly client: Pick<ControllerClient, 'openBackup'> },
 ): NodeModule {
   let download: Download | null = null;

@@ -1,13 +1,13 @@
 /** The leader's side of the controller set: it stores the set and handles the controller endpoints. */
 
 import { isDeepStrictEqual } from 'node:util';
-import type { Call } from '../../accounts/controller/audit.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { outboundOnlyError } from '../../lib/reach.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { type AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';

@@ -5,8 +5,8 @@
  */
 import { createPublicKey, hash, type KeyObject, verify } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
+import type { NodeIdentity } from '../identity/model/credentials.ts';
 import { nodeIdOfKey } from '../identity/model/node-id.ts';
-import type { NodeIdentity } from '../identity/ports.ts';
 
 const publicKeyBytes = 32;
 /** The raw Ed25519 identity key, followed by its signature of the TLS key. */

@@ -9,7 +9,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
 import { RpcChannel } from '../../lib/rpc/channel.ts';
 import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
-import type { NodeIdentity, TlsCredentials } from '../identity/ports.ts';
+import type { NodeIdentity, TlsCredentials } from '../identity/model/credentials.ts';
 import { checkNodeIdentity, readPeerCertificate } from '../pki/model/certificates.ts';
 import { identityProof, receiveProof } from './identity-proof.ts';
 import { type PeerProtocol, peerProtocols } from './model/peer-protocols.ts';

@@ -6,7 +6,7 @@ import { type KeyObject, sign, verify, X509Certificate } from 'node:crypto';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { matches } from '../../lib/validate.ts';
 import type { ControllerAddress, JoinAnswer } from '../enrolment/model/join-messages.ts';
-import type { NodeIdentity, TlsCredentials } from '../identity/ports.ts';
+import type { NodeIdentity, TlsCredentials } from '../identity/model/credentials.ts';
 import { type ControllerSet, controllerSetOf } from './model/controller-set.ts';
 import { peerProtocols } from './model/peer-protocols.ts';
 import { ProvedSet, setStatement } from './model/set-proof.ts';

@@ -1,10 +1,11 @@
 /** Node module that announces this node on the LAN and locates controllers. */
-import type { NodeContext } from '../../platform/node/context.ts';
+
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
 import type { Gossip } from '../gossip/node/gossip.ts';
 import type { ClonedControllerGuard } from '../identity/node/cloned-controller.ts';
 import { controllerCandidates } from '../identity/node/membership.ts';
+import type { ClusterContext } from '../node/context.ts';
 import type { MeasuredMachine } from './model/descriptor.ts';
 import { LocalBeacon } from './node/local-beacon.ts';
 
@@ -17,7 +18,7 @@ interface DiscoveryDeps {
 }
 
 export function discoveryModule(
-  context: NodeContext,
+  context: ClusterContext,
   { gossip, measured, onBeacons, later }: DiscoveryDeps,
 ) {
   const { membership } = context;

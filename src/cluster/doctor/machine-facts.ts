@@ -19,10 +19,11 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import { describeFailure, findProgram, runProgram } from '../../lib/system/programs.ts';
 import { isDivided } from '../../lib/system/service-users.ts';
 import { createTlsDialer } from '../../platform/link/tls/connection.ts';
-import type { TlsCredentials } from '../identity/ports.ts';
+import type { ServerFacts } from '../gossip/model/doctor-query.ts';
+import type { TlsCredentials } from '../identity/model/credentials.ts';
 import { MachineGpus } from '../inventory/probes/machine-gpus.ts';
 import { PciGpus } from '../inventory/probes/pci-gpus.ts';
-import { type MachineFacts, programNames, type ServerFacts } from './model/facts.ts';
+import { type MachineFacts, programNames } from './model/facts.ts';
 
 /** Install commands, keyed by package manager. */
 const installers = {

@@ -6,16 +6,17 @@
 import { type MusterError, toMusterError } from '../../lib/errors.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
 import { gossipKeys, listOf, outboundCauseOf, textOf } from '../../platform/config/model/config.ts';
-import type { NodeDeps } from '../../platform/node/context.ts';
 import type { NetworkView, RunningNodeView } from '../discovery/api.ts';
 import { listenPassively } from '../discovery/node/discover.ts';
 import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
 import type { MemberView } from '../gossip/api.ts';
+import type { PeerFacts, ServerFacts } from '../gossip/model/doctor-query.ts';
 import { Snapshot } from '../gossip/model/serf/snapshot.ts';
 import { defaultGossipPort } from '../gossip/node/gossip.ts';
 import { GossipProbe, type ProbeResult } from '../gossip/node/gossip-probe.ts';
+import type { NodeIdentity, TlsCredentials } from '../identity/model/credentials.ts';
 import { credentialsOf, validityOf } from '../identity/node/membership.ts';
-import type { NodeIdentity, TlsCredentials } from '../identity/ports.ts';
+import type { ClusterDeps } from '../node/context.ts';
 import { decodeNodeTags } from '../nodes/model/node-tags.ts';
 import { caPermitsName, lanNames } from '../pki/model/certificates.ts';
 import { type DoctorReport, diagnose } from './model/diagnose.ts';
@@ -25,8 +26,6 @@ import type {
   IdentityProblem,
   MachineFacts,
   NetworkFacts,
-  PeerFacts,
-  ServerFacts,
 } from './model/facts.ts';
 
 /** Maximum number of members to probe. Probing more would add little information. */
@@ -112,7 +111,7 @@ interface NetworkTools {
  * cannot hang because every step has a timeout.
  */
 export async function runDoctorChecks(
-  machine: NodeDeps,
+  machine: ClusterDeps,
   tools: DoctorTools,
 ): Promise<DoctorReport> {
   const live = await tools.queryNode();
@@ -141,7 +140,7 @@ export async function runDoctorChecks(
   });
 }
 
-function outboundOf({ config }: Pick<NodeDeps, 'config'>, joined: JoinedNode | null) {
+function outboundOf({ config }: Pick<ClusterDeps, 'config'>, joined: JoinedNode | null) {
   return (joined && outboundCauseOf(config, joined.membership)) ?? undefined;
 }
 
@@ -166,7 +165,7 @@ function identityProblem(error: unknown): IdentityProblem {
 }
 
 async function gatherMachine(
-  { config }: NodeDeps,
+  { config }: ClusterDeps,
   tools: DoctorTools,
   joined: JoinedNode | null,
   known: Pick<MachineFacts, 'isDaemonRunning' | 'identityProblem'>,
@@ -191,7 +190,7 @@ async function gatherMachine(
 }
 
 async function gatherClock(
-  { config, clock, localAddresses }: NodeDeps,
+  { config, clock, localAddresses }: ClusterDeps,
   tools: DoctorTools,
   joined: JoinedNode | null,
 ): Promise<ClockFacts> {
@@ -222,7 +221,7 @@ async function gatherClock(
  * beacons, so multicast counts as missing only after a whole beacon interval.
  */
 async function probeUntilSettled(
-  { clock, snapshot }: NodeDeps,
+  { clock, snapshot }: ClusterDeps,
   tools: DoctorTools,
   initial: RunningNodeView | null,
   stored: JoinedNode | null,
@@ -249,7 +248,7 @@ async function probeUntilSettled(
 
 /** Tests network connectivity in both directions. */
 export async function gatherNetwork(
-  machine: NodeDeps,
+  machine: ClusterDeps,
   tools: NetworkTools,
   { live, joined, snapshotText }: NetworkQuery,
 ): Promise<NetworkFacts> {
@@ -366,7 +365,7 @@ function peerFacts(
 }
 
 async function probe(
-  { config, clock, random, freePort, datagrams, keyRing, nonces }: NodeDeps,
+  { config, clock, random, freePort, datagrams, keyRing, nonces }: ClusterDeps,
   options: {
     readonly joined: JoinedNode;
     readonly peers: readonly KnownPeer[];

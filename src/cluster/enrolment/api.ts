@@ -1,5 +1,6 @@
 /** API schemas and endpoints for join codes and join requests. */
 
+import { localRoles } from '../../accounts/model/roles.ts';
 import { nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -11,8 +12,14 @@ import {
 } from '../../platform/http/api/endpoint.ts';
 import { nodeRoles } from '../identity/model/node-roles.ts';
 import { defaultLocalRoleFor } from '../identity/model/trust.ts';
-import { LocalRole, localRoleField } from '../nodes/api.ts';
 import { JoinAnswer, JoinOffer, JoinProgress } from './model/join-messages.ts';
+
+export const LocalRole = Type.Enum([...localRoles]);
+
+export const localRoleField = Type.Enum([...localRoles], {
+  description:
+    'cluster role of CLI users on the node; default for a new node: submitter, or none if it is untrusted',
+});
 
 const trusted = Type.Boolean({ description: 'whether the machine joins as a trusted node' });
 const untrusted = Type.Optional(
@@ -148,3 +155,11 @@ export const joining = defineEndpoints('nodes', {
     audit: ({ id }) => ({ action: 'node.deny', subject: id }),
   }),
 });
+
+export const Controller = Type.Object({
+  id: Type.String(),
+  name: Type.String(),
+  https: Type.String({ description: 'host:port' }),
+  link: Type.String({ description: 'host:port' }),
+});
+export type ControllerView = Wire<typeof Controller>;

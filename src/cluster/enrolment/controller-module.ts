@@ -5,10 +5,9 @@ import type { ExecutableOperations } from '../../install/controller.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { LanProbe } from '../../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { Services } from '../../services/controller/services.ts';
-import type { ControllerView } from '../api.ts';
 import type { NodeRecord } from '../identity/model/node-record.ts';
 import type { ClusterCa } from '../pki/controller.ts';
+import type { ControllerView } from './api.ts';
 import { joining } from './api.ts';
 import type { DialBack, JoinRequestInfo, RenewalRequest } from './controller/admission.ts';
 import { Enrolment } from './controller/enrolment.ts';
@@ -29,7 +28,7 @@ interface EnrolmentDeps {
   onNodeChanged(node: NodeRecord): void;
   later(): {
     readonly identities: Identities;
-    readonly services: Services;
+    readonly services: { find(name: string): object | undefined };
     clusterInfo(): ClusterFacts;
   };
 }

@@ -12,11 +12,11 @@ import { errorsOf, raceStaggered } from '../../lib/race.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { configuredReach, isEphemeral, textOf } from '../../platform/config/model/config.ts';
-import { platformLimits } from '../../platform/limits.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
 import type { JoinClient } from '../../tasks/ports/controller-client.ts';
+import type { MakeCertificateRequest, NodeIdentity } from '../identity/model/credentials.ts';
 import { validityOf } from '../identity/node/membership.ts';
-import type { MakeCertificateRequest, NodeIdentity } from '../identity/ports.ts';
+import { clusterLimits } from '../limits.ts';
 import { isValidAt } from '../pki/model/certificates.ts';
 import { approvalDigits, commitmentTo, joinStatement, nonceBytes } from './model/approval.ts';
 import {
@@ -63,7 +63,7 @@ export async function joinCluster(
     identity,
     makeRequest,
     name,
-    addresses: localAddresses.advertised().slice(0, platformLimits.nodeAddressesMax),
+    addresses: localAddresses.advertised().slice(0, clusterLimits.nodeAddressesMax),
     reach: {
       ...(reach === 'outbound' && { outbound: 'setting' }),
       ...(isEphemeral(config) && { ephemeral: true }),

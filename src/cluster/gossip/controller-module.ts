@@ -4,7 +4,6 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { newGossipKey } from '../enrolment/controller/create-cluster.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../identity/ports.ts';
-import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import { decodeNodeTags } from '../nodes/model/node-tags.ts';
 import { GossipKeyRotation } from './controller/key-rotation.ts';
 import type { Member } from './model/serf/serf-types.ts';
@@ -25,7 +24,7 @@ export interface GossipAdapters {
 
 interface GossipModuleDeps {
   readonly enrolment: Enrolment;
-  readonly nodeDirectory: NodeDirectory;
+  readonly nodeDirectory: { onGossipMembers(members: readonly Member[], ownName: string): void };
   broadcastClusterInfo(): void;
 }
 

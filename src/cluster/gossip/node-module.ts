@@ -2,9 +2,9 @@
 
 import { throttle } from '../../lib/throttle.ts';
 import { isKeyPinned } from '../../platform/config/model/config.ts';
-import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { LocalBeacon } from '../discovery/node/local-beacon.ts';
+import type { ClusterContext } from '../node/context.ts';
 import type { Member } from './model/serf/serf-types.ts';
 import { Gossip } from './node/gossip.ts';
 
@@ -20,7 +20,7 @@ interface GossipModuleDeps {
   later(): { readonly beacon: LocalBeacon };
 }
 
-export function gossipModule(context: NodeContext, { onMembers, later }: GossipModuleDeps) {
+export function gossipModule(context: ClusterContext, { onMembers, later }: GossipModuleDeps) {
   const { config, clock } = context;
   const membersChanged = throttle(clock, membersIntervalMs, () =>
     onMembers(() => gossip.members()),

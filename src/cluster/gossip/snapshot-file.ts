@@ -2,7 +2,7 @@
 import { appendFile, open, readFile, rename } from 'node:fs/promises';
 import { join } from 'node:path';
 import { toMusterError } from '../../lib/errors.ts';
-import type { SnapshotFile } from '../inventory/ports.ts';
+import type { SnapshotFile } from './ports.ts';
 
 /** Path of the snapshot of known gossip members in the data directory. */
 export function snapshotPath(home: string): string {

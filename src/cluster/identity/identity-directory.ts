@@ -15,9 +15,9 @@ import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
 import { matches } from '../../lib/validate.ts';
+import type { NodeIdentity } from './model/credentials.ts';
 import { isSameMachine, type MachineIds } from './model/machine-ids.ts';
 import { nodeIdOfKey } from './model/node-id.ts';
-import type { NodeIdentity } from './ports.ts';
 
 /**
  * The result of `openIdentity`. `moved` means that the directory came from another machine, which

@@ -12,8 +12,8 @@ import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
 import { checkNodeIdentity } from '../pki/model/certificates.ts';
 import { readAuthorityFiles } from './authority-files.ts';
 import { keepMovedIdentity, openIdentity, replaceIdentity } from './identity-directory.ts';
+import type { NodeIdentity, TlsCredentials } from './model/credentials.ts';
 import type { MachineIds } from './model/machine-ids.ts';
-import type { NodeIdentity, TlsCredentials } from './ports.ts';
 
 export interface IdentityOptions {
   /** The data directory was deliberately moved here from another machine. */

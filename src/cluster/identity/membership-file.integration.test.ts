@@ -9,7 +9,7 @@ import { testAuthority, testNode } from '../pki/testing/certificates.ts';
 import { createCertificateRequest } from '../pki/x509/certificate-request.ts';
 import { identityDirectory, openIdentity } from './identity-directory.ts';
 import { readMembership, saveMembership } from './membership-file.ts';
-import type { NodeIdentity } from './ports.ts';
+import type { NodeIdentity } from './model/credentials.ts';
 
 let home: string;
 let identity: NodeIdentity;

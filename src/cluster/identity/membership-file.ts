@@ -11,8 +11,8 @@ import { snapshotPath } from '../gossip/snapshot-file.ts';
 import { trustedCas } from '../pki/model/ca-rotation.ts';
 import { readPeerCertificate } from '../pki/model/certificates.ts';
 import { identityDirectory, openIdentity } from './identity-directory.ts';
+import type { NodeIdentity } from './model/credentials.ts';
 import type { MachineIds } from './model/machine-ids.ts';
-import type { NodeIdentity } from './ports.ts';
 
 /**
  * Saves the membership as one file, so that the certificate, CA and gossip key always stay

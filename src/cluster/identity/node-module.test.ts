@@ -5,9 +5,9 @@ import { setImmediate as nextTick } from 'node:timers/promises';
 import { loadConfig } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
+import type { NodeIdentity } from './model/credentials.ts';
 import { createMembershipState } from './node/membership.ts';
 import { identityModule } from './node-module.ts';
-import type { NodeIdentity } from './ports.ts';
 
 const log = { debug() {}, info() {}, warn() {}, error() {} };
 

@@ -1,21 +1,32 @@
 /** Node modules that probe the hardware and report measurements to the controller. */
 
+import type { AttemptKey, WorkerDriver } from '../../drivers/ports.ts';
 import { preAuthEncoding } from '../../lib/dsse.ts';
 import { listOf } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { defaultTiming } from '../../tasks/model/timing.ts';
-import type { Worker } from '../../tasks/node/worker.ts';
+import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
 import type { MeasuredMachine } from '../discovery/model/descriptor.ts';
 import { type StateStatement, statePayloadType } from '../nodes/model/signed-state.ts';
 import { ClockDrift } from './node/clock-drift.ts';
 import { MetricsSampler } from './node/metrics-sampler.ts';
+import type { GpuProbe, Probe } from './ports.ts';
+
+export interface InventoryAdapters {
+  readonly probe: Probe;
+  readonly gpus: GpuProbe;
+  readonly driver: WorkerDriver;
+  readonly directories: AttemptDirectories;
+  /** Returns how far the server's clock is ahead of the local clock. */
+  queryTimeServer(host: string, signal: AbortSignal): Promise<{ readonly offsetMs: number }>;
+}
 
 /**
  * Runs the hardware probes. It must start before the worker modules that read the probes' results.
  */
-export function probesModule({ probe, gpus }: NodeWorkerDeps): NodeModule {
+export function probesModule({ probe, gpus }: InventoryAdapters): NodeModule {
   return {
     async start() {
       await Promise.all([probe.start(), gpus.start()]);
@@ -29,7 +40,7 @@ export function probesModule({ probe, gpus }: NodeWorkerDeps): NodeModule {
 
 interface InventoryDeps {
   readonly link: LinkClient;
-  later(): { readonly worker: Worker };
+  later(): { readonly worker: { running(): readonly AttemptKey[] } };
 }
 
 /**
@@ -38,7 +49,7 @@ interface InventoryDeps {
  */
 export function inventoryModule(
   { config, clock, log, identity, telemetry }: NodeContext,
-  adapters: NodeWorkerDeps,
+  adapters: InventoryAdapters,
   { link, later }: InventoryDeps,
 ) {
   const { probe, gpus, driver, directories, queryTimeServer } = adapters;

@@ -101,12 +101,3 @@ export interface GpuProbe {
    */
   access(uuids: readonly string[], isSandboxed: boolean): GpuAccess;
 }
-
-/** A small text file that is appended to and occasionally rewritten. */
-export interface SnapshotFile {
-  /** Returns an empty string if the file does not exist. */
-  read(): Promise<string>;
-  append(text: string): Promise<void>;
-  /** Replaces the contents atomically. */
-  replace(text: string): Promise<void>;
-}

@@ -2,12 +2,29 @@
 
 import { isEphemeral } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { MetricsSampler } from '../inventory/node/metrics-sampler.ts';
+import type {
+  ApprovedLendingRules,
+  LendingFile,
+  Presence,
+  Probe,
+  SharedDirectories,
+} from '../inventory/ports.ts';
 import { defaultRules } from './model/default-rules.ts';
 import type { LendingState } from './model/rules.ts';
 import { Lending } from './node.ts';
+
+export interface LendingAdapters {
+  readonly approvedLendingRules: ApprovedLendingRules;
+  readonly lendingFile: LendingFile;
+  readonly presence: Presence;
+  readonly sharedDirectories: SharedDirectories;
+  readonly probe: Probe;
+  /** The resources that the machine can lend. */
+  capacity(): { readonly cpus: number; readonly memoryBytes: number };
+}
 
 interface LendingModuleDeps {
   readonly link: LinkClient;
@@ -18,7 +35,7 @@ interface LendingModuleDeps {
 
 export function lendingModule(
   { config, clock, log, membership }: NodeContext,
-  adapters: NodeWorkerDeps,
+  adapters: LendingAdapters,
   { link, measuring, onChanged }: LendingModuleDeps,
 ) {
   const { cpus, memoryBytes } = adapters.capacity();

@@ -1,6 +1,5 @@
 /** API schemas and endpoints for nodes, their GPUs, metrics and lending rules. */
 
-import { localRoles } from '../../accounts/model/roles.ts';
 import { microvmModes } from '../../drivers/microvm/model/microvm.ts';
 import { Count, nullable, Texts, Time, type TSchema, Type, type Wire } from '../../lib/schema.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
@@ -13,8 +12,8 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { platformLimits } from '../../platform/limits.ts';
 import { taskLimits } from '../../tasks/limits.ts';
+import { LocalRole, localRoleField } from '../enrolment/api.ts';
 import { nodeRoles } from '../identity/model/node-roles.ts';
 import { historyRangeNames, type SeriesName } from '../inventory/model/node-history.ts';
 import { AttemptLoad, Gpu, MachineProfile, SystemMetrics } from '../inventory/model/schemas.ts';
@@ -192,7 +191,6 @@ export const NodeMetrics = namedObject('NodeMetrics', {
 });
 export type NodeMetricsView = Wire<typeof NodeMetrics>;
 
-export const LocalRole = Type.Enum([...localRoles]);
 /** The cluster role of CLI users on a node. */
 export const LocalRoleOf = named(
   'LocalRole',
@@ -206,11 +204,6 @@ const LocalUser = namedObject('LocalUser', {
   local_role: LocalRole,
 });
 export type LocalUserView = Wire<typeof LocalUser>;
-
-export const localRoleField = Type.Enum([...localRoles], {
-  description:
-    'cluster role of CLI users on the node; default for a new node: submitter, or none if it is untrusted',
-});
 
 /** The result of a change of trust. */
 export const NodeTrust = namedObject('NodeTrust', {
@@ -332,7 +325,7 @@ export const nodes = defineEndpoints('nodes', {
     role: 'admin',
     input: {
       id: Id,
-      name: Type.String({ minLength: 1, maxLength: platformLimits.nodeNameLengthMax }),
+      name: Type.String({ minLength: 1, maxLength: clusterLimits.nodeNameLengthMax }),
     },
     output: refTo(Node),
     audit: ({ id, name }) => ({ action: 'node.rename', subject: id, details: name }),

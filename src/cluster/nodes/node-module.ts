@@ -1,26 +1,30 @@
 /** Node module that builds the `register` and `heartbeat` messages from the other modules' state. */
 
-import type { NodeGateway } from '../../gateway/node.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { allowedLevels } from '../../tasks/model/isolation-settings.ts';
 import type { Worker } from '../../tasks/node/worker.ts';
 import type { MetricsSampler } from '../inventory/node/metrics-sampler.ts';
 import type { LendingState } from '../lending/model/rules.ts';
+import type { RegistrationAdapters } from './node/registration.ts';
 import { exposureOf, policyOf, registration } from './node/registration.ts';
 
 interface StatusDeps {
   readonly worker: Worker;
   readonly measuring: MetricsSampler;
-  readonly gateway: NodeGateway;
+  readonly gateway: { readonly port: number };
   /** Free disk space at startup. Null before that. */
   diskBytes(): number | null;
   lendingState(): LendingState;
 }
 
-export function statusModule(context: NodeContext, adapters: NodeWorkerDeps, deps: StatusDeps) {
+export function statusModule(
+  context: NodeContext,
+  adapters: RegistrationAdapters,
+  deps: StatusDeps,
+) {
   const { worker, measuring, gateway } = deps;
   const isolationMin = context.config['worker.isolation_min'].text;
 

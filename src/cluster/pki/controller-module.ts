@@ -6,9 +6,8 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { GossipKeyRotation } from '../gossip/controller/key-rotation.ts';
 import type { AuthorityKeys, SigningAuthority } from '../identity/ports.ts';
-import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import { ca as caEndpoints } from './api.ts';
-import { ClusterCa, caOperations } from './controller.ts';
+import { ClusterCa, caOperations, type NodeList } from './controller.ts';
 
 /** The CA that currently signs, and the keys of all CAs that the cluster trusts. */
 export interface OpenAuthority {
@@ -19,7 +18,7 @@ export interface OpenAuthority {
 interface PkiDeps {
   readonly authority: OpenAuthority;
   readonly events: Events;
-  readonly nodeDirectory: NodeDirectory;
+  readonly nodeDirectory: NodeList;
   /** Applies the current CAs to the local node. Never rejects. */
   followCa(): Promise<void>;
   later(): {

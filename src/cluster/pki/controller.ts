@@ -3,7 +3,6 @@
  * endpoints. The rotation state machine is in `model/ca-rotation.ts`.
  */
 
-import type { Call } from '../../accounts/controller/audit.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Mutex } from '../../lib/mutex.ts';
@@ -11,6 +10,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { ClusterEvent } from '../../observability/events/model/event-log.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../platform/store/ports.ts';
@@ -27,7 +27,7 @@ import type {
   SigningAuthority,
 } from '../identity/ports.ts';
 import { clusterLimits } from '../limits.ts';
-import type { NodeDirectory } from '../nodes/controller/directory.ts';
+import type { NodeState } from '../nodes/model/liveness.ts';
 import type { ca as endpoints } from './api.ts';
 import {
   type CaState,
@@ -300,11 +300,16 @@ function nothingToSettle(): MusterError {
   });
 }
 
+/** Lists the nodes, each of which must get a certificate from a new CA. */
+export interface NodeList {
+  list(): readonly { readonly id: string; readonly name: string; readonly state: NodeState }[];
+}
+
 interface CaOperationsDeps {
   readonly ca: ClusterCa;
   readonly enrolment: Enrolment;
   readonly keys: Keys;
-  readonly nodeDirectory: NodeDirectory;
+  readonly nodeDirectory: NodeList;
 }
 
 /** Creates the handlers that show, rotate and retire the cluster CA. */

@@ -40,6 +40,7 @@ import {
   type MetricsAdapters,
   metricsModule,
 } from '../../observability/metrics/controller-module.ts';
+import { notificationsModule } from '../../observability/notifications/controller-module.ts';
 import { requestsModule } from '../../observability/requests/controller-module.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
@@ -54,12 +55,7 @@ import { volumesModule, volumeTransfersModule } from '../../services/volumes/con
 import { sleepModule } from '../../sleep/controller-module.ts';
 import type { Admission } from '../../tasks/admission/admission.ts';
 import { arraysModule } from '../../tasks/arrays/controller-module.ts';
-import {
-  notificationsModule,
-  queueModule,
-  type TasksAdapters,
-  tasksModule,
-} from '../../tasks/controller-module.ts';
+import { queueModule, type TasksAdapters, tasksModule } from '../../tasks/controller-module.ts';
 import { taskInsightsModule } from '../../tasks/insights/controller-module.ts';
 import { receiptsModule } from '../../tasks/receipts/controller-module.ts';
 import { schedulesModule } from '../../tasks/schedules/controller-module.ts';

@@ -4,7 +4,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { regionInputsHook, regionOutputsHook } from '../../memory/attempt-hook.ts';
 import { logForwardingHook } from '../../observability/export/attempt-hook.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import { secretsHook } from '../../services/secrets/attempt-hook.ts';
 import { checkpointHook } from '../../tasks/checkpoints/attempt-hook.ts';
 import type { AttemptHook } from '../../tasks/node/attempt-hook.ts';
@@ -19,6 +19,7 @@ import { stdinHook } from '../../tasks/node/hooks/stdin.ts';
 import { syncHook } from '../../tasks/node/hooks/sync.ts';
 import type { ControllerFiles } from '../../tasks/ports/controller-client.ts';
 import { receiptHook } from '../../tasks/receipts/attempt-hook.ts';
+import type { NodeWorkerDeps } from './worker-adapters.ts';
 
 /** Everything that the hooks need. Each hook declares the part that it uses. */
 export interface HookDeps

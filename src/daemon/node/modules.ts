@@ -10,6 +10,7 @@ import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
 import { gossipModule } from '../../cluster/gossip/node-module.ts';
 import { identityModule } from '../../cluster/identity/node-module.ts';
 import type { LocalControllerHandle } from '../../cluster/identity/ports.ts';
+import type { ClusterContext } from '../../cluster/node/context.ts';
 import type { Certifier } from '../../cluster/pki/node.ts';
 import { pkiModule } from '../../cluster/pki/node-module.ts';
 import { upgradeModule } from '../../install/node-module.ts';
@@ -17,7 +18,6 @@ import type { Upgrader } from '../../install/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Platform } from '../../lib/executable.ts';
 import { startInOrder, stopInReverse } from '../../lib/lifecycle.ts';
-import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { createWorkerModules, type WorkerAdapters, type WorkerModules } from './worker-modules.ts';
 
@@ -58,7 +58,7 @@ export type NodeModules = ReturnType<typeof createNodeModules>;
  * gets that dependency through a `later` callback.
  */
 export function createNodeModules(
-  context: NodeContext,
+  context: ClusterContext,
   deps: NodeModulesDeps,
   leave: () => Promise<unknown>,
 ) {

@@ -3,9 +3,9 @@
 import type { PromotionRequest, PromotionView } from '../../cluster/controllers/api.ts';
 import type { NetworkView } from '../../cluster/discovery/api.ts';
 import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
+import type { ClusterContext } from '../../cluster/node/context.ts';
 import { MusterError, reworded } from '../../lib/errors.ts';
 import { isEphemeral } from '../../platform/config/model/config.ts';
-import type { NodeContext } from '../../platform/node/context.ts';
 import type { LocalWork } from '../../tasks/node/local-replicas.ts';
 import type { BackupView, LeaveView, ShutdownView } from '../api.ts';
 import type { Host } from './host.ts';
@@ -23,11 +23,11 @@ interface Deps extends NodeModulesDeps {
 /** The local node: its modules, and the operations that the machine's owner can perform on it. */
 export class Node implements Host {
   readonly modules: NodeModules;
-  readonly #context: NodeContext;
+  readonly #context: ClusterContext;
   readonly #deps: Deps;
   #hasLeft = false;
 
-  constructor(context: NodeContext, deps: Deps) {
+  constructor(context: ClusterContext, deps: Deps) {
     this.#context = context;
     this.#deps = deps;
     this.modules = createNodeModules(context, deps, () => this.leave({ force: true }));

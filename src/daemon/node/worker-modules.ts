@@ -12,7 +12,7 @@ import { memoryModule } from '../../memory/node-module.ts';
 import { watcherModule } from '../../observability/alerts/node-module.ts';
 import { nodeLogModule } from '../../observability/logs/node-module.ts';
 import { controllerClientModule, linkModule } from '../../platform/link/node-module.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { ephemeralModule } from '../../pools/node/ephemeral.ts';
 import { providersModule } from '../../pools/node/providers.ts';
@@ -22,6 +22,7 @@ import { sleepModule } from '../../sleep/node-module.ts';
 import { tasksModule } from '../../tasks/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
 import { attemptHooks } from './attempt-hooks.ts';
+import type { NodeWorkerDeps } from './worker-adapters.ts';
 
 export type WorkerAdapters = NodeWorkerDeps & { readonly providers: Providers };
 

@@ -15,6 +15,7 @@ import {
   readProcessStat,
 } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
+import type { HeldImage } from '../../tasks/ports/controller-client.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
 import { imageCheckOf } from '../images/model/image-check.ts';
@@ -30,7 +31,6 @@ import type {
   DriverEvents,
   DriverExit,
   DriverLoad,
-  HeldImage,
   Launch,
 } from '../ports.ts';
 import { checkMountPaths } from '../process/check-mounts.ts';

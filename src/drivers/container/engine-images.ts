@@ -5,6 +5,7 @@ import { stripVTControlCharacters } from 'node:util';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { HeldImage } from '../../tasks/ports/controller-client.ts';
 import {
   type Download,
   downloadArchive,
@@ -27,7 +28,7 @@ import { RegistryClient } from '../images/registry-client.ts';
 import { readImage } from '../images/unpack-image.ts';
 import { archiveOf, digestOf, entriesOf } from '../images/write-archive.ts';
 import { driverLimits } from '../limits.ts';
-import type { HeldImage, ImageSource } from '../ports.ts';
+import type { ImageSource } from '../ports.ts';
 import type { Engine } from './engine.ts';
 import { type BuildOptions, buildArguments } from './model/build-options.ts';
 

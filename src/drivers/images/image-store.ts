@@ -5,7 +5,8 @@ import { Readable } from 'node:stream';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { HeldImage, ImageSource, SentImage } from '../ports.ts';
+import type { HeldImage, SentImage } from '../../tasks/ports/controller-client.ts';
+import type { ImageSource } from '../ports.ts';
 import { type AttemptImage, type AttemptRequest, prepareAttemptImage } from './attempt-image.ts';
 import {
   type Download,

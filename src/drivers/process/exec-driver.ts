@@ -10,6 +10,7 @@ import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
+import type { HeldImage } from '../../tasks/ports/controller-client.ts';
 import { type IsolationLevel, isSandboxed } from '../model/isolation.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import { runtimeFor } from '../model/runtimes.ts';
@@ -22,7 +23,6 @@ import type {
   DriverCapabilities,
   DriverEvents,
   DriverLoad,
-  HeldImage,
   Launch,
 } from '../ports.ts';
 import type { TerminalCommand } from '../pty/ports.ts';

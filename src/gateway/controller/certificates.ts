@@ -1,12 +1,12 @@
 /** Stores and validates the custom certificates that users upload for the gateways. */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
-import type { Call } from '../../accounts/controller/audit.ts';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import { expiresSoon } from '../../cluster/pki/model/certificates.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { Collection, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';

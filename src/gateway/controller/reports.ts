@@ -3,7 +3,7 @@
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import type { AccessLogEntryView } from '../../services/api.ts';
+import type { AccessLogEntryView } from '../api.ts';
 import type { GatewayReport, ServiceCounts } from '../model/access-log.ts';
 import { portText } from '../model/routes.ts';
 

@@ -3,7 +3,6 @@
 import { ProjectRoutes } from '../../drivers/network/projects/model/project-network.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
-import { serviceLimits } from '../../services/limits.ts';
 import { taskLimits } from '../../tasks/limits.ts';
 import { gatewayLimits } from '../limits.ts';
 import { AccessRule } from './access.ts';
@@ -36,7 +35,7 @@ export const ServiceRoute = Type.Object({
   protocol: Type.Optional(Type.Enum(['udp'])),
   /** The only address on which the port is published. Absent: the gateway's address. */
   address: Type.Optional(Type.String({ maxLength: 45 })),
-  replicas: Type.Array(ServiceReplica, { maxItems: serviceLimits.serviceReplicasMax }),
+  replicas: Type.Array(ServiceReplica, { maxItems: gatewayLimits.serviceReplicasMax }),
   /**
    * True if a user stopped the service. The gateway then does not suggest that clients retry soon.
    */

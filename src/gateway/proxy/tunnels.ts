@@ -2,13 +2,13 @@
 
 import type { Socket } from 'node:net';
 import { connect, type TLSSocket } from 'node:tls';
+import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
 import {
   isClientOnly,
   isSignedBy,
   pemsIn,
   validityOf,
 } from '../../cluster/identity/node/membership.ts';
-import type { TlsCredentials } from '../../cluster/identity/ports.ts';
 import {
   checkNodeIdentity,
   isValidAt,

@@ -4,8 +4,7 @@
  */
 
 import type { Authoriser } from '../../access/controller.ts';
-import type { Call } from '../../accounts/controller/audit.ts';
-import { type Identities } from '../../accounts/controller/identities.ts';
+import type { Identities } from '../../accounts/controller/identities.ts';
 import { hasRole, scopesAllow } from '../../accounts/model/roles.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
@@ -15,6 +14,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { outboundOnlyError } from '../../lib/reach.ts';
 import { formatSize } from '../../lib/size.ts';
 import { isoTime } from '../../lib/wall-time.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';

@@ -1,6 +1,6 @@
 /** The TCP server for remote memory: connections, TLS, authentication, limits and timeouts. */
 import type { SecureContext } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/ports.ts';
+import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
 import { readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
 import { AuthThrottle, Handshakes, tlsServerContext } from '../../lib/net/listeners.ts';

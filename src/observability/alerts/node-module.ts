@@ -2,12 +2,18 @@
  * Node module that sends the `controller_unreachable` alert, if the controller has made this worker
  * the watcher. The state is on disk, so that a worker that boots without a controller still reports it.
  */
+
 import { errorText } from '../../lib/errors.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { alertView, messageOf } from './model/alert.ts';
 import { type Outage, outageAlert, type WatcherState } from './model/outage.ts';
+import type { WatcherAdapters } from './ports.ts';
+
+export interface WatcherModuleAdapters {
+  readonly watcher: WatcherAdapters;
+}
 
 const idleMs = 3_600_000;
 const retryMs = 60_000;
@@ -18,7 +24,7 @@ const connectMs = 5000;
 
 export function watcherModule(
   { clock, log, membership }: NodeContext,
-  { watcher }: NodeWorkerDeps,
+  { watcher }: WatcherModuleAdapters,
 ): NodeModule {
   const stopping = new AbortController();
   let state: WatcherState = { watch: null, outage: null };

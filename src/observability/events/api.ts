@@ -2,7 +2,7 @@
 
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
-import { observabilityLimits } from '../limits.ts';
+import { eventLimits } from './limits.ts';
 import { eventKinds } from './model/event-log.ts';
 
 /** A cluster event, such as a state change of a node or task. */
@@ -41,7 +41,7 @@ export const events = defineEndpoints('cluster', {
       limit: Type.Optional(
         Type.Integer({
           minimum: 1,
-          maximum: observabilityLimits.taskEventsMax,
+          maximum: eventLimits.taskEventsMax,
           default: countDefault,
         }),
       ),

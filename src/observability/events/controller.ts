@@ -1,12 +1,13 @@
 /** The controller's in-memory event history, event streaming and the event endpoints. */
+
 import { MusterError } from '../../lib/errors.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
-import { observabilityLimits } from '../limits.ts';
 import { countDefault, type EventView, type events as endpoints } from './api.ts';
+import { eventLimits } from './limits.ts';
 import {
   type ClusterEvent,
   type EventKind,
@@ -42,10 +43,10 @@ export type Followed =
  */
 export class Events {
   readonly #log = new EventLog({
-    node: observabilityLimits.nodeEventsMax,
-    task: observabilityLimits.taskEventsMax,
-    alert: observabilityLimits.alertEventsMax,
-    cluster: observabilityLimits.clusterEventsMax,
+    node: eventLimits.nodeEventsMax,
+    task: eventLimits.taskEventsMax,
+    alert: eventLimits.alertEventsMax,
+    cluster: eventLimits.clusterEventsMax,
   });
   readonly #changes = new Notifier();
   readonly #counts = new Map<string, EventCount>();
@@ -106,7 +107,7 @@ export class Events {
     { onAccepted, emit }: EventFollower,
     signal: AbortSignal,
   ): Promise<void> {
-    if (this.#followers >= observabilityLimits.eventSubscribersMax) throw tooManyFollowers();
+    if (this.#followers >= eventLimits.eventSubscribersMax) throw tooManyFollowers();
     this.#followers += 1;
     onAccepted();
     // On abort, wake all subscribers so that this one exits its loop. The alternative, a
@@ -133,7 +134,7 @@ export class Events {
 
 function tooManyFollowers(): MusterError {
   return new MusterError('RESOURCE_EXHAUSTED', 'too many open event streams', {
-    details: `the limit is ${observabilityLimits.eventSubscribersMax} streams`,
+    details: `the limit is ${eventLimits.eventSubscribersMax} streams`,
     suggestion: 'try again later, or poll /api/v1/events',
   });
 }
@@ -146,7 +147,7 @@ export type FollowedView =
 /** The event endpoints. */
 export class EventOperations {
   readonly #events: Events;
-  readonly #quota = new CallerQuota(observabilityLimits.eventSubscribersMax);
+  readonly #quota = new CallerQuota(eventLimits.eventSubscribersMax);
 
   constructor(events: Events) {
     this.#events = events;

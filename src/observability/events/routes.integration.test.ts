@@ -1,4 +1,5 @@
 /** Tests of listing and streaming cluster events. */
+
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { connect } from '../../client/connect.ts';
@@ -6,8 +7,8 @@ import type { MusterClient } from '../../client/muster-client.ts';
 import { type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
-import { observabilityLimits } from '../limits.ts';
 import { Events } from './controller.ts';
+import { eventLimits } from './limits.ts';
 import type { ClusterEvent } from './model/event-log.ts';
 
 let cluster: TestCluster;
@@ -95,18 +96,18 @@ test('events are not buffered for a slow reader, which receives a gap event inst
   const following = events.follow(0, ['task'], { onAccepted: () => {}, emit }, stopping.signal);
   events.record([event]);
   await stalled.promise;
-  events.record(Array.from({ length: observabilityLimits.taskEventsMax + 10 }, () => event));
+  events.record(Array.from({ length: eventLimits.taskEventsMax + 10 }, () => event));
   resume.resolve();
   await following;
   assert.deepEqual(seen.slice(0, 3), [1, 'gap', 12]);
-  assert.equal(seen.length, observabilityLimits.taskEventsMax + 2);
+  assert.equal(seen.length, eventLimits.taskEventsMax + 2);
 });
 
 test('the number of concurrent readers is limited', async () => {
   const events = new Events('abc');
   const stopping = new AbortController();
   const follower = { onAccepted: () => {}, emit: async () => {} };
-  const all = Array.from({ length: observabilityLimits.eventSubscribersMax }, () =>
+  const all = Array.from({ length: eventLimits.eventSubscribersMax }, () =>
     events.follow(0, ['node'], follower, stopping.signal),
   );
   await assert.rejects(events.follow(0, ['node'], follower, stopping.signal), {

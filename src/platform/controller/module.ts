@@ -1,15 +1,16 @@
 /** The interface between the daemon and the controller side of a feature. See src/daemon/README.md. */
-import type { Call } from '../../accounts/controller/audit.ts';
-import type { ThisNode } from '../../cluster/controller.ts';
+
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import type { ClusterRecord, NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { Lifecycle } from '../../lib/lifecycle.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
-import type { EndpointHandlers } from '../http/api/handlers.ts';
+import type { AuthenticatedCaller } from '../http/api/caller.ts';
+import type { EndpointContext, EndpointHandlers } from '../http/api/handlers.ts';
 import type { LinkHandlers } from '../link/api.ts';
 import type { DataOf, OutgoingMessage } from '../link/model/messages.ts';
+import { AuditedCommit } from '../store/controller/collection.ts';
 import type { Store } from '../store/ports.ts';
 
 /** What the daemon provides to every controller module. */
@@ -47,4 +48,22 @@ export interface ControllerModule extends Lifecycle {
   onRegister?(nodeId: string, registration: DataOf<'register'>): readonly OutgoingMessage[];
   /** Called after a node has been added, changed or removed in the store. */
   onNodeChanged?(node: NodeRecord): void;
+}
+
+/** The context that a controller operation receives in addition to its input. */
+export interface Call extends EndpointContext {
+  readonly caller: AuthenticatedCaller;
+  /**
+   * Commits the operation's change with its audit entry, provided that the caller is still
+   * authorised.
+   */
+  readonly commit: AuditedCommit;
+}
+
+/** Display information about the node that serves the request. */
+export interface ThisNode {
+  readonly id: string;
+  readonly name: string;
+  readonly roles: readonly string[];
+  readonly version: string;
 }

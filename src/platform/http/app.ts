@@ -8,7 +8,6 @@ import Fastify, {
   type FastifyServerOptions,
 } from 'fastify';
 import { hasRole } from '../../accounts/model/roles.ts';
-import type { RateLimits } from '../../accounts/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { replacementForLegacyPath } from '../../lib/legacy-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -26,6 +25,7 @@ import { errorHandler } from './error-handler.ts';
 import { requireForwarderToken } from './forwarder.ts';
 import { controllersHeader } from './model/failover.ts';
 import { errorPage } from './page.ts';
+import type { RateLimits } from './ports.ts';
 import { requireWithinRateLimit } from './rate-limit.ts';
 import { acceptJson, limitBodies } from './read-body.ts';
 import { contextOf, logRequest, requestIds } from './request-ids.ts';

@@ -5,7 +5,6 @@ import { isIP, type Socket } from 'node:net';
 import { type Duplex, duplexPair } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import { apiRoles, lesserRole, linkActor } from '../../accounts/model/roles.ts';
-import type { IdentitySource, LocalUser } from '../../accounts/ports.ts';
 import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
 import type { PeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -17,6 +16,7 @@ import type { App } from './app-types.ts';
 import { requireSameOrigin } from './browser-security.ts';
 import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
 import { sessionCookieName } from './model/session-cookie.ts';
+import type { IdentitySource, LocalUser } from './ports.ts';
 import type { FailedSignins } from './signin-throttle.ts';
 
 interface AuthenticatorDeps {

@@ -12,7 +12,7 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { createServer, TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/ports.ts';
+import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
 import {
   type TestCluster,
   testCluster,

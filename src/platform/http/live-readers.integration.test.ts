@@ -1,14 +1,15 @@
 /** Tests of heartbeats, key revocation and stalled clients on live streams. */
+
 import assert from 'node:assert/strict';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { readSse } from '../../client/sse.ts';
+import { clusterLimits } from '../../cluster/limits.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { platformLimits } from '../limits.ts';
 import { serverTiming } from './server-timing.ts';
 
 /** The factor by which timers run faster than real time. */
@@ -60,7 +61,7 @@ test('a stalled reader is disconnected and does not delay other readers', async 
     for (const worker of workers) {
       worker.reportMetrics({
         system_metrics: {},
-        gpus: Array.from({ length: platformLimits.devicesPerNodeMax }, (_, id) => ({
+        gpus: Array.from({ length: clusterLimits.devicesPerNodeMax }, (_, id) => ({
           id,
           model: randomBytes(64).toString('hex'),
         })),

@@ -1,9 +1,9 @@
 /** Enforces the request rate limits of API keys and accounts, for every route of the API server. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { RateLimits } from '../../accounts/ports.ts';
 import { userOf } from './api/caller.ts';
 import { RetryLater } from './envelope.ts';
 import { rateLimitedHeader } from './model/rate-limit.ts';
+import type { RateLimits } from './ports.ts';
 import { isUpgrade } from './upgrade.ts';
 
 /** Admins can always use the routes with these tags, so that they can raise a limit or revoke a key. */

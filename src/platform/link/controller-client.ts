@@ -12,10 +12,9 @@ import type { LookupFunction } from 'node:net';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { urlToHttpOptions } from 'node:url';
-import type { TlsCredentials } from '../../cluster/identity/ports.ts';
+import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
 import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { imageHeaders } from '../../drivers/images/model/reference.ts';
-import type { SentImage } from '../../drivers/ports.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
 import { createAgent } from '../../lib/net/dial-tls.ts';
 import { HttpLimitError, sendRequest } from '../../lib/net/http-request.ts';
@@ -24,12 +23,12 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel, ProxyChoice } from '../../lib/ports/network.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
-import type { Blobs } from '../../tasks/ports/blobs.ts';
 import type {
   ControllerClient,
   ControllerTarget,
   JoinClient,
   JoinSteps,
+  SentImage,
 } from '../../tasks/ports/controller-client.ts';
 
 interface ControllerFilesOptions {
@@ -38,7 +37,11 @@ interface ControllerFilesOptions {
   /** Returns the controller that this node has an open control link to, or null. */
   readonly target: () => ControllerTarget | null;
   /** The cache of input files, shared by all tasks on this node. */
-  readonly cache: Blobs & { pathOf(sha256: string): string };
+  readonly cache: {
+    stat(sha256: string): Promise<number | undefined>;
+    put(sha256: string, content: Readable, sizeBytes: number): Promise<unknown>;
+    pathOf(sha256: string): string;
+  };
   /** Puts a blob in the cache without a copy, if this node stores it as a controller. */
   readonly linkOwnBlob?: (sha256: string) => Promise<boolean>;
   /** Limits the rate of inputs, outputs and images. Default: no limit. */

@@ -2,15 +2,24 @@
 
 import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
-import type { HttpsTarget } from '../../lib/ports/network.ts';
-import type { ControllerTarget } from '../../tasks/ports/controller-client.ts';
+import type { DialLine, HttpsTarget } from '../../lib/ports/network.ts';
+import type { ControllerClient, ControllerTarget } from '../../tasks/ports/controller-client.ts';
 import { outboundCauseOf, timingOf } from '../config/model/config.ts';
-import type { NodeContext, NodeWorkerDeps } from '../node/context.ts';
+import type { NodeContext } from '../node/context.ts';
 import type { NodeModule } from '../node/module.ts';
 import { handle, mergeLinkHandlers } from './api.ts';
 import { LinkEnvelope } from './model/line-codec.ts';
 import type { OutgoingMessage } from './model/messages.ts';
 import { LinkClient, type LinkClientHandlers } from './node.ts';
+
+export interface LinkAdapters {
+  readonly dial: DialLine;
+  /**
+   * Creates the HTTPS client for the controller.
+   * @param target Returns the connected controller, or null while the control link is down.
+   */
+  controllerServer(target: () => ControllerTarget | null): ControllerClient;
+}
 
 interface LinkModuleDeps {
   /** The current addresses of the controllers, most likely first. */
@@ -29,7 +38,7 @@ interface LinkModuleDeps {
 /** Maintains the control link and dispatches its messages to the other modules. */
 export function linkModule(
   context: NodeContext,
-  { dial }: NodeWorkerDeps,
+  { dial }: LinkAdapters,
   { controllers, httpsAddressesOf, modules, later }: LinkModuleDeps,
 ) {
   const { identity, boot, config, clock, random, log, localAddresses, ports } = context;
@@ -135,7 +144,7 @@ export function linkModule(
 
 /** Owns the HTTP client for file transfers and streams to the connected controller. */
 export function controllerClientModule(
-  { controllerServer }: NodeWorkerDeps,
+  { controllerServer }: LinkAdapters,
   apiTarget: () => ControllerTarget | null,
 ) {
   const client = controllerServer(apiTarget);

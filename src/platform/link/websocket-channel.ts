@@ -3,7 +3,7 @@
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { WebSocket, WebSocketServer } from 'ws';
-import type { TlsCredentials } from '../../cluster/identity/ports.ts';
+import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
 import { checkNodeIdentity } from '../../cluster/pki/model/certificates.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';

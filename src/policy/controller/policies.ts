@@ -1,13 +1,12 @@
 /** Stores policies, keeps the scheduler's copy of them current, and implements their endpoints. */
 
-import type { Call } from '../../accounts/controller/audit.ts';
 import type { Pings } from '../../cluster/nodes/controller/pings.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import { suggestionFor } from '../../lib/suggestions.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { ControllerContext } from '../../platform/controller/module.ts';
+import type { Call, ControllerContext } from '../../platform/controller/module.ts';
 import type { Input, Operations } from '../../platform/http/api/endpoint.ts';
 import {
   type AuditedCommit,

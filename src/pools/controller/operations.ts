@@ -1,10 +1,10 @@
 /** API handlers for pools. */
 
 import type { Authoriser } from '../../access/controller.ts';
-import type { Call } from '../../accounts/controller/audit.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isPortableSystem, needsLinux } from '../../lib/operating-system.ts';
 import { isoTime } from '../../lib/wall-time.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';

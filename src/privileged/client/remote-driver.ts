@@ -12,7 +12,6 @@ import type {
   DriverEvents,
   DriverExit,
   DriverLoad,
-  HeldImage,
   ImageSource,
   Launch,
   WorkerDriver,
@@ -20,6 +19,7 @@ import type {
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Usage } from '../../tasks/model/outcome.ts';
+import type { HeldImage } from '../../tasks/ports/controller-client.ts';
 import type { PrivilegedChannel, PrivilegedConnection } from './connection.ts';
 
 /** An attempt whose exit has not been reported yet. */

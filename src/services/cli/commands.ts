@@ -10,6 +10,7 @@ import {
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
+import { gatewayLimits } from '../../gateway/limits.ts';
 import { idleMsMax, idleMsMin } from '../../gateway/model/idle.ts';
 import { linesOption, tailOption } from '../../tasks/cli/commands.ts';
 import {
@@ -19,9 +20,8 @@ import {
 } from '../../tasks/cli/run-commands.ts';
 import { defineComposeFlags, defineProjects } from '../compose/cli/commands.ts';
 import { defineGrants } from '../grants/cli/commands.ts';
-import { serviceLimits } from '../limits.ts';
 
-const replicasRange = { min: 0, max: serviceLimits.serviceReplicasMax };
+const replicasRange = { min: 0, max: gatewayLimits.serviceReplicasMax };
 
 const perReplicaVolumes = [
   '--per-replica-volumes',

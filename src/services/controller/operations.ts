@@ -2,7 +2,6 @@
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Authoriser } from '../../access/controller.ts';
-import type { Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
@@ -16,7 +15,8 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ownedBy } from '../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import { type AuthenticatedCaller } from '../../platform/http/api/caller.ts';
+import type { Call } from '../../platform/controller/module.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
 import {

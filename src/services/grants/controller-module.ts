@@ -1,7 +1,6 @@
 /** Controller module for the grants on services, volumes and secrets. */
 
 import type { Authoriser } from '../../access/controller.ts';
-import type { Call } from '../../accounts/controller/audit.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
 import {
   accessText,
@@ -13,7 +12,7 @@ import {
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { ControllerModule } from '../../platform/controller/module.ts';
+import type { Call, ControllerModule } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { listedUsersMax, specUsers } from '../controller/spec-references.ts';
 import { grants as endpoints, type GrantView } from './api.ts';

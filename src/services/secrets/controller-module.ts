@@ -1,13 +1,16 @@
 /** Controller module for secrets. */
 
 import type { Authoriser } from '../../access/controller.ts';
-import type { Call } from '../../accounts/controller/audit.ts';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { ownedBy } from '../../lib/principals.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type {
+  Call,
+  ControllerContext,
+  ControllerModule,
+} from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { TaskCreators } from '../controller/spec-references.ts';

@@ -1,12 +1,16 @@
 /** Controller module for volumes and caches. */
 
 import type { Authoriser } from '../../access/controller.ts';
-import type { Audit, Call } from '../../accounts/controller/audit.ts';
+import type { Audit } from '../../accounts/controller/audit.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type {
+  Call,
+  ControllerContext,
+  ControllerModule,
+} from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';

@@ -1,6 +1,9 @@
 /** Node module that runs the controller's jobs on this node's volumes. */
+
 import { Readable } from 'node:stream';
+import type { SharedDirectories } from '../../cluster/inventory/ports.ts';
 import type { Shares } from '../../cluster/lending/model/shares.ts';
+import type { VolumeJobs } from '../../drivers/ports.ts';
 import {
   encodeFailure,
   hasInput,
@@ -8,13 +11,18 @@ import {
 } from '../../drivers/volumes/model/jobs.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import type { ControllerClient } from '../../tasks/ports/controller-client.ts';
 
+export interface VolumeAdapters {
+  readonly volumeJobs: VolumeJobs;
+  readonly sharedDirectories: SharedDirectories;
+}
+
 export function volumeJobsModule(
   { log }: NodeContext,
-  { volumeJobs, sharedDirectories }: NodeWorkerDeps,
+  { volumeJobs, sharedDirectories }: VolumeAdapters,
   { client, shares }: { readonly client: ControllerClient; readonly shares: () => Shares },
 ): NodeModule {
   async function start({ job, stream_id: streamId }: DataOf<'volume_job'>): Promise<Readable> {

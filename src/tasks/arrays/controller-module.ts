@@ -1,14 +1,15 @@
 /** Controller module for job arrays. */
+
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { TaskNotifications } from '../controller/notifications.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { Blobs } from '../ports/blobs.ts';
 import { arrays as arrayEndpoints } from './api.ts';
+import type { EndNotifier } from './controller/arrays.ts';
 import { JobArrays } from './controller/arrays.ts';
 import { ArrayOperations, type ArrayOperationsDeps } from './controller/operations.ts';
 
 interface ArraysDeps {
-  readonly notifications: TaskNotifications;
+  readonly notifications: EndNotifier;
   later(): { readonly queue: Queue } & Pick<
     ArrayOperationsDeps,
     'tasks' | 'access' | 'admission' | 'uploads'

@@ -5,9 +5,9 @@
 
 import type { Readable } from 'node:stream';
 import type { Authoriser } from '../../access/controller.ts';
-import type { Call } from '../../accounts/controller/audit.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { MusterError } from '../../lib/errors.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import {
   type AuthenticatedCaller,
   type Caller,

@@ -1,6 +1,7 @@
 /** Controller handlers for the orphan endpoints. */
-import type { Call } from '../../accounts/controller/audit.ts';
+
 import { MusterError } from '../../lib/errors.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { orphans as endpoints, OrphanView } from '../api/orphans.ts';
 import type { NodeOrphan, Queue } from './queue.ts';

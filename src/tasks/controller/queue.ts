@@ -6,6 +6,7 @@
  * commit is undone in memory.
  */
 
+import type { AccountLimits } from '../../accounts/model/roles.ts';
 import type { NodeDirectory, NodeTracker } from '../../cluster/nodes/controller/directory.ts';
 import type { NodeInput } from '../../cluster/nodes/model/node-input.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -19,8 +20,8 @@ import {
   nodeEvents,
   taskEvent,
 } from '../../observability/events/model/event-log.ts';
-import { type Links } from '../../platform/link/controller/links.ts';
-import { type DataOf, type LinkMessage } from '../../platform/link/model/messages.ts';
+import type { Links } from '../../platform/link/controller/links.ts';
+import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
 import {
   CommitLoop,
@@ -52,7 +53,6 @@ import {
 } from '../model/scheduler/active-tasks.ts';
 import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
 import { Dispatcher, type DispatcherInput } from '../model/scheduler/dispatcher.ts';
-import type { AccountLimits } from '../model/scheduler/fair-share.ts';
 import type { Orphan } from '../model/scheduler/orphans.ts';
 import type { Batch, ImmediateEvent, Send, StoredEvent } from '../model/scheduler/outbox.ts';
 import type { SchedulerNode } from '../model/scheduler/scheduler-node.ts';

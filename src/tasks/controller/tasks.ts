@@ -3,8 +3,7 @@
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { Authoriser } from '../../access/controller.ts';
-import type { Call } from '../../accounts/controller/audit.ts';
-import { type Identities } from '../../accounts/controller/identities.ts';
+import type { Identities } from '../../accounts/controller/identities.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { invalidField, MusterError, toMusterError } from '../../lib/errors.ts';
@@ -15,6 +14,7 @@ import type { Owned } from '../../lib/principals.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
 import type { Events } from '../../observability/events/controller.ts';
 import { taskEvent } from '../../observability/events/model/event-log.ts';
+import type { Call } from '../../platform/controller/module.ts';
 import {
   type AuthenticatedCaller,
   requireStillAuthorised,

@@ -1,9 +1,9 @@
 /** Control link messages for attempts and their output. */
 
 import { apiRoles } from '../../accounts/model/roles.ts';
+import { clusterLimits } from '../../cluster/limits.ts';
 import { RequestId, traceStateLengthMax } from '../../lib/request-context.ts';
 import { Type, type Wire } from '../../lib/schema.ts';
-import { platformLimits } from '../../platform/limits.ts';
 import {
   AttemptRef,
   defineMessages,
@@ -57,7 +57,7 @@ export const taskMessages = defineMessages({
         environment: Type.Record(Type.String(), Type.String()),
         lease_ms: Type.Integer({ minimum: 1 }),
         /** UUIDs of the GPUs reserved for the attempt. */
-        gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
+        gpus: Type.Optional(Type.Array(text(96), { maxItems: clusterLimits.devicesPerNodeMax })),
         /**
          * The account of the task's owner. Each account has its own cache directories on a node.
          * The value is unique even if an account name is reused.

@@ -167,3 +167,6 @@ export const Readiness = Type.Object({
   reason: Type.Optional(Type.String({ maxLength: 1024 })),
 });
 export type Readiness = Static<typeof Readiness>;
+
+/** The name of the subject that stands for the task's standard output. No output file can have it. */
+export const stdoutName = '/dev/stdout';

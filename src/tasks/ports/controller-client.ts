@@ -7,8 +7,26 @@ import type {
   JoinReveal,
   NodeRenewal,
 } from '../../cluster/enrolment/model/join-messages.ts';
-import type { SentImage } from '../../drivers/ports.ts';
 import type { Channel, HttpsTarget } from '../../lib/ports/network.ts';
+
+/** An image that a node has locally and can send to other nodes in its cluster. */
+export interface HeldImage {
+  /**
+   * The digest that identifies the image: that of its config, or of a manifest or index that refers
+   * to the config.
+   */
+  readonly digest: string;
+  /** Approximate transfer size. */
+  readonly sizeBytes: number;
+}
+
+/** An image being received from another node. The reader must verify it against its digest. */
+export interface SentImage extends HeldImage {
+  /** Name of the sending node. */
+  readonly node: string;
+  /** An archive in `docker save` format. */
+  readonly body: Readable;
+}
 
 /**
  * Bulk transfers between a worker and its controller, over HTTPS connections that the worker opens.

@@ -1,6 +1,6 @@
 /** Signs the receipt of an attempt on the node that ran it. */
 import { createHash, createHmac, randomBytes } from 'node:crypto';
-import type { NodeIdentity } from '../../cluster/identity/ports.ts';
+import type { NodeIdentity } from '../../cluster/identity/model/credentials.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../model/outcome.ts';
 import { inputOfImage } from '../model/spec.ts';
 import type { AttemptHook, ExitedAttempt } from '../node/attempt-hook.ts';

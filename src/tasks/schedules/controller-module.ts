@@ -1,13 +1,16 @@
 /** Controller module for schedules. */
 
 import type { Authoriser } from '../../access/controller.ts';
-import type { Call } from '../../accounts/controller/audit.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ownedBy } from '../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import { type AuthenticatedCaller } from '../../platform/http/api/caller.ts';
+import type {
+  Call,
+  ControllerContext,
+  ControllerModule,
+} from '../../platform/controller/module.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch } from '../../platform/store/controller/collection.ts';
 import type { Admission } from '../admission/admission.ts';

@@ -1,13 +1,21 @@
 /** Node module for terminals and forwarded TCP connections. */
 
+import type { Terminals, WorkerDriver } from '../../drivers/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../platform/node/context.ts';
+import type { LocalPorts } from '../../lib/ports/network.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
 import { connectToPort } from '../node/hooks/host-ports.ts';
 import type { Worker } from '../node/worker.ts';
 import type { ControllerClient } from '../ports/controller-client.ts';
 import { serveConnection } from './node/port-forwarding.ts';
 import { NodeTerminals } from './node/terminals.ts';
+
+export interface TerminalAdapters {
+  readonly driver: WorkerDriver;
+  readonly terminals: Terminals;
+  readonly ownPorts: LocalPorts;
+}
 
 interface TerminalsDeps {
   readonly client: ControllerClient;
@@ -16,7 +24,7 @@ interface TerminalsDeps {
 
 export function terminalsModule(
   { log }: NodeContext,
-  adapters: NodeWorkerDeps,
+  adapters: TerminalAdapters,
   { client, worker }: TerminalsDeps,
 ): NodeModule {
   const terminals = new NodeTerminals({

@@ -1,7 +1,6 @@
 /** Tests the beacon protocol on a simulated LAN: presence, replay protection and rate limits. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { platformLimits } from '../../../platform/limits.ts';
 import { clusterLimits } from '../../limits.ts';
 import {
   clusterKey,
@@ -376,8 +375,8 @@ describe('Beacon', () => {
     const self = testBeaconOptions({ name: 'n' }).self;
     const facts = {
       ...self.facts(),
-      name: 'n'.repeat(platformLimits.nodeNameLengthMax),
-      cluster_name: 'c'.repeat(platformLimits.nodeNameLengthMax),
+      name: 'n'.repeat(clusterLimits.nodeNameLengthMax),
+      cluster_name: 'c'.repeat(clusterLimits.nodeNameLengthMax),
       roles: ['controller', 'worker', 'gateway', 'memory'],
       ver: '100.100.100-alpha.100',
       addr: Array.from(

@@ -2,7 +2,6 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import { clusterLimits } from '../../limits.ts';
 import { clusterKey, homeCluster, testCrypto, testKey, testSigner } from '../testing/beacons.ts';
 import { beaconTimestamp } from './announcer.ts';
@@ -169,7 +168,7 @@ describe('beacon codec', () => {
       ports: { https: 65_536, link: 1, gossip: 1 },
       card: 'zz',
       addr: ['nowhere'],
-      node_id: 'n'.repeat(platformLimits.nodeNameLengthMax + 1),
+      node_id: 'n'.repeat(clusterLimits.nodeNameLengthMax + 1),
       type: 'heartbeats',
     };
     for (const [key, value] of Object.entries(invalid)) {

@@ -1,7 +1,6 @@
 /** Encodes, signs, decodes and verifies beacon datagrams. */
 import { concatBytes, equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
 import { ipToBytes } from '../../../lib/ip-address.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
 import { clusterLimits } from '../../limits.ts';
 import {
@@ -190,8 +189,8 @@ function recordOf(body: JsonObject): BeaconRecord | undefined {
     link_speed: numberField(body['link_speed'], 0, kbpsMax),
     link_speed_max: numberField(body['link_speed_max'], 0, kbpsMax),
     ntp_drift: body['ntp_drift'] === null ? null : numberField(body['ntp_drift'], -1e12, 1e12),
-    name: textField(body['name'], platformLimits.nodeNameLengthMax),
-    cluster_name: textField(body['cluster_name'], platformLimits.nodeNameLengthMax),
+    name: textField(body['name'], clusterLimits.nodeNameLengthMax),
+    cluster_name: textField(body['cluster_name'], clusterLimits.nodeNameLengthMax),
     roles: listField(body['roles'], 8, (role) => textField(role, roleLengthMax)),
     ver: textField(body['ver'], versionLengthMax),
     addr: listField(body['addr'], clusterLimits.beaconAddressesMax, addressOf),

@@ -3,7 +3,6 @@
  * by unicast. This file builds, splits, reassembles and validates descriptors.
  */
 import { toHex } from '../../../lib/bytes.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import type { Gpu, MachineProfile, SystemMetrics } from '../../inventory/model/schemas.ts';
 import { clusterLimits } from '../../limits.ts';
 import {
@@ -109,7 +108,7 @@ export function readDescriptor(card: Readonly<Record<string, unknown>> | null): 
   const { machine, gpus } = (card ?? {}) as JsonObject;
   return {
     machine: isObject(machine) ? machineOf(machine) : null,
-    gpus: listField(gpus, platformLimits.devicesPerNodeMax, gpuOf) ?? [],
+    gpus: listField(gpus, clusterLimits.devicesPerNodeMax, gpuOf) ?? [],
   };
 }
 
@@ -117,7 +116,7 @@ function machineOf({ cpu, memory_bytes, interfaces }: JsonObject): DescriptorInf
   return {
     cpu: { threads: (isObject(cpu) && integerField(cpu['threads'], 0, countMax)) || 0 },
     memory_bytes: integerField(memory_bytes, 0, countMax) ?? 0,
-    interfaces: listField(interfaces, platformLimits.devicesPerNodeMax, interfaceOf) ?? [],
+    interfaces: listField(interfaces, clusterLimits.devicesPerNodeMax, interfaceOf) ?? [],
   };
 }
 

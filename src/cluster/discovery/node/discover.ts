@@ -2,14 +2,15 @@
  * Finds clusters and members on the LAN without a running daemon, by briefly listening for their
  * announcements (beacons).
  */
+
 import { generateKeyPairSync, sign } from 'node:crypto';
 import { version } from '../../../lib/version.ts';
 import { beaconsAreOn, gossipKeys } from '../../../platform/config/model/config.ts';
-import { platformLimits } from '../../../platform/limits.ts';
-import type { NodeDeps } from '../../../platform/node/context.ts';
 import type { JoinAnswer } from '../../enrolment/model/join-messages.ts';
+import type { NodeIdentity } from '../../identity/model/credentials.ts';
 import { nodeIdOfKey } from '../../identity/model/node-id.ts';
-import type { NodeIdentity } from '../../identity/ports.ts';
+import { clusterLimits } from '../../limits.ts';
+import type { ClusterDeps } from '../../node/context.ts';
 import type { DiscoveryView, NetworkView } from '../api.ts';
 import type { BeaconOptions } from '../model/beacon.ts';
 import { bootRandomBytes, makeBoot } from '../model/messages.ts';
@@ -59,7 +60,7 @@ interface ScanResult {
  * @param onUpdate Called with the results so far whenever a cluster or its address is new.
  */
 export async function discover(
-  machine: NodeDeps,
+  machine: ClusterDeps,
   onUpdate: (found: DiscoveryView) => void,
 ): Promise<DiscoveryView> {
   const { config, clock, random, localAddresses, lan, beaconCrypto } = machine;
@@ -72,7 +73,7 @@ export async function discover(
   const signer = { crypto: beaconCrypto, sign: signed, proofKeys: [] };
   const name = (config.name.text ?? localAddresses.hostName).slice(
     0,
-    platformLimits.nodeNameLengthMax,
+    clusterLimits.nodeNameLengthMax,
   );
   const viewOf = ({ network: { interfaces }, clusters }: ScanResult): DiscoveryView => ({
     enabled: true,
@@ -111,7 +112,7 @@ export async function discover(
  * @param member This machine's identity and membership, or null if it has no cluster.
  */
 export async function listenPassively(
-  machine: NodeDeps,
+  machine: ClusterDeps,
   member: {
     readonly identity: Pick<NodeIdentity, 'nodeId'>;
     readonly membership: JoinAnswer;
@@ -148,7 +149,7 @@ export async function listenPassively(
 }
 
 async function listen(
-  { clock, random, lan }: NodeDeps,
+  { clock, random, lan }: ClusterDeps,
   session: {
     readonly beacon: Pick<BeaconOptions, 'self' | 'boot' | 'isSilent'>;
     readonly forMs: number;

@@ -13,9 +13,9 @@ import {
   textOf,
   timingOf,
 } from '../../../platform/config/model/config.ts';
-import type { NodeContext } from '../../../platform/node/context.ts';
-import type { BeaconReception } from '../../doctor/model/facts.ts';
 import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
+import type { BeaconReception } from '../../gossip/model/doctor-query.ts';
+import type { ClusterContext } from '../../node/context.ts';
 import type { NetworkView } from '../api.ts';
 import type { BeaconSelf } from '../model/announcer.ts';
 import type { JsonObject } from '../model/canonical-json.ts';
@@ -47,7 +47,7 @@ interface LocalBeaconDeps {
 
 /** Announces this node on the LAN and tracks the other nodes there. */
 export class LocalBeacon {
-  readonly #context: NodeContext;
+  readonly #context: ClusterContext;
   readonly #deps: LocalBeaconDeps;
   #service: BeaconService | null = null;
   #isStarted = false;
@@ -59,7 +59,7 @@ export class LocalBeacon {
   };
   #signer: { readonly of: string; readonly seal: BeaconSigner } | null = null;
 
-  constructor(context: NodeContext, deps: LocalBeaconDeps) {
+  constructor(context: ClusterContext, deps: LocalBeaconDeps) {
     this.#context = context;
     this.#deps = deps;
   }

@@ -1,8 +1,9 @@
 /** Tests the findings that `diagnose` derives from machine, clock and network facts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { PeerFacts } from '../../gossip/model/doctor-query.ts';
 import { diagnose, type Finding } from './diagnose.ts';
-import type { Facts, MachineFacts, PeerFacts } from './facts.ts';
+import type { Facts, MachineFacts } from './facts.ts';
 
 const day = 24 * 3_600_000;
 const now = Date.parse('2026-11-21T00:00:00Z');

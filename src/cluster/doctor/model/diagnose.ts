@@ -3,22 +3,22 @@
  * fix.
  */
 
+import type { HostSigninFacts } from '../../../accounts/model/host-signin.ts';
 import { runtimeFor } from '../../../drivers/model/runtimes.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { type PortableSystem, portableSystems } from '../../../lib/operating-system.ts';
 import { type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
 import { formatSize } from '../../../lib/size.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
+import type { PeerFacts } from '../../gossip/model/doctor-query.ts';
 import { isValidAt } from '../../pki/model/certificates.ts';
 import {
   type ClockFacts,
   type ControllerFacts,
   type Facts,
-  type HostSigninFacts,
   type IdentityProblem,
   type MachineFacts,
   type NetworkFacts,
-  type PeerFacts,
   programNames,
 } from './facts.ts';
 

@@ -11,7 +11,6 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Endpoint, LanProbe } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { dialBackPlan, type OutboundCause, outboundCauseTexts } from '../../../lib/reach.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
@@ -429,7 +428,7 @@ export function unclaimedAddresses(
   const accepted = claimed.map(canonicalAddress).filter((address) => address !== undefined);
   return [...new Set(accepted)]
     .filter((address) => !taken.has(address))
-    .slice(0, platformLimits.nodeAddressesMax);
+    .slice(0, clusterLimits.nodeAddressesMax);
 }
 
 /**

@@ -3,7 +3,6 @@
  * nodes.
  */
 import { createHash } from 'node:crypto';
-import type { Call } from '../../../accounts/controller/audit.ts';
 import {
   buildInstallCommand,
   buildPowerShellCommand,
@@ -13,6 +12,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import type { Platform } from '../../../lib/executable.ts';
 import type { ExecutableFile } from '../../../lib/ports/process.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
+import type { Call } from '../../../platform/controller/module.ts';
 import { type Caller, creatorOfCaller } from '../../../platform/http/api/caller.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { defaultLocalRoleFor } from '../../identity/model/trust.ts';

@@ -12,8 +12,7 @@
 
 import { type OutboundCause, outboundCauses } from '../../../lib/reach.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
-import { platformLimits } from '../../../platform/limits.ts';
-import { gossipKeyPattern } from '../../gossip/model/wire/key-ring.ts';
+import { gossipKeyPattern } from '../../gossip/model/gossip-key.ts';
 import { clusterLimits } from '../../limits.ts';
 import { codeAddressesMax, codeIdBytes, codeSecretBytes } from './join-code.ts';
 
@@ -49,7 +48,7 @@ const application = {
   }),
   certificate_request: pem('PKCS#10 request, signed with the TLS key of the node'),
   addresses: Type.Array(Type.String({ maxLength: 45 }), {
-    maxItems: platformLimits.nodeAddressesMax,
+    maxItems: clusterLimits.nodeAddressesMax,
     description: 'IP addresses of the node',
   }),
   signature: Type.String({
@@ -217,7 +216,7 @@ export const JoinAnswer = Type.Object({
   cluster: ClusterName,
   node: Type.Object({
     id: text(64),
-    name: text(platformLimits.nodeNameLengthMax),
+    name: text(clusterLimits.nodeNameLengthMax),
     roles: Type.Array(Role),
   }),
 });

@@ -16,12 +16,8 @@ import {
 } from '../../../platform/store/testing/memory-store.ts';
 import type { JoinClient } from '../../../tasks/ports/controller-client.ts';
 import { loadIdentity } from '../../identity/identity-directory.ts';
-import type {
-  Authority,
-  AuthorityFiles,
-  NodeIdentity,
-  SigningAuthority,
-} from '../../identity/ports.ts';
+import type { NodeIdentity } from '../../identity/model/credentials.ts';
+import type { Authority, AuthorityFiles, SigningAuthority } from '../../identity/ports.ts';
 import { p256KeyPem } from '../../pki/testing/certificates.ts';
 import { createAuthority, openAuthority } from '../../pki/x509/authority.ts';
 import { createCertificateRequest } from '../../pki/x509/certificate-request.ts';

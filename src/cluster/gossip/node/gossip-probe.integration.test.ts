@@ -7,8 +7,8 @@ import { freePort } from '../../../drivers/network/free-port.ts';
 import { UdpSocket } from '../../../lib/net/udp-socket.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
-import { doctorQuery, parseDoctorQuery } from '../../doctor/model/facts.ts';
 import { createKeyRing, createNonceSource } from '../cipher.ts';
+import { doctorQuery, parseDoctorQuery } from '../model/doctor-query.ts';
 import { type ClusterNode, startNode } from '../testing/serf-agent.ts';
 import { GossipProbe, type ProbeResult, type ProbeTarget } from './gossip-probe.ts';
 

@@ -9,7 +9,7 @@ import {
   encodeDoctorQuery,
   type PeerFacts,
   parseDoctorResponse,
-} from '../../doctor/model/facts.ts';
+} from '../model/doctor-query.ts';
 import {
   type QueryResponseMessage,
   query,

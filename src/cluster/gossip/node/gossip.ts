@@ -20,17 +20,17 @@ import {
   textOf,
   timingOf,
 } from '../../../platform/config/model/config.ts';
-import type { NodeContext } from '../../../platform/node/context.ts';
+import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
+import { joinAddressOf } from '../../identity/node/membership.ts';
+import type { ClusterContext } from '../../node/context.ts';
+import { decodeNodeTags, encodeNodeTags, nodeTagNames } from '../../nodes/model/node-tags.ts';
+import type { MemberView } from '../api.ts';
 import {
   type BeaconReception,
   doctorQuery,
   encodeDoctorResponse,
   parseDoctorQuery,
-} from '../../doctor/model/facts.ts';
-import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
-import { joinAddressOf } from '../../identity/node/membership.ts';
-import { decodeNodeTags, encodeNodeTags, nodeTagNames } from '../../nodes/model/node-tags.ts';
-import type { MemberView } from '../api.ts';
+} from '../model/doctor-query.ts';
 import type { IncomingQuery, Member, MemberChange, Tags } from '../model/serf/serf-types.ts';
 import { type KeyRing, keyTexts, replaceKeys } from '../model/wire/key-ring.ts';
 import { type SerfHandlers, SerfNode } from './serf-node.ts';
@@ -61,13 +61,13 @@ interface GossipDeps {
 
 /** This node's membership in the cluster's gossip pool. */
 export class Gossip {
-  readonly #context: NodeContext;
+  readonly #context: ClusterContext;
   #keyRing: KeyRing | null = null;
   #isStarted = false;
   readonly #supervisor: GossipSupervisor;
   #leaderTag: string | null = null;
 
-  constructor(context: NodeContext, callbacks: GossipDeps) {
+  constructor(context: ClusterContext, callbacks: GossipDeps) {
     const { clock, log, localAddresses } = context;
     this.#context = context;
     this.#supervisor = new GossipSupervisor({

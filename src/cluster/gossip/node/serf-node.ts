@@ -9,7 +9,6 @@ import type {
   Datagrams,
   Streams,
 } from '../../../lib/ports/network.ts';
-import type { SnapshotFile } from '../../inventory/ports.ts';
 import type { KeyOperation, KeyResult } from '../model/serf/internal-queries.ts';
 import type { QueryRequest } from '../model/serf/queries.ts';
 import { Serf } from '../model/serf/serf.ts';
@@ -25,6 +24,7 @@ import { Snapshot } from '../model/serf/snapshot.ts';
 import type { JoinResult } from '../model/swim/swim.ts';
 import type { SwimInput } from '../model/swim/swim-types.ts';
 import { StreamDecoder } from '../model/wire/stream.ts';
+import type { SnapshotFile } from '../ports.ts';
 
 /** Event handlers. They run synchronously, one at a time, and must return quickly. */
 export interface SerfHandlers {

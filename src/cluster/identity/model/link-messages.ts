@@ -1,9 +1,9 @@
 /** Control link messages that keep a node informed about its cluster. */
 
 import { Type } from '../../../lib/schema.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
 import { ClusterFacts } from '../../enrolment/model/join-messages.ts';
+import { clusterLimits } from '../../limits.ts';
 import { RestrictedNodesChange } from './restricted-nodes.ts';
 
 /** The messages by type. */
@@ -14,7 +14,7 @@ export const identityMessages = defineMessages({
     data: {
       ...ClusterFacts.properties,
       /** The name of the receiving node. Absent means unchanged. */
-      node_name: Type.Optional(text(platformLimits.nodeNameLengthMax)),
+      node_name: Type.Optional(text(clusterLimits.nodeNameLengthMax)),
     },
     isResentOnRegister: true,
   },

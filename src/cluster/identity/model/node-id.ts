@@ -1,6 +1,7 @@
 /** Derivation and validation of node ids and node names. */
+
 import { type Sha256, toHex } from '../../../lib/bytes.ts';
-import { platformLimits } from '../../../platform/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 
 /** A node id is the first 32 hex characters of the SHA-256 of the node's raw Ed25519 public key. */
 const nodeIdLength = 32;
@@ -48,7 +49,7 @@ export function cleanNodeName(text: string): string {
     .replace(/\p{M}/gu, '')
     .replace(/\..*$/s, '')
     .replace(/[^a-z0-9]+/g, '-')
-    .slice(0, platformLimits.nodeNameLengthMax - suffixLengthMax)
+    .slice(0, clusterLimits.nodeNameLengthMax - suffixLengthMax)
     .replace(/^-+|-+$/g, '');
   return label === '' || label === 'localhost' || isNodeId(label) ? fallbackName : label;
 }

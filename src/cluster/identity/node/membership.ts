@@ -14,7 +14,7 @@ import { codeAddressesMax } from '../../enrolment/model/join-code.ts';
 import type { ControllerAddress, JoinAnswer } from '../../enrolment/model/join-messages.ts';
 import { trustedCas } from '../../pki/model/ca-rotation.ts';
 import type { Validity } from '../../pki/model/certificates.ts';
-import type { NodeIdentity, TlsCredentials } from '../ports.ts';
+import type { NodeIdentity, TlsCredentials } from '../model/credentials.ts';
 
 /**
  * Holds the current membership and persists changes to it.

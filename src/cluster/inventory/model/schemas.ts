@@ -3,7 +3,6 @@
  * messages.
  */
 import { type Static, Type } from '../../../lib/schema.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { clusterLimits } from '../../limits.ts';
 
@@ -44,9 +43,9 @@ export const MachineProfile = Type.Object({
       /** `nvme`, `ssd`, `hdd`, `sd` (a memory card), `virtual`. */
       kind: text(16),
     }),
-    { maxItems: platformLimits.devicesPerNodeMax },
+    { maxItems: clusterLimits.devicesPerNodeMax },
   ),
-  interfaces: Type.Array(NetworkInterface, { maxItems: platformLimits.devicesPerNodeMax }),
+  interfaces: Type.Array(NetworkInterface, { maxItems: clusterLimits.devicesPerNodeMax }),
   /** Container or hypervisor type, such as `kvm`, `docker` or `wsl`. Absent on bare metal. */
   virtualization: Type.Optional(text(32)),
   /** Machine model, such as `Raspberry Pi 4 Model B Rev 1.4`. */
@@ -114,7 +113,7 @@ export const Gpu = Type.Object({
 });
 export type Gpu = Static<typeof Gpu>;
 
-export const Gpus = Type.Array(Gpu, { maxItems: platformLimits.devicesPerNodeMax });
+export const Gpus = Type.Array(Gpu, { maxItems: clusterLimits.devicesPerNodeMax });
 
 /** Resource usage of Muster itself on the node. */
 export const OwnFootprint = Type.Object({

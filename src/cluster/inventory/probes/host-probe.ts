@@ -1,6 +1,7 @@
 /**
  * The `Probe` adapter for the real host, and discovery of its local addresses and network domain.
  */
+
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
 import { arch, hostname, networkInterfaces, platform } from 'node:os';
 import { join } from 'node:path';
@@ -8,8 +9,8 @@ import { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LocalAddresses } from '../../../lib/ports/network.ts';
 import { type Config, textOf } from '../../../platform/config/model/config.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import { interfaceDirectory, virtualInterfaceNames } from '../../discovery/interface-files.ts';
+import { clusterLimits } from '../../limits.ts';
 import { isPrivateDomain } from '../../pki/model/certificates.ts';
 import { isPermittedAddress } from '../../pki/x509/name-constraints.ts';
 import { isTermux } from '../model/platform-detection.ts';
@@ -95,7 +96,7 @@ export function externalAddresses(
   return found
     .toSorted((a, b) => a.rank - b.rank)
     .flatMap(({ addresses }) => addresses)
-    .slice(0, platformLimits.devicesPerNodeMax);
+    .slice(0, clusterLimits.devicesPerNodeMax);
 }
 
 /** Returns true for a physical interface, or for one built on it, such as a bond or a VM bridge. */
@@ -130,7 +131,7 @@ export function localAddressesOf(config: Config): LocalAddresses {
       // also use.
       const all = isWildcard ? externalAddresses().map(({ address }) => address) : [];
       const addresses = new Set([...reachable(), ...all]);
-      return [...addresses].filter(isPermittedAddress).slice(0, platformLimits.nodeAddressesMax);
+      return [...addresses].filter(isPermittedAddress).slice(0, clusterLimits.nodeAddressesMax);
     },
     interfaces: externalAddresses,
     domain: () => config.domain.text ?? networkDomain(),

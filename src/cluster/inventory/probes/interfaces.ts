@@ -3,7 +3,7 @@
 import { networkInterfaces } from 'node:os';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import { runProgram } from '../../../lib/system/programs.ts';
-import { platformLimits } from '../../../platform/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import {
   interfaceKind,
   parseDefaultInterface,
@@ -23,7 +23,7 @@ export async function readInterfaces(files: KernelFiles): Promise<NetworkInterfa
   const rank = (name: string) => (name === preferred ? 0 : physical.has(name) ? 1 : 2);
   const chosen = names
     .toSorted((a, b) => rank(a) - rank(b))
-    .slice(0, platformLimits.devicesPerNodeMax)
+    .slice(0, clusterLimits.devicesPerNodeMax)
     .toSorted();
   const found = await Promise.all(
     chosen.map((name) => readInterface(files, name, name === preferred)),
@@ -95,7 +95,7 @@ function addressesOf(name: string): string[] {
 function addressedInterfaces(): NetworkInterface[] {
   return Object.entries(networkInterfaces())
     .filter(([, addresses]) => addresses?.some(({ internal }) => !internal))
-    .slice(0, platformLimits.devicesPerNodeMax)
+    .slice(0, clusterLimits.devicesPerNodeMax)
     .map(([name]) => ({
       name: name.slice(0, 64),
       kind: 'unknown',

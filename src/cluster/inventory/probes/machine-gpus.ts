@@ -9,7 +9,6 @@ import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { runProgram, userEnvironment } from '../../../lib/system/programs.ts';
 import { amountOf, nameOf } from '../../../lib/text-fields.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import { clusterLimits } from '../../limits.ts';
 import type { PcieSummary } from '../model/pcie-link.ts';
 import { parseKfdAddress } from '../model/procfs.ts';
@@ -104,7 +103,7 @@ export class MachineGpus implements GpuProbe {
     this.#latest = (
       all.some(({ vendor }) => vendor === 'nvidia') ? all : [...all, ...this.#placeholderGpus(id)]
     )
-      .slice(0, platformLimits.devicesPerNodeMax)
+      .slice(0, clusterLimits.devicesPerNodeMax)
       .map((gpu) => this.#withMachineMemory(gpu));
     return this.#latest;
   }

@@ -2,6 +2,7 @@
  * Reads the host's static hardware and software profile, and detects whether it runs in a
  * container.
  */
+
 import { constants } from 'node:fs';
 import { access } from 'node:fs/promises';
 import { cpus, release, totalmem } from 'node:os';
@@ -9,7 +10,7 @@ import { join } from 'node:path';
 import { succeeds } from '../../../lib/errors.ts';
 import type { KernelFiles } from '../../../lib/linux/kernel-files.ts';
 import { bytesOf, nameOf } from '../../../lib/text-fields.ts';
-import { platformLimits } from '../../../platform/limits.ts';
+import { clusterLimits } from '../../limits.ts';
 import { boardOf, virtualizationOf } from '../model/platform-detection.ts';
 import { parseCpuInfo, parseOsRelease } from '../model/procfs.ts';
 import type { MachineProfile } from '../model/schemas.ts';
@@ -83,7 +84,7 @@ async function readDisks(files: KernelFiles): Promise<Disk[]> {
       .filter((_, index) => paths[index] === undefined || paths.indexOf(paths[index]) === index)
       .map((name) => readDisk(files, name)),
   );
-  return disks.filter((disk) => disk !== undefined).slice(0, platformLimits.devicesPerNodeMax);
+  return disks.filter((disk) => disk !== undefined).slice(0, clusterLimits.devicesPerNodeMax);
 }
 
 /**

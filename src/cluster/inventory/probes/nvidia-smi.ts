@@ -5,7 +5,6 @@ import { nextBackoffMs } from '../../../lib/backoff.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { printable } from '../../../lib/printable.ts';
 import { startProgram, userEnvironment } from '../../../lib/system/programs.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import { LineSplitter } from '../../../platform/link/model/line-codec.ts';
 import { clusterLimits } from '../../limits.ts';
 import {
@@ -175,7 +174,7 @@ export class NvidiaSmi {
   #gpuIds(): readonly string[] {
     const seen = [...this.#gpus.values()].map(({ value }) => value);
     const others = this.#busAddresses.filter((bus) => !seen.some((gpu) => gpu.bus === bus));
-    return [...this.#gpus.keys(), ...others].slice(0, platformLimits.devicesPerNodeMax);
+    return [...this.#gpus.keys(), ...others].slice(0, clusterLimits.devicesPerNodeMax);
   }
 
   #startQueries(card: string): void {
@@ -212,7 +211,7 @@ export class NvidiaSmi {
   #gpuLine(card: string, line: string, errorLines: string[]): void {
     const gpu = parseGpuLine(line, this.#fields);
     if (gpu?.uuid === undefined) return this.#otherLine(card, line, errorLines);
-    if (!this.#gpus.has(gpu.uuid) && this.#gpus.size >= platformLimits.devicesPerNodeMax) return;
+    if (!this.#gpus.has(gpu.uuid) && this.#gpus.size >= clusterLimits.devicesPerNodeMax) return;
     this.#gpus.set(gpu.uuid, { value: gpu, atMs: this.#clock.now() });
     this.#errors.delete(card);
     errorLines.length = 0;

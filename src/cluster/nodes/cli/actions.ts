@@ -1,4 +1,5 @@
 /** Handlers for `muster nodes`. */
+
 import { localRoles, localRoleText } from '../../../accounts/model/roles.ts';
 import { type Cli, listing, showing } from '../../../cli/cli.ts';
 import { canPrompt, confirm, promptLine } from '../../../cli/prompt.ts';
@@ -8,10 +9,10 @@ import type { MusterClient } from '../../../client/muster-client.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from '../../enrolment/api.ts';
 import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 import { defaultLocalRoleFor } from '../../identity/model/trust.ts';
+import { clusterLimits } from '../../limits.ts';
 import type { LocalRoleView, LocalUserView, NodeTrustView, NodeView } from '../api.ts';
 import type { NodeState } from '../model/liveness.ts';
 import { digitsText, joinRequestView, machineView, nodeListView, nodeView } from './views.ts';
@@ -102,7 +103,7 @@ async function findRequest(client: MusterClient, selected?: string): Promise<Joi
   }
   throw new MusterError('NOT_FOUND', 'join request not found', {
     details: selected
-      ? `no pending request from '${selected.slice(0, platformLimits.nodeNameLengthMax)}'`
+      ? `no pending request from '${selected.slice(0, clusterLimits.nodeNameLengthMax)}'`
       : 'there are no pending requests',
     suggestion: 'run muster join ADDRESS on the new machine, then muster nodes requests here',
   });

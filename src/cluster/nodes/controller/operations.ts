@@ -1,12 +1,13 @@
 /** Controller handlers for the node endpoints, and the API views of nodes. */
 
-import type { Audit, Call } from '../../../accounts/controller/audit.ts';
+import type { Audit } from '../../../accounts/controller/audit.ts';
 import type { Identities } from '../../../accounts/controller/identities.ts';
 import { levelNumber } from '../../../drivers/model/isolation.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
+import type { Call } from '../../../platform/controller/module.ts';
 import { type Caller, requireNode } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';

@@ -23,13 +23,23 @@ import {
   signedStateFeature,
 } from '../../../platform/link/model/core-messages.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
-import type { NodeContext, NodeWorkerDeps } from '../../../platform/node/context.ts';
+import type { NodeContext } from '../../../platform/node/context.ts';
 import { features, portableFeatures } from '../../../tasks/model/placement/demand.ts';
 import { canonicalText } from '../../identity/model/restricted-nodes.ts';
 import { joinAddressOf } from '../../identity/node/membership.ts';
 import type { Gpu, MachineProfile } from '../../inventory/model/schemas.ts';
+import type { Probe } from '../../inventory/ports.ts';
 import type { LendingState } from '../../lending/model/rules.ts';
 import type { NodePolicy } from '../model/policy.ts';
+
+export interface RegistrationAdapters {
+  readonly probe: Probe;
+  /** The resources that the machine can lend. */
+  capacity(): { readonly cpus: number; readonly memoryBytes: number };
+  readonly isTermux: boolean;
+  /** True on Windows and macOS, where a worker runs only `portableFeatures` and has no gateway. */
+  readonly isPortable?: boolean;
+}
 
 interface WorkerState {
   readonly policy: NodePolicy;
@@ -47,12 +57,7 @@ interface WorkerState {
 /** Builds the message that a node sends when its control link opens. */
 export function registration(
   { boot, config, ports, localAddresses, membership }: NodeContext,
-  {
-    probe,
-    capacity,
-    isTermux,
-    isPortable,
-  }: Pick<NodeWorkerDeps, 'probe' | 'capacity' | 'isTermux' | 'isPortable'>,
+  { probe, capacity, isTermux, isPortable }: RegistrationAdapters,
   { lending, measured, diskBytes, ...runs }: WorkerState,
 ): DataOf<'register'> {
   const { system_metrics: metrics, gpus = [] } = measured;

@@ -1,7 +1,8 @@
 /** Control link messages for node certificates. */
+
 import { Type } from '../../../lib/schema.ts';
-import { platformLimits } from '../../../platform/limits.ts';
 import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
+import { clusterLimits } from '../../limits.ts';
 
 /** The messages by type. */
 export const pkiMessages = defineMessages({
@@ -16,7 +17,7 @@ export const pkiMessages = defineMessages({
       /**
        * Current addresses of the node's API server. Those that can be verified go into the certificate.
        */
-      addresses: Type.Optional(Type.Array(text(64), { maxItems: platformLimits.nodeAddressesMax })),
+      addresses: Type.Optional(Type.Array(text(64), { maxItems: clusterLimits.nodeAddressesMax })),
       https_port: Type.Optional(Type.Integer({ minimum: 1, maximum: 65_535 })),
     },
     response: Type.Object({ certificate_pem: Type.String() }),

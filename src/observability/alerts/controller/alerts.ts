@@ -3,7 +3,6 @@
  * alert endpoints.
  */
 
-import type { Call } from '../../../accounts/controller/audit.ts';
 import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
@@ -11,6 +10,7 @@ import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
+import type { Call } from '../../../platform/controller/module.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { type AuditedCommit, Collection } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';

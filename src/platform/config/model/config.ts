@@ -3,8 +3,8 @@
 import { parse, TomlError } from 'smol-toml';
 import { type BeaconTiming, beaconTimings } from '../../../cluster/discovery/model/timing.ts';
 import type { JoinAnswer } from '../../../cluster/enrolment/model/join-messages.ts';
+import { isGossipKey } from '../../../cluster/gossip/model/gossip-key.ts';
 import { type Profile, profiles } from '../../../cluster/gossip/model/swim/profile.ts';
-import { isGossipKey } from '../../../cluster/gossip/model/wire/key-ring.ts';
 import { lendable } from '../../../cluster/lending/model/rules.ts';
 import { isPrivateDomain } from '../../../cluster/pki/model/certificates.ts';
 import { isDomainName } from '../../../lib/domain-name.ts';

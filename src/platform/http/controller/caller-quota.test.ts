@@ -1,8 +1,9 @@
 /** Tests of the per-caller quota on event streams. */
+
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { EventOperations, Events } from '../../../observability/events/controller.ts';
-import { observabilityLimits } from '../../../observability/limits.ts';
+import { eventLimits } from '../../../observability/events/limits.ts';
 
 const caller = (actor: string) =>
   ({
@@ -20,7 +21,7 @@ test('one caller cannot use up all event stream slots', async () => {
       { onAccepted: () => {}, emit: () => Promise.resolve() },
       stopping.signal,
     );
-  const greedy = Array.from({ length: observabilityLimits.eventSubscribersMax }, () =>
+  const greedy = Array.from({ length: eventLimits.eventSubscribersMax }, () =>
     follow('key:greedy'),
   );
   const results = Promise.allSettled(greedy);
@@ -28,7 +29,7 @@ test('one caller cannot use up all event stream slots', async () => {
   stopping.abort();
   await other;
   const rejected = (await results).filter(({ status }) => status === 'rejected');
-  assert.equal(rejected.length, observabilityLimits.eventSubscribersMax / 2);
+  assert.equal(rejected.length, eventLimits.eventSubscribersMax / 2);
   const again = new AbortController();
   again.abort();
   await events.follow(

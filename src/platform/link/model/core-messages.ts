@@ -1,11 +1,12 @@
 /** The control link's own messages: registration, heartbeats, acknowledgements and errors. */
+
 import { Gpus, MachineProfile, Measurement } from '../../../cluster/inventory/model/schemas.ts';
 import { LendingState } from '../../../cluster/lending/model/rules.ts';
+import { clusterLimits } from '../../../cluster/limits.ts';
 import { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
 import { Type } from '../../../lib/schema.ts';
 import { taskLimits } from '../../../tasks/limits.ts';
 import { Readiness } from '../../../tasks/model/outcome.ts';
-import { platformLimits } from '../../limits.ts';
 import { AttemptRef, defineMessages, SafeCount, text } from './define-messages.ts';
 
 const NodeInfo = Type.Object({
@@ -38,7 +39,7 @@ export const coreMessages = defineMessages({
        */
       boot: Type.Optional(text(64)),
       /** The configured node name. If absent, the cluster chooses the name. */
-      name: Type.Optional(text(platformLimits.nodeNameLengthMax)),
+      name: Type.Optional(text(clusterLimits.nodeNameLengthMax)),
       /** The `reach` setting. If absent, the node keeps its current mode. */
       reach: Type.Optional(Type.Enum(['direct', 'outbound'])),
       /** The time for which an ephemeral worker can still run tasks. Absent means no limit. */
@@ -71,7 +72,7 @@ export const coreMessages = defineMessages({
           /** How often the node restarted the attempt while it had no controller. Absent means 0. */
           restarts: Type.Optional(SafeCount),
           /** UUIDs of the GPUs that the attempt holds. */
-          gpus: Type.Optional(Type.Array(text(96), { maxItems: platformLimits.devicesPerNodeMax })),
+          gpus: Type.Optional(Type.Array(text(96), { maxItems: clusterLimits.devicesPerNodeMax })),
         }),
         { maxItems: taskLimits.attemptsPerNodeMax * 8 },
       ),

@@ -2,7 +2,7 @@
 
 import { once } from 'node:events';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../../cluster/identity/ports.ts';
+import type { TlsCredentials } from '../../../cluster/identity/model/credentials.ts';
 import { checkNodeIdentity, readPeerCertificate } from '../../../cluster/pki/model/certificates.ts';
 import { MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { addressText } from '../../../lib/ip-address.ts';

@@ -1,9 +1,10 @@
 /** Handlers for the project endpoints. */
-import type { Call } from '../../../accounts/controller/audit.ts';
+
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { type AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Call } from '../../../platform/controller/module.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';

@@ -8,13 +8,13 @@ import {
   type Step,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import type { TaskNotifications } from '../../controller/notifications.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../../controller/reconciler.ts';
 import { taskLimits } from '../../limits.ts';
 import { derivedSpec } from '../../model/admitted-spec.ts';
 import type { QueueSlotBudget } from '../../model/scheduler/active-tasks.ts';
 import type { Batch } from '../../model/scheduler/outbox.ts';
 import type { DispatcherView } from '../../model/scheduler/view.ts';
+import type { TaskSpec } from '../../model/spec.ts';
 import { isTerminal } from '../../model/states.ts';
 import { blobsOf } from '../../model/storage-spec.ts';
 import type { Moment } from '../../model/timing.ts';
@@ -31,6 +31,14 @@ import {
 /** Key of the only document in `group-numbers`, which holds the last array number issued. */
 const lastNumberKey = 'last';
 
+/** Returns the steps that store a notification about a finished job array, if its spec requests one. */
+export interface EndNotifier {
+  ended(
+    spec: TaskSpec,
+    notice: { readonly id: string; readonly path: string; readonly text: string },
+  ): readonly Step[];
+}
+
 /**
  * Manages job arrays. It creates as many element tasks as the queue has capacity for, and counts
  * how they end. An array's `ArrayProgress` changes only in a tick of the queue. User requests
@@ -39,7 +47,7 @@ const lastNumberKey = 'last';
 export class JobArrays implements Reconciler {
   readonly #store: Store;
   readonly #wake: () => void;
-  readonly #notifications: Pick<TaskNotifications, 'ended'> | undefined;
+  readonly #notifications: EndNotifier | undefined;
   // The stored collections keep the names that earlier releases gave them.
   readonly #arrays = new Collection<ArrayRecord>('groups');
   readonly #progress = new Collection<ArrayProgress>('group-progress');
@@ -59,7 +67,7 @@ export class JobArrays implements Reconciler {
    * @param wake Schedules a tick of the queue.
    * @param notifications If absent, no notification is sent when an array ends.
    */
-  constructor(store: Store, wake: () => void, notifications?: Pick<TaskNotifications, 'ended'>) {
+  constructor(store: Store, wake: () => void, notifications?: EndNotifier) {
     this.#store = store;
     this.#wake = wake;
     this.#notifications = notifications;

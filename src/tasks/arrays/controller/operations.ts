@@ -4,14 +4,14 @@
  */
 
 import type { Authoriser } from '../../../access/controller.ts';
-import type { Call } from '../../../accounts/controller/audit.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isArrayId } from '../../../lib/ids.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
 import { PortableNames } from '../../../lib/zip.ts';
-import { type AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
+import type { Call } from '../../../platform/controller/module.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';

@@ -4,6 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { AccountLimits } from '../../../accounts/model/roles.ts';
 import { unrestrictedLending } from '../../../cluster/lending/model/rules.ts';
 import { makeTaskId } from '../../../lib/ids.ts';
 import { taskLimits } from '../../limits.ts';
@@ -13,7 +14,6 @@ import type { TaskGroup } from '../records.ts';
 import type { TaskSpec } from '../spec.ts';
 import { defaultTiming } from '../timing.ts';
 import { Dispatcher } from './dispatcher.ts';
-import type { AccountLimits } from './fair-share.ts';
 
 const mib = 2 ** 20;
 

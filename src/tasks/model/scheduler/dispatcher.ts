@@ -12,6 +12,7 @@
  * If a task requires a trusted node, reports about it from an untrusted node are ignored.
  */
 
+import type { AccountLimits } from '../../../accounts/model/roles.ts';
 import type { NodeInput } from '../../../cluster/nodes/model/node-input.ts';
 import type {
   DataOf,
@@ -35,7 +36,7 @@ import { defaultTiming, type Moment, type Timing } from '../timing.ts';
 import { type ActiveTask, type AttemptRef, type OwnerOf, separateOwner } from './active-task.ts';
 import { ActiveTasks } from './active-tasks.ts';
 import { type AttemptEnd, lossMs, mayRunElsewhere, unreachableMs } from './after-attempt.ts';
-import { type AccountLimits, Shares } from './fair-share.ts';
+import { Shares } from './fair-share.ts';
 import { chooseDistinct, isHeld, rendezvousOf, stopsJob } from './gang.ts';
 import { Metering } from './metering.ts';
 import { NodeSet } from './node-set.ts';

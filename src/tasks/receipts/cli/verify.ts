@@ -8,8 +8,9 @@ import { nodeIdOfKey, nodeUri } from '../../../cluster/identity/model/node-id.ts
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { isFile } from '../../cli/prepare-spec.ts';
+import { stdoutName } from '../../model/outcome.ts';
 import { type Envelope, payloadType, signedBytes } from '../model/envelope.ts';
-import { predicateType, statementType, stdoutName } from '../model/statement.ts';
+import { predicateType, statementType } from '../model/statement.ts';
 import { exportedNames, sha256OfFile } from './files.ts';
 
 interface Claims {

@@ -1,12 +1,12 @@
 /** Handlers for the receipt endpoints. */
 
 import type { Authoriser } from '../../../access/controller.ts';
-import type { Call } from '../../../accounts/controller/audit.ts';
 import type { Enrolment } from '../../../cluster/enrolment/controller/enrolment.ts';
 import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
+import type { Call } from '../../../platform/controller/module.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { Store } from '../../../platform/store/ports.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';

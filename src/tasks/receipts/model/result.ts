@@ -1,8 +1,8 @@
 /** Compares the results of attempts, and counts their votes for a task with `verify`. */
 import type { AttemptOutcome } from '../../model/outcome.ts';
+import { stdoutName } from '../../model/outcome.ts';
 import type { OutputFile } from '../../model/spec.ts';
 import type { AttemptState } from '../../model/states.ts';
-import { stdoutName } from './statement.ts';
 
 /** The parts of a result that must be equal on all nodes. Standard error is not compared. */
 function partsOf({ exit_code, outputs = [], stdout, receipt }: AttemptOutcome) {

@@ -10,12 +10,11 @@ import { levelNumber } from '../../../drivers/model/isolation.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { AttemptOutcome, ReceiptFacts } from '../../model/outcome.ts';
+import { stdoutName } from '../../model/outcome.ts';
 import type { TaskSpec } from '../../model/spec.ts';
 
 export const statementType = 'https://in-toto.io/Statement/v1';
 export const predicateType = 'https://slsa.dev/provenance/v1';
-/** The name of the subject that stands for the task's standard output. No output file can have it. */
-export const stdoutName = '/dev/stdout';
 
 /** An attempt that has ended, as both its node and the controller know it. */
 export interface SignedAttempt {

@@ -1,10 +1,10 @@
 /** Translates `deploy`, restart policies, resource limits, health checks and `build`. */
 
 import type { BuildOptions } from '../../../../drivers/container/model/build-options.ts';
+import { gatewayLimits } from '../../../../gateway/limits.ts';
 import { taskLimits } from '../../../../tasks/limits.ts';
 import { dockerCheckDefaults } from '../../../../tasks/model/health.ts';
 import type { TaskSpec } from '../../../../tasks/model/spec.ts';
-import { serviceLimits } from '../../../limits.ts';
 import { pathWithin, resolvePath } from '../loader/paths.ts';
 import type { Value } from '../loader/value.ts';
 import { assign, type Draft, type KeyReader, textEntries } from './draft.ts';
@@ -72,7 +72,7 @@ export const readRestart: KeyReader = (value, draft) => {
 };
 
 export const readReplicas = (value: Value | undefined, draft: Draft): void =>
-  assign(draft, 'replicas', value?.integer(0, serviceLimits.serviceReplicasMax));
+  assign(draft, 'replicas', value?.integer(0, gatewayLimits.serviceReplicasMax));
 
 const architectures: Readonly<Record<string, string>> = {
   amd64: 'x64',
