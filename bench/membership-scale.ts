@@ -2,7 +2,7 @@
 import { spawnSync } from 'node:child_process';
 import { writeFileSync } from 'node:fs';
 import type { MemberChange } from '../src/cluster/gossip/model/serf/serf-types.ts';
-import { profiles, pushPullIntervalMs } from '../src/cluster/gossip/model/swim/profile.ts';
+import { profiles, pushPullIntervalMs } from '../src/domain/cluster/gossip-profile.ts';
 import { MembershipNetwork } from '../tests/sim/membership-network.ts';
 import { type Series, svgPlot } from './support/svg-plot.ts';
 

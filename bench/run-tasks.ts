@@ -4,7 +4,7 @@ import { chmodSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { MusterClient } from '../src/client/client.ts';
-import type { TaskSpec } from '../src/tasks/model/spec.ts';
+import type { TaskSpec } from '../src/domain/tasks/spec.ts';
 import { median, spread } from './support/median.ts';
 import { startNode } from './support/node.ts';
 import { record } from './support/results.ts';

@@ -1,6 +1,7 @@
 /** Benchmark of the SQLite store. */
 import { closeSync, fdatasyncSync, mkdtempSync, openSync, rmSync, writeSync } from 'node:fs';
 import { join } from 'node:path';
+import type { TaskRecord } from '../src/domain/tasks/records.ts';
 import type { Write } from '../src/platform/store/ports.ts';
 import { encodeWrite } from '../src/platform/store/rows.ts';
 import { createCommitter } from '../src/platform/store/sqlite/commit.ts';
@@ -8,7 +9,6 @@ import { openDatabase } from '../src/platform/store/sqlite/database.ts';
 import { bundledMigrations, migrate } from '../src/platform/store/sqlite/migrate.ts';
 import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
 import { finishedTask, newTask } from '../src/platform/store/testing/records.ts';
-import type { TaskRecord } from '../src/tasks/model/records.ts';
 
 /** Measurement time for each row of output. */
 const measureMs = 1500;

@@ -2,7 +2,7 @@
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
-import type { TaskSpec } from '../src/tasks/model/spec.ts';
+import type { TaskSpec } from '../src/domain/tasks/spec.ts';
 import { createThrowawayAuthority } from '../tests/support/throwaway-authority.ts';
 import { applyLoad, type LoadFigures } from './support/https-load.ts';
 import { median, spread } from './support/median.ts';

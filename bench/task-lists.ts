@@ -2,9 +2,9 @@
 import { mkdtempSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
+import { taskLimits } from '../src/domain/tasks/limits.ts';
 import { createSqliteStore } from '../src/platform/store/sqlite/store.ts';
 import { finishedTask, insert } from '../src/platform/store/testing/records.ts';
-import { taskLimits } from '../src/tasks/limits.ts';
 import { median } from './support/median.ts';
 import { startNode } from './support/node.ts';
 

@@ -24,8 +24,8 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
     (await import('./drivers/network/projects/socket-helper.ts')).runSocketHelper(
       process.argv.slice(3),
     ),
-  __snapshot: () => import('./tasks/files/confined/snapshot-main.ts'),
-  __files: () => import('./tasks/files/confined/main.ts'),
+  __snapshot: () => import('./storage/confined/snapshot-main.ts'),
+  __files: () => import('./storage/confined/main.ts'),
   __image: () => import('./drivers/images/confined/helper.ts'),
   __mounts: () => import('./drivers/oci/mount-helper.ts'),
   __registry: () => import('./drivers/images/registry-helper.ts'),
@@ -35,13 +35,13 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
     // oxlint-disable-next-line eslint/no-restricted-properties -- the entry point of the build process
     await buildAsProcess(process.argv.slice(3), process.env);
   },
-  __store: async () => (await import('./cluster/store-migration/main.ts')).runStoreCopy(),
+  __store: async () => (await import('./controllers/store-migration/main.ts')).runStoreCopy(),
   __upgrade: async () => {
     const { runUpgrade } = await import('./daemon/upgrade/main.ts');
     // oxlint-disable-next-line eslint/no-restricted-properties -- a step may leave child processes running
     process.exit(await runUpgrade(process.argv.slice(3)));
   },
-  __backup: () => import('./cluster/backups/main.ts'),
+  __backup: () => import('./controllers/backups/main.ts'),
   __gateway: async () => (await import('./gateway/main.ts')).runGateway(process.argv[3] ?? ''),
   __memory: async () => {
     const { runMemory } = await import('./memory/main.ts');

@@ -5,7 +5,7 @@ import type { AddressInfo } from 'node:net';
 import { DatabaseSync } from 'node:sqlite';
 import type { Duplex } from 'node:stream';
 import { connect, createServer } from 'node:tls';
-import type { TlsCredentials } from '../../src/cluster/identity/model/credentials.ts';
+import type { TlsCredentials } from '../../src/domain/cluster/credentials.ts';
 
 /** Maximum number of jobs in flight. */
 const windowJobs = 200;

@@ -7,9 +7,9 @@ import { createSystemRandom } from '../../src/lib/system/random.ts';
 import { LinkEnvelope } from '../../src/platform/link/model/line-codec.ts';
 import { LinkClient } from '../../src/platform/link/node.ts';
 import { createTlsDialer } from '../../src/platform/link/tls/connection.ts';
-import { Executor } from '../../src/tasks/model/executor.ts';
-import { defaultPolicy } from '../../src/tasks/model/placement/node-policy.ts';
-import { registration } from '../../src/tasks/testing/cluster.ts';
+import { defaultPolicy } from '../../src/scheduler/placement/node-policy.ts';
+import { registration } from '../../src/scheduler/testing/cluster.ts';
+import { Executor } from '../../src/worker/model/executor.ts';
 
 /** The first IPC message. The process replies to every later one with its status. */
 export interface LightweightWorkers {

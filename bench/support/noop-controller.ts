@@ -6,6 +6,8 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { monitorEventLoopDelay } from 'node:perf_hooks';
+import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
+import { admitted } from '../../src/domain/testing/admitted.ts';
 import { longRunningEnvironment } from '../../src/lib/subprocess.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
 import { createSystemRandom } from '../../src/lib/system/random.ts';
@@ -16,10 +18,8 @@ import { parsePostgresUrl } from '../../src/platform/store/model/postgres-url.ts
 import type { Store } from '../../src/platform/store/ports.ts';
 import { createPostgresStore } from '../../src/platform/store/postgres/store.ts';
 import { createSqliteStore } from '../../src/platform/store/sqlite/store.ts';
+import { createScheduler } from '../../src/scheduler/testing/scheduler.ts';
 import type { Queue } from '../../src/tasks/controller/queue.ts';
-import type { TaskSpec } from '../../src/tasks/model/spec.ts';
-import { admitted } from '../../src/tasks/testing/admitted.ts';
-import { createScheduler } from '../../src/tasks/testing/scheduler.ts';
 import { createThrowawayAuthority } from '../../tests/support/throwaway-authority.ts';
 import { replicateThroughEtcd } from './etcd-store.ts';
 

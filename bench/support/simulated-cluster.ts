@@ -2,8 +2,8 @@
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
-import type { Gpu } from '../../src/cluster/inventory/model/schemas.ts';
 import { type TestCluster, testCluster } from '../../src/daemon/testing/cluster.ts';
+import type { Gpu } from '../../src/domain/nodes/inventory.ts';
 import type { DataOf, LinkMessage } from '../../src/platform/link/model/messages.ts';
 
 /** Size of the simulated cluster. Every node reports new metrics each second. */

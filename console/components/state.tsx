@@ -16,7 +16,7 @@ import {
 } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import type { NodeView } from '../../src/client/client.ts';
-import { asleepCause } from '../../src/cluster/nodes/model/liveness.ts';
+import { asleepCause } from '../../src/domain/nodes/liveness.ts';
 import { sanitise } from '../model/format.ts';
 
 export type Level = 'ok' | 'warning' | 'danger' | 'off';

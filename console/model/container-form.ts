@@ -1,5 +1,5 @@
 /** Converts between the container fields of the task form and `spec.container`. */
-import type { ContainerOptions } from '../../src/drivers/container/model/container-options.ts';
+import type { ContainerOptions } from '../../src/domain/runtimes/container-options.ts';
 
 /** The form's raw values. The lists are separated by spaces. */
 export interface ContainerForm {

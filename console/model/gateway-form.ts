@@ -1,6 +1,7 @@
 /** Converts between the gateway settings of a service and the text in their form fields. */
-import { apiRoles } from '../../src/accounts/model/roles.ts';
+
 import type { ServiceView } from '../../src/client/client.ts';
+import { apiRoles } from '../../src/domain/roles.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { type Parsed, parseField } from './task-form.ts';
 

@@ -1,7 +1,7 @@
 /** Tests for the lending rules form. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { unrestrictedLending } from '../../src/cluster/lending/model/rules.ts';
+import { unrestrictedLending } from '../../src/domain/nodes/lending-rules.ts';
 import { lendingChangeOf, lendingFormOf, lendingSummary } from './lending-form.ts';
 
 const rules = {

@@ -1,8 +1,8 @@
 /** Tests the conversion of the service form, and the templates that fill it in. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { findViolation } from '../../src/lib/validate.ts';
-import { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { changedSettings, unsetGatewayForm } from './gateway-form.ts';
 import { emptyService, serviceSpecOf } from './service-form.ts';
 import { serviceTemplates } from './service-templates.ts';

@@ -1,5 +1,5 @@
 /** Converts the port fields of the service form into the ports of a spec. */
-import type { TaskSpec } from '../../src/tasks/model/spec.ts';
+import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 
 /**
  * Builds the ports of a task spec. A port that appears in both arguments is private.

@@ -1,5 +1,5 @@
 /** Templates that prefill the deploy form for popular services. */
-import type { TaskSpec } from '../../src/tasks/model/spec.ts';
+import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import type { GatewayForm } from './gateway-form.ts';
 import type { ServiceForm } from './service-form.ts';
 

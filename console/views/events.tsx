@@ -2,7 +2,7 @@
 import { useSignal } from '@preact/signals';
 import { useEffect } from 'preact/hooks';
 import type { EventView } from '../../src/client/client.ts';
-import { foldedEvents } from '../../src/observability/events/model/notable-events.ts';
+import { foldedEvents } from '../../src/events/model/notable-events.ts';
 import { type ApiError, request } from '../api/api.ts';
 import { followStream } from '../api/follow-stream.ts';
 import { Empty, ErrorMessage, Loading } from '../components/feedback.tsx';

@@ -5,7 +5,7 @@ import {
   nodeListColumns,
   uptimeMsOf,
   usersText,
-} from '../../src/cluster/inventory/model/node-columns.ts';
+} from '../../src/nodes/inventory/model/node-columns.ts';
 import type { HardwareRow } from '../api/live-tables.ts';
 import { search } from '../api/location.ts';
 import { Sparkline } from '../components/chart.tsx';

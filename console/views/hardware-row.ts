@@ -4,7 +4,7 @@ import {
   driftSMax,
   freeCapacityOf,
   isLinkSlow,
-} from '../../src/cluster/inventory/model/node-columns.ts';
+} from '../../src/nodes/inventory/model/node-columns.ts';
 import type { QuickFilter } from '../components/list-bar.tsx';
 import type { Level } from '../components/state.tsx';
 import { linkSpeed, ownerName, plural, sanitise, size } from '../model/format.ts';

@@ -2,7 +2,7 @@
 
 import { TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
-import { isDiskFull } from '../../src/cluster/inventory/model/node-columns.ts';
+import { isDiskFull } from '../../src/nodes/inventory/model/node-columns.ts';
 import type { HardwareRow } from '../api/live-tables.ts';
 import { celsius, percent, sanitise } from '../model/format.ts';
 import { GpuUsers, memoryText, modelOf, NodeStateWithWarnings } from './hardware-columns.tsx';

@@ -5,7 +5,7 @@ import {
   historyRanges,
   recentMs,
   storedStepMs,
-} from '../../src/cluster/inventory/model/node-history.ts';
+} from '../../src/nodes/inventory/model/node-history.ts';
 import { useEndpoint } from '../api/live.ts';
 import { query, setQuery } from '../api/location.ts';
 import { Chart, chartUnits } from '../components/chart.tsx';

@@ -3,7 +3,7 @@ import {
   filterFields,
   type NodeListName,
   nodeListColumns,
-} from '../../src/cluster/inventory/model/node-columns.ts';
+} from '../../src/nodes/inventory/model/node-columns.ts';
 import { useNodePage } from '../api/live-tables.ts';
 import { currentPage, pageSize } from '../components/pages.tsx';
 import { useLatest, useListQuery, type ViewState } from '../components/view-state.ts';

@@ -2,7 +2,7 @@
 
 import { useSignal } from '@preact/signals';
 import type { JoinRequestView, ListedNodeView } from '../../src/client/client.ts';
-import { nodeListColumns } from '../../src/cluster/inventory/model/node-columns.ts';
+import { nodeListColumns } from '../../src/nodes/inventory/model/node-columns.ts';
 import { request as apiRequest } from '../api/api.ts';
 import { useEndpoint } from '../api/live.ts';
 import { search } from '../api/location.ts';

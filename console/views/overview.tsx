@@ -2,7 +2,7 @@
 import { CircleCheck, TriangleAlert } from 'lucide-preact';
 import type { ComponentChildren } from 'preact';
 import type { NodeView } from '../../src/client/client.ts';
-import { gpuStatusOf, isDiskFull, isDown } from '../../src/cluster/inventory/model/node-columns.ts';
+import { gpuStatusOf, isDiskFull, isDown } from '../../src/nodes/inventory/model/node-columns.ts';
 import { request } from '../api/api.ts';
 import { useLive } from '../api/live.ts';
 import {

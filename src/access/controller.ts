@@ -1,6 +1,6 @@
 /** Applies the access table to callers, and turns a refusal into an error. */
 
-import { type ApiRole, apiRoles } from '../accounts/model/roles.ts';
+import { type ApiRole, apiRoles } from '../domain/roles.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Owned } from '../lib/principals.ts';
 import { type AuthenticatedCaller, permissionDenied } from '../platform/http/api/caller.ts';

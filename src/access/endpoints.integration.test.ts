@@ -6,12 +6,12 @@ import assert from 'node:assert/strict';
 import { hash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
-import type { ApiRole } from '../accounts/model/roles.ts';
 import { startCluster } from '../daemon/testing/setup.ts';
 import { TestWorker } from '../daemon/testing/worker.ts';
+import type { ApiRole } from '../domain/roles.ts';
+import { newTask } from '../domain/tasks/records.ts';
 import { commitWith } from '../platform/store/controller/collection.ts';
 import { testOffer } from '../pools/testing/offer.ts';
-import { newTask } from '../tasks/model/records.ts';
 import { type Action, rules } from './model/rules.ts';
 
 const { cluster, client } = await startCluster();

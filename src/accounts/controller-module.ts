@@ -1,6 +1,7 @@
 /** Controller module for users, API keys, sessions, host accounts and the audit log. */
 
-import type { NodeRecord } from '../cluster/identity/model/node-record.ts';
+import type { NodeRecord } from '../domain/nodes/node-record.ts';
+import { type ApiRole, lesserRole, parseLinkActor } from '../domain/roles.ts';
 import { canonicalAddress } from '../lib/ip-address.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
@@ -20,7 +21,6 @@ import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
 import { userOperations } from './controller/user-operations.ts';
 import { Users } from './controller/users.ts';
-import { type ApiRole, lesserRole, parseLinkActor } from './model/roles.ts';
 import type { OidcProvider, Passwords } from './ports.ts';
 
 export interface AccountsAdapters {

@@ -1,6 +1,7 @@
-/** Interfaces for hashing passwords, and for checking accounts of the operating system or of an OIDC provider. */
+/** Interfaces for hashing passwords, and for checking operating system and OIDC accounts. */
+
+import type { StoredPassword } from '../domain/roles.ts';
 import type { OidcIdentity, OidcRoles } from './model/oidc.ts';
-import type { StoredPassword } from './model/roles.ts';
 
 /**
  * Hashes and verifies passwords. Both operations are deliberately slow and memory-hard, and reject

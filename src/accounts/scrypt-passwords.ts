@@ -1,8 +1,8 @@
 /** Password hashing with scrypt, and a concurrency limit for password checks. */
 import { randomBytes, scrypt, timingSafeEqual } from 'node:crypto';
+import type { StoredPassword } from '../domain/roles.ts';
 import { MusterError } from '../lib/errors.ts';
 import { accountLimits } from './limits.ts';
-import type { StoredPassword } from './model/roles.ts';
 import type { Passwords } from './ports.ts';
 
 /**

@@ -33,13 +33,13 @@ export const files: readonly (readonly [
     'status network members events logs doctor backup restore store config',
     () => import('../cluster/cli/commands.ts'),
   ],
-  ['Cluster:', 'nodes', () => import('../cluster/nodes/cli/commands.ts')],
+  ['Cluster:', 'nodes', () => import('../nodes/cli/commands.ts')],
   ['Cluster:', 'pools', () => import('../pools/cli/commands.ts')],
   ['Cluster:', 'usage', () => import('../tasks/usage/cli.ts')],
   ['Cluster:', 'policy', () => import('../policy/cli/commands.ts')],
-  ['Cluster:', 'controllers promote', () => import('../cluster/controllers/cli/commands.ts')],
-  ['Cluster:', 'auto-backup recovery-key', () => import('../cluster/backups/cli/commands.ts')],
-  ['Cluster:', 'top gpus metrics', () => import('../cluster/inventory/cli/commands.ts')],
+  ['Cluster:', 'controllers promote', () => import('../controllers/cli/commands.ts')],
+  ['Cluster:', 'auto-backup recovery-key', () => import('../controllers/backups/cli/commands.ts')],
+  ['Cluster:', 'top gpus metrics', () => import('../nodes/inventory/cli/commands.ts')],
   ['Cluster:', 'alerts', () => import('../observability/alerts/cli/commands.ts')],
   [
     'Cluster:',
@@ -53,11 +53,7 @@ export const files: readonly (readonly [
     'up join down restart leave upgrade signing-key uninstall lab daemon',
     () => import('../daemon/cli/commands.ts'),
   ],
-  [
-    'This machine:',
-    'lend shares share unshare',
-    () => import('../cluster/lending/cli/commands.ts'),
-  ],
+  ['This machine:', 'lend shares share unshare', () => import('../nodes/lending/cli/commands.ts')],
   ['Other commands:', 'completion mcp version', () => import('./help-commands.ts')],
 ];
 

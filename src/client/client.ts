@@ -10,10 +10,7 @@ export type { AuditView } from '../accounts/api/audit.ts';
 export type { CreatedKeyView, KeyView } from '../accounts/api/keys.ts';
 export type { IdentityView, SessionView, SigninLinkView } from '../accounts/api/sessions.ts';
 export type { UserView } from '../accounts/api/users.ts';
-export type { ApiRole } from '../accounts/model/roles.ts';
 export type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
-export type { ClusterView, StatusView } from '../cluster/api.ts';
-export type { ControllerStateView, ControllersView } from '../cluster/controllers/api.ts';
 export type {
   DiscoveredNodeView,
   DiscoveryView,
@@ -28,14 +25,18 @@ export type {
   JoinRequestView,
 } from '../cluster/enrolment/api.ts';
 export type { MemberView } from '../cluster/gossip/api.ts';
-export type {
-  InventoryGpuView,
-  InventoryNodeView,
-  ListedGpuView,
-  ListedNodeView,
-  NodeListTotals,
-} from '../cluster/inventory/api.ts';
-export type { LendingChange, LendingRules } from '../cluster/lending/model/rules.ts';
+export type { CaView } from '../cluster/pki/api.ts';
+export type { ControllerStateView, ControllersView } from '../controllers/api.ts';
+export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';
+export type { LendingChange, LendingRules } from '../domain/nodes/lending-rules.ts';
+export type { ApiRole } from '../domain/roles.ts';
+export type { FileRef, TaskSpec } from '../domain/tasks/spec.ts';
+export type { EventView } from '../events/api.ts';
+export type { AccessLogEntryView } from '../gateway/api.ts';
+export type { ExecutableView } from '../install/api.ts';
+export { type ErrorCode, MusterError } from '../lib/errors.ts';
+export type { LogLineView } from '../lib/log-line.ts';
+export type { MemoryAccessView, MemoryNodeView, NodeMemoryView } from '../memory/api.ts';
 export type {
   GpuView,
   HistoryView,
@@ -44,14 +45,14 @@ export type {
   NodeDetailView,
   NodeMetricsView,
   NodeView,
-} from '../cluster/nodes/api.ts';
-export type { CaView } from '../cluster/pki/api.ts';
-export type { BackupView, LeaveView, ShutdownView } from '../daemon/api.ts';
-export type { AccessLogEntryView } from '../gateway/api.ts';
-export type { ExecutableView } from '../install/api.ts';
-export { type ErrorCode, MusterError } from '../lib/errors.ts';
-export type { LogLineView } from '../lib/log-line.ts';
-export type { MemoryAccessView, MemoryNodeView, NodeMemoryView } from '../memory/api.ts';
+} from '../nodes/api.ts';
+export type {
+  InventoryGpuView,
+  InventoryNodeView,
+  ListedGpuView,
+  ListedNodeView,
+  NodeListTotals,
+} from '../nodes/inventory/api.ts';
 export type {
   AlertChannelView,
   AlertRuleView,
@@ -59,8 +60,8 @@ export type {
   SilenceView,
 } from '../observability/alerts/api.ts';
 export type { AlertView } from '../observability/alerts/model/alert.ts';
-export type { EventView } from '../observability/events/api.ts';
 export type { RequestEntryView, RequestRecordsView } from '../observability/requests/api.ts';
+export type { ClusterView, StatusView } from '../observability/status/api.ts';
 export type {
   ErrorEnvelope,
   PaginationView,
@@ -93,7 +94,6 @@ export type {
 } from '../tasks/api/tasks.ts';
 export type { JobArrayResultView, JobArrayView } from '../tasks/arrays/api.ts';
 export type { GraphNodeView, GraphView, UsageSampleView } from '../tasks/insights/api.ts';
-export type { FileRef, TaskSpec } from '../tasks/model/spec.ts';
 export type { ComparisonView, ReceiptView } from '../tasks/receipts/api.ts';
 export type { ScheduleView } from '../tasks/schedules/api.ts';
 export type { UsageReportView } from '../tasks/usage/api.ts';

@@ -6,7 +6,7 @@
 import { accessSync, constants, existsSync } from 'node:fs';
 import type { Duplex } from 'node:stream';
 import { parseApiKey } from '../accounts/model/api-key.ts';
-import { defaultHttpsPort } from '../cluster/enrolment/model/join-code.ts';
+import { defaultHttpsPort } from '../domain/cluster/join-code.ts';
 import {
   groupSocketPath,
   membershipPath,

@@ -5,8 +5,8 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import { promisify } from 'node:util';
+import { taskLimits } from '../domain/tasks/limits.ts';
 import { shouldRetryHeader } from '../platform/http/model/failover.ts';
-import { taskLimits } from '../tasks/limits.ts';
 import { connect } from './connect.ts';
 import { sendData, sendError, startTestNode } from './testing/fake-node.ts';
 

@@ -9,7 +9,7 @@ import { Readable } from 'node:stream';
 import { type TestContext, test } from 'node:test';
 import * as fc from '../../tests/support/properties.ts';
 import { MusterError } from '../lib/errors.ts';
-import { archiveChunks } from '../tasks/files/confined/file-content.ts';
+import { archiveChunks } from '../storage/confined/file-content.ts';
 import { connect } from './connect.ts';
 import { describeFile, saveOutput, saveOutputs, uploadFile } from './files.ts';
 import { HttpFailure } from './http-connections.ts';

@@ -6,12 +6,12 @@ import { chmod, type FileHandle, lstat, mkdir, open, realpath, rename, rm } from
 import { basename, join } from 'node:path/posix';
 import { Readable, Transform } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { taskLimits } from '../domain/tasks/limits.ts';
+import type { FileRef } from '../domain/tasks/spec.ts';
 import { localPath, textOfName } from '../lib/byte-names.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { withSlashes } from '../lib/operating-system.ts';
 import { readTar } from '../lib/tar-reader.ts';
-import { taskLimits } from '../tasks/limits.ts';
-import type { FileRef } from '../tasks/model/spec.ts';
 import { fileError, isConnectionReset, networkFailure, notAFileError } from './errors.ts';
 import { HttpFailure } from './http-connections.ts';
 import type { MusterClient } from './muster-client.ts';

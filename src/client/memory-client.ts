@@ -1,7 +1,7 @@
 /** A client for the binary remote memory protocol, over one TLS connection to a node. */
 import { once } from 'node:events';
 import { connect, type TLSSocket } from 'node:tls';
-import { readPeerCertificate } from '../cluster/pki/model/certificates.ts';
+import { readPeerCertificate } from '../domain/cluster/certificates.ts';
 import { type ErrorCode, MusterError, toMusterError } from '../lib/errors.ts';
 import type { MemoryAccessView } from '../memory/api.ts';
 import {

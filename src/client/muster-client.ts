@@ -5,16 +5,16 @@ import type { IncomingMessage } from 'node:http';
 import type { Duplex, Readable } from 'node:stream';
 import type { InputOf, ItemOf, ListRoute, OutputOf, Route } from '../api.ts';
 import type { BackupView } from '../daemon/api.ts';
+import type { TaskSpec } from '../domain/tasks/spec.ts';
+import { isTerminal } from '../domain/tasks/states.ts';
+import type { EventView } from '../events/api.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { Platform } from '../lib/executable.ts';
 import type { LogLineView } from '../lib/log-line.ts';
 import type { MemoryAccessView } from '../memory/api.ts';
-import type { EventView } from '../observability/events/api.ts';
 import { failoverMsMax } from '../platform/http/model/failover.ts';
 import type { TaskView } from '../tasks/api/tasks.ts';
 import type { JobArrayView } from '../tasks/arrays/api.ts';
-import type { TaskSpec } from '../tasks/model/spec.ts';
-import { isTerminal } from '../tasks/model/states.ts';
 import {
   type FollowedEvent,
   type FollowOptions,

@@ -1,6 +1,7 @@
 /** The operations that stop or remove a service and then wait for its replicas to exit. */
+
+import { isTerminal } from '../domain/tasks/states.ts';
 import type { ServiceView } from '../services/api.ts';
-import { isTerminal } from '../tasks/model/states.ts';
 import type { MusterClient } from './muster-client.ts';
 
 type Client = Pick<MusterClient, 'request'>;

@@ -1,7 +1,7 @@
 /** Streams stdin to a task, and sends it again from the start after a failover. */
 import { Readable } from 'node:stream';
+import { taskLimits } from '../domain/tasks/limits.ts';
 import type { MusterError } from '../lib/errors.ts';
-import { taskLimits } from '../tasks/limits.ts';
 import { FailoverError, RateLimitError } from './errors.ts';
 import { reconnecting } from './reconnecting.ts';
 import type { Transport } from './transport.ts';

@@ -1,9 +1,9 @@
 /**
  * API schemas and endpoints for controlling the local daemon: shutdown, restart, leave, lending and backup.
  */
-import { LendingChange } from '../cluster/lending/model/rules.ts';
-import { Lending } from '../cluster/nodes/api.ts';
+import { LendingChange } from '../domain/nodes/lending-rules.ts';
 import { Count, Texts, Type, type Wire } from '../lib/schema.ts';
+import { Lending } from '../nodes/api.ts';
 import {
   defineEndpoints,
   endpoint,

@@ -5,25 +5,28 @@
 import { existsSync } from 'node:fs';
 import { createInterface } from 'node:readline';
 import { hostSigninFacts } from '../accounts/pam/pam-accounts.ts';
+import type { DiscoveryView } from '../cluster/discovery/api.ts';
+import { assertNotJoined, readMembershipStatus } from '../cluster/identity/membership-file.ts';
+import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
 import {
   type RestoredBackup,
   restoreBackup as restore,
   restoreExtracted,
   stateProblem,
-} from '../cluster/backup.ts';
-import { etcdVersion } from '../cluster/controllers/etcd-program.ts';
-import type { DiscoveryView } from '../cluster/discovery/api.ts';
-import { readMachineFacts } from '../cluster/doctor/machine-facts.ts';
-import type { DoctorReport } from '../cluster/doctor/model/diagnose.ts';
-import { type DoctorTools, runDoctorChecks as examineMachine } from '../cluster/doctor/node.ts';
-import { assertNotJoined, readMembershipStatus } from '../cluster/identity/membership-file.ts';
-import { readMachineIds } from '../cluster/identity/read-machine-ids.ts';
+} from '../controllers/backups/backup.ts';
+import { etcdVersion } from '../controllers/etcd-program.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { membershipPath, rootHome } from '../lib/data-directory.ts';
 import { toMusterError } from '../lib/errors.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { type HelperProcess, startUnprivileged } from '../lib/system/confined-process.ts';
 import { serviceUids } from '../lib/system/service-users.ts';
+import { readMachineFacts } from '../observability/doctor/machine-facts.ts';
+import type { DoctorReport } from '../observability/doctor/model/diagnose.ts';
+import {
+  type DoctorTools,
+  runDoctorChecks as examineMachine,
+} from '../observability/doctor/node.ts';
 import { textOf } from '../platform/config/model/config.ts';
 import { removeState as removeData, storePath } from '../platform/store/data-directory.ts';
 import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
@@ -50,7 +53,7 @@ export async function removeState(home: string): Promise<void> {
   await removeUnusedCopies();
 }
 
-/** Restores a backup into an empty data directory. See `restoreBackup` in cluster/backup.ts. */
+/** Restores a backup into an empty data directory. See `restoreBackup` in controllers/backups/backup.ts. */
 export async function restoreBackup(
   directory: string,
   home: string,
@@ -69,7 +72,7 @@ export async function restoreArchive(
   home: string,
   isForced = false,
 ): Promise<RestoredBackup> {
-  const { extractArchive } = await import('../cluster/backups/archive-file.ts');
+  const { extractArchive } = await import('../controllers/backups/archive-file.ts');
   return await restoreExtracted(
     home,
     (directory) => extractArchive(path, recoveryKey, directory),

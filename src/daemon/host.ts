@@ -7,7 +7,6 @@ import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import type { HostAccounts } from '../accounts/ports.ts';
-import type { ApprovedLendingRules } from '../cluster/inventory/ports.ts';
 import { remoteUpgradeObstacle, runUpgradeStep } from '../install/remote-upgrade.ts';
 import { needsLinux, portableSystem } from '../lib/operating-system.ts';
 import type { Log } from '../lib/ports/log.ts';
@@ -15,6 +14,7 @@ import { createSystemClock } from '../lib/system/clock.ts';
 import { type ServerLauncher, sameUserLauncher } from '../lib/system/server-process.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
 import { attemptsRoot, taskSearchPath } from '../lib/system/task-paths.ts';
+import type { ApprovedLendingRules } from '../nodes/inventory/ports.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
 import {
   type Config,

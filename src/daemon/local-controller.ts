@@ -7,7 +7,13 @@ import type { X509Certificate } from 'node:crypto';
 import { join, resolve } from 'node:path';
 import type { Readable } from 'node:stream';
 import type { TLSSocket } from 'node:tls';
-import type { PromotionRequest, PromotionView } from '../cluster/controllers/api.ts';
+import { readAuthorityFiles } from '../cluster/identity/authority-files.ts';
+import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
+import type { ClusterContext } from '../cluster/node/context.ts';
+import type { PromotionRequest, PromotionView } from '../controllers/api.ts';
+import { leaderTag } from '../controllers/model/leader-tag.ts';
+import type { ControllerRequirements } from '../controllers/model/link-messages.ts';
+import type { ControllerRole } from '../controllers/role.ts';
 import {
   type ControllerSet,
   controllerSetOf,
@@ -15,14 +21,8 @@ import {
   isNewer,
   promotedSet,
   withControllerSet,
-} from '../cluster/controllers/model/controller-set.ts';
-import { leaderTag } from '../cluster/controllers/model/leader-tag.ts';
-import type { ControllerRequirements } from '../cluster/controllers/model/link-messages.ts';
-import type { ControllerRole } from '../cluster/controllers/role.ts';
-import type { ControllerAddress } from '../cluster/enrolment/model/join-messages.ts';
-import { readAuthorityFiles } from '../cluster/identity/authority-files.ts';
-import { controllerAddressOf } from '../cluster/identity/node/membership.ts';
-import type { ClusterContext } from '../cluster/node/context.ts';
+} from '../domain/cluster/controller-set.ts';
+import type { ControllerAddress } from '../domain/cluster/join-messages.ts';
 import { relayProtocol } from '../gateway/model/relay.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Platform } from '../lib/executable.ts';
@@ -34,7 +34,7 @@ import { leaderLeaseMs, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions, ServedApp } from '../platform/http/server.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
 import type { ControllerStore } from '../platform/store/data-directory.ts';
-import { FileBlobs } from '../tasks/files/blob-store.ts';
+import { FileBlobs } from '../storage/blob-store.ts';
 import type { BackupView } from './api.ts';
 import type { Controller } from './controller/controller.ts';
 import type { OpenControllerDeps } from './controller-deps.ts';
@@ -156,7 +156,7 @@ export class LocalController {
     const { home, context } = this.#deps;
     if (!this.#store) throw notController();
     if (!this.#controller) throw backupNeedsLeader();
-    const { createBackup } = await import('../cluster/backup.ts');
+    const { createBackup } = await import('../controllers/backups/backup.ts');
     const target = resolve(directory);
     const { text: bucket } = context.config['files.s3'];
     const warnings =
@@ -173,7 +173,7 @@ export class LocalController {
   /** Checks that this node can become a controller, and returns the addresses that it would use. */
   async check(leader: ControllerRequirements): Promise<ControllerAddress> {
     const { home, context, storePath } = this.#deps;
-    const { checkMatchesLeader } = await import('../cluster/controllers/requirements.ts');
+    const { checkMatchesLeader } = await import('../controllers/requirements.ts');
     const machine = { home, nodeId: context.identity.nodeId, clock: context.clock };
     await checkMatchesLeader(machine, storePath === null, leader);
     if (storePath === null) await this.#checkDatabase();
@@ -204,7 +204,7 @@ export class LocalController {
     const { discovery, gossip } = later().node.modules;
     if (membership.node.roles.includes('controller')) throw this.#failure ?? stillStarting();
     const { assertNoController, chooseBackup, installBackup } = await import(
-      '../cluster/backups/promotion.ts'
+      '../controllers/backups/promotion.ts'
     );
     if (!request.force)
       await assertNoController(discovery.controllers(), context.credentials().caPem);
@@ -300,7 +300,7 @@ export class LocalController {
   async #takeUpRole(): Promise<void> {
     const { home, context, openStore, later } = this.#deps;
     const { config } = context;
-    const { ControllerRole } = await import('../cluster/controllers/role.ts');
+    const { ControllerRole } = await import('../controllers/role.ts');
     // Load the controller's code now, so that a failover does not wait for it.
     await importController();
     this.#store ??= await openStore();
@@ -354,7 +354,7 @@ export class LocalController {
     await this.#stopRole();
     const isSuperseded = this.#servedSet?.generation !== this.#knownSet().generation;
     const asideName = isSuperseded ? `superseded-${context.clock.wallNow()}` : null;
-    const { retireController } = await import('../cluster/controllers/retire.ts');
+    const { retireController } = await import('../controllers/retire.ts');
     await retireController(home, storePath, asideName);
     context.log.warn('this node is no longer a controller', {
       ...(asideName && { former_state: asideName }),

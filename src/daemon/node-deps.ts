@@ -5,7 +5,6 @@ import { createBeaconCrypto, createKeyRing, createNonceSource } from '../cluster
 import { snapshotPath, TextSnapshot } from '../cluster/gossip/snapshot-file.ts';
 import { nextStartTime } from '../cluster/identity/identity-directory.ts';
 import { probeController } from '../cluster/identity/local-identity.ts';
-import { localAddressesOf } from '../cluster/inventory/probes/host-probe.ts';
 import type { ClusterDeps } from '../cluster/node/context.ts';
 import { createCertificateRequest } from '../cluster/pki/x509/certificate-request.ts';
 import { freePort } from '../drivers/network/free-port.ts';
@@ -16,6 +15,7 @@ import { TcpStreams } from '../lib/net/tcp-streams.ts';
 import { UdpSocket } from '../lib/net/udp-socket.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { createSystemRandom } from '../lib/system/random.ts';
+import { localAddressesOf } from '../nodes/inventory/probes/host-probe.ts';
 import { type Config, listOf, textOf } from '../platform/config/model/config.ts';
 import { HttpsJoinClient } from '../platform/link/controller-client.ts';
 

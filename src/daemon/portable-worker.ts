@@ -1,15 +1,16 @@
 /** Creates the adapters in which a worker on Windows or macOS differs from one on Linux. */
-import { MachineGpus } from '../cluster/inventory/probes/machine-gpus.ts';
-import { PortableProbe } from '../cluster/inventory/probes/portable-probe.ts';
-import { portableSensors } from '../cluster/inventory/probes/portable-sensors.ts';
+
+import { defaultTiming } from '../domain/tasks/timing.ts';
 import { PortableDriver } from '../drivers/portable/portable-driver.ts';
 import { KernelFiles } from '../lib/linux/kernel-files.ts';
 import { needsLinux, type PortableSystem, withSlashes } from '../lib/operating-system.ts';
 import type { Clock } from '../lib/ports/clock.ts';
+import { MachineGpus } from '../nodes/inventory/probes/machine-gpus.ts';
+import { PortableProbe } from '../nodes/inventory/probes/portable-probe.ts';
+import { portableSensors } from '../nodes/inventory/probes/portable-sensors.ts';
 import type { NodeFacts } from '../privileged/protocol.ts';
-import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
-import { pathStorage } from '../tasks/files/path-directory.ts';
-import { defaultTiming } from '../tasks/model/timing.ts';
+import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
+import { pathStorage } from '../storage/path-directory.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
 
 export function portableAdapters(

@@ -4,19 +4,16 @@
  */
 
 import { join } from 'node:path';
-import { peerProtocols } from '../cluster/controllers/model/peer-protocols.ts';
 import { forgetMembership } from '../cluster/identity/membership-file.ts';
 import { controllerAddressOf, saveControllerAddress } from '../cluster/identity/node/membership.ts';
-import {
-  MetricsArchive,
-  metricsRetentionModule,
-} from '../cluster/nodes/controller/metrics-archive.ts';
+import { peerProtocols } from '../controllers/model/peer-protocols.ts';
 import { groupSocketOf } from '../drivers/unix-accounts.ts';
 import { relayProtocol } from '../gateway/model/relay.ts';
 import { nodeSocketPath } from '../lib/data-directory.ts';
 import { addressText, splitHostPort } from '../lib/ip-address.ts';
 import { startInOrder } from '../lib/lifecycle.ts';
 import { version } from '../lib/version.ts';
+import { MetricsArchive, metricsRetentionModule } from '../nodes/controller/metrics-archive.ts';
 import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { ApiServer, ApiServerOptions } from '../platform/http/server.ts';
 import { linkProtocol } from '../platform/link/tls/connection.ts';
@@ -74,7 +71,7 @@ export class RunningNode {
       downloadExecutable: (nodeId, platform) => local.downloadExecutable(nodeId, platform),
       promote: (request) => local.promote(request),
       fetchProvedSet: async (claimant) =>
-        (await import('../cluster/controllers/set-proof.ts')).fetchProvedSet(context, claimant),
+        (await import('../controllers/set-proof.ts')).fetchProvedSet(context, claimant),
       checkRestart: async () => (await import('./drop-privileges.ts')).checkRestart(deps.host),
       stopDaemon: () => void this.stop(),
       started: this.#started.promise,

@@ -4,17 +4,17 @@
  */
 
 import { mkdir } from 'node:fs/promises';
-import { assertNoInterruptedRestore } from '../cluster/backup.ts';
-import type { JoinAnswer } from '../cluster/enrolment/model/join-messages.ts';
 import {
   assertNoClusterCa,
   assertNoRunningClone,
   resolveLocalIdentity,
 } from '../cluster/identity/local-identity.ts';
 import { readMembership, saveMembership } from '../cluster/identity/membership-file.ts';
-import type { NodeIdentity } from '../cluster/identity/model/credentials.ts';
 import { createMembershipState } from '../cluster/identity/node/membership.ts';
 import type { ClusterContext, ClusterDeps } from '../cluster/node/context.ts';
+import { assertNoInterruptedRestore } from '../controllers/backups/backup.ts';
+import type { NodeIdentity } from '../domain/cluster/credentials.ts';
+import type { JoinAnswer } from '../domain/cluster/join-messages.ts';
 import { checkPorts } from '../drivers/network/free-port.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';

@@ -1,12 +1,8 @@
 /** Creates the real adapters that a worker needs. */
 
 import { join } from 'node:path';
-import { workerArchives } from '../cluster/backups/archive-directory.ts';
-import { isTermux } from '../cluster/inventory/model/platform-detection.ts';
-import { HostProbe } from '../cluster/inventory/probes/host-probe.ts';
-import { MachineGpus } from '../cluster/inventory/probes/machine-gpus.ts';
-import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
-import { InputPresence } from '../cluster/lending/user-activity.ts';
+import { workerArchives } from '../controllers/backups/archive-directory.ts';
+import { defaultTiming } from '../domain/tasks/timing.ts';
 import { LoopbackPorts } from '../drivers/network/loopback-ports.ts';
 import { openNetworkAccess } from '../drivers/network/network-access.ts';
 import { createConsoleRedirect } from '../gateway/console-redirect.ts';
@@ -18,6 +14,11 @@ import { usableCpus, usableMemoryBytes } from '../lib/linux/process-limits.ts';
 import { portableSystem } from '../lib/operating-system.ts';
 import { detachedProcesses } from '../lib/system/detached-processes.ts';
 import { TransferCap } from '../lib/transfer-cap.ts';
+import { isTermux } from '../nodes/inventory/model/platform-detection.ts';
+import { HostProbe } from '../nodes/inventory/probes/host-probe.ts';
+import { MachineGpus } from '../nodes/inventory/probes/machine-gpus.ts';
+import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
+import { InputPresence } from '../nodes/lending/user-activity.ts';
 import { createWatcherAdapters } from '../observability/alerts/watcher.ts';
 import { redirectsToConsole, textOf, transferRateOf } from '../platform/config/model/config.ts';
 import { HttpsControllerFiles } from '../platform/link/controller-client.ts';
@@ -26,9 +27,8 @@ import type { NodeContext } from '../platform/node/context.ts';
 import { localProviders } from '../pools/local-providers.ts';
 import { replicaFilesIn } from '../services/replica-files.ts';
 import { wake, wakeInterfaces } from '../sleep/machine.ts';
-import { FileBlobs } from '../tasks/files/blob-store.ts';
-import { FileEnvironments } from '../tasks/files/environment-store.ts';
-import { defaultTiming } from '../tasks/model/timing.ts';
+import { FileBlobs } from '../storage/blob-store.ts';
+import { FileEnvironments } from '../storage/environment-store.ts';
 import type { Host } from './host.ts';
 import type { SystemAdapters } from './node/worker-adapters.ts';
 import type { WorkerAdapters } from './node/worker-modules.ts';
@@ -87,7 +87,7 @@ export async function createWorkerDeps(
         hasSeveralControllers: () => context.membership().controllers.length > 1,
       }),
     async queryTimeServer(server, signal) {
-      const { queryTimeServer } = await import('../cluster/inventory/probes/sntp-client.ts');
+      const { queryTimeServer } = await import('../nodes/inventory/probes/sntp-client.ts');
       return queryTimeServer({ host: server }, { clock, random, signal });
     },
     capacity: () => ({ cpus: usableCpus(), memoryBytes: usableMemoryBytes() }),

@@ -2,9 +2,9 @@
 
 import { toMusterError } from '../lib/errors.ts';
 import type { DataOf } from '../platform/link/model/messages.ts';
+import type { ControllerClient } from '../platform/link/ports.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
-import type { ControllerClient } from '../tasks/ports/controller-client.ts';
 import type { WorkerDriver } from './ports.ts';
 
 export interface DriversAdapters {

@@ -1,17 +1,17 @@
 /** The driver interface, through which a worker launches, controls and observes attempts. */
 
 import type { Readable, Writable } from 'node:stream';
-import type { Usage } from '../tasks/model/outcome.ts';
-import type { HeldImage, SentImage } from '../tasks/ports/controller-client.ts';
-import type { BuildOptions } from './container/model/build-options.ts';
-import type { ContainerOptions } from './container/model/container-options.ts';
-import type { ImageCheck } from './images/model/image-check.ts';
-import type { MicrovmMode } from './microvm/model/microvm.ts';
-import type { IsolationLevel } from './model/isolation.ts';
-import type { NetworkFeature, NetworkMode } from './network/model/network-mode.ts';
-import type { ProjectNetwork } from './network/projects/model/project-network.ts';
+import type { BuildOptions } from '../domain/runtimes/build-options.ts';
+import type { ContainerOptions } from '../domain/runtimes/container-options.ts';
+import type { ImageCheck } from '../domain/runtimes/image-check.ts';
+import type { IsolationLevel } from '../domain/runtimes/isolation.ts';
+import type { MicrovmMode } from '../domain/runtimes/microvm.ts';
+import type { NetworkFeature, NetworkMode } from '../domain/runtimes/network-mode.ts';
+import type { OciFeature } from '../domain/runtimes/oci-features.ts';
+import type { ProjectNetwork } from '../domain/runtimes/project-network.ts';
+import type { Usage } from '../domain/tasks/outcome.ts';
+import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type { NodeRoutes } from './network/projects/model/topology.ts';
-import type { OciFeature } from './oci/model/oci-features.ts';
 import type { Pty, TerminalCommand, TerminalSize } from './pty/ports.ts';
 import type { VolumeJob } from './volumes/model/jobs.ts';
 

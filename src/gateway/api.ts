@@ -1,5 +1,6 @@
 /** API schema and endpoints for custom TLS certificates. */
 
+import { SecretName } from '../domain/tasks/spec.ts';
 import { Count, Time, Type, type Wire } from '../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,7 +9,6 @@ import {
   namedObject,
   refTo,
 } from '../platform/http/api/endpoint.ts';
-import { SecretName } from '../tasks/model/spec.ts';
 import { gatewayLimits } from './limits.ts';
 
 export const AccessLogEntry = namedObject('AccessLogEntry', {

@@ -3,7 +3,7 @@ import { once } from 'node:events';
 import { createServer } from 'node:http';
 import type { Socket } from 'node:net';
 import type { Server } from 'node:tls';
-import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
+import type { TlsCredentials } from '../domain/cluster/credentials.ts';
 import { ConnectionLimit, createTlsServer, tlsServerOptions } from '../lib/net/listeners.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import { consoleLocation } from './model/console-location.ts';

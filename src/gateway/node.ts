@@ -5,10 +5,10 @@
 
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
 import { credentialsOf, validityOf } from '../cluster/identity/node/membership.ts';
-import { isValidAt, renewalDue } from '../cluster/pki/model/certificates.ts';
-import type { ProjectRoute } from '../drivers/network/projects/model/project-network.ts';
+import { isValidAt, renewalDue } from '../domain/cluster/certificates.ts';
+import type { TlsCredentials } from '../domain/cluster/credentials.ts';
+import type { ProjectRoute } from '../domain/runtimes/project-network.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';

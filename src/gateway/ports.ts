@@ -2,14 +2,14 @@
  * Messages between the daemon and the gateway process, and the storage interface for service keys.
  */
 import type { PeerCertificate, TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
-import type { NodeRecord } from '../cluster/identity/model/node-record.ts';
+import type { TlsCredentials } from '../domain/cluster/credentials.ts';
+import type { NodeRecord } from '../domain/nodes/node-record.ts';
 import type {
   DetachedProcess,
   DetachedProcesses,
   UncaughtErrorReport,
 } from '../lib/ports/process.ts';
-import type { ControllerTarget } from '../tasks/ports/controller-client.ts';
+import type { ControllerTarget } from '../platform/link/ports.ts';
 import type { AccessTable } from './model/access.ts';
 import type { GatewayReport } from './model/access-log.ts';
 import type { CustomCertificates } from './model/custom-certificates.ts';

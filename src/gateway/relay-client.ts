@@ -2,13 +2,13 @@
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import type { TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
+import type { TlsCredentials } from '../domain/cluster/credentials.ts';
 import { dialTls } from '../lib/net/dial-tls.ts';
 import { readHead } from '../lib/net/read-head.ts';
 import { splice } from '../lib/net/splice.ts';
 import type { Endpoint } from '../lib/ports/network.ts';
+import type { ControllerTarget } from '../platform/link/ports.ts';
 import { nodeTlsOptions } from '../platform/link/tls/connection.ts';
-import type { ControllerTarget } from '../tasks/ports/controller-client.ts';
 import {
   relayConnectedLine,
   relayLineBytesMax,

@@ -5,7 +5,7 @@ import { PassThrough } from 'node:stream';
 import { test } from 'node:test';
 import type { TLSSocket } from 'node:tls';
 import { ManualClock } from '../cluster/enrolment/testing/cluster.ts';
-import type { NodeRecord } from '../cluster/identity/model/node-record.ts';
+import type { NodeRecord } from '../domain/nodes/node-record.ts';
 import { RelayServer } from './relay-server.ts';
 
 /** Returns the nodes that the relay contacts after this member has sent `to nas`. */

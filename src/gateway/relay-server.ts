@@ -1,6 +1,6 @@
 /** The leader's side of the relay protocol in `model/relay.ts`. */
 import type { TLSSocket } from 'node:tls';
-import type { NodeRecord } from '../cluster/identity/model/node-record.ts';
+import type { NodeRecord } from '../domain/nodes/node-record.ts';
 import { FairShare } from '../lib/fair-share.ts';
 import { readHead } from '../lib/net/read-head.ts';
 import { splice } from '../lib/net/splice.ts';

@@ -1,5 +1,6 @@
 /** API schemas and endpoints for remote memory. */
 
+import { memoryLimits } from '../domain/memory/limits.ts';
 import { Count, nullable, optional, Type, type Wire } from '../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,7 +9,6 @@ import {
   namedObject,
   refTo,
 } from '../platform/http/api/endpoint.ts';
-import { memoryLimits } from './limits.ts';
 import { memoryAccessFields } from './model/link-messages.ts';
 
 const handle = Type.String({ pattern: '^[0-9a-fA-F]{16}$', description: '16 hexadecimal digits' });

@@ -1,12 +1,12 @@
 /** Copies a task's `memory_inputs` from regions, and its `memory_outputs` to regions. */
 import type { Readable } from 'node:stream';
+import type { Assignment } from '../domain/tasks/assignment.ts';
 import { toMusterError } from '../lib/errors.ts';
 import type { LinkClient } from '../platform/link/node.ts';
-import type { Assignment } from '../tasks/model/assignment.ts';
-import type { AttemptHook, ExitedAttempt } from '../tasks/node/attempt-hook.ts';
-import { withUnstoredFiles } from '../tasks/node/attempt-report.ts';
-import { throwIfAborted, unlessAborted } from '../tasks/node/waiting.ts';
-import type { AttemptDirectories } from '../tasks/ports/attempt-directories.ts';
+import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
+import type { AttemptHook, ExitedAttempt } from '../worker/node/attempt-hook.ts';
+import { withUnstoredFiles } from '../worker/node/attempt-report.ts';
+import { throwIfAborted, unlessAborted } from '../worker/node/waiting.ts';
 import type { RegionAccess, RegionFiles } from './ports.ts';
 
 interface Deps {

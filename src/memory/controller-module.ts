@@ -2,14 +2,14 @@
 
 import type { Authoriser } from '../access/controller.ts';
 import type { Identities } from '../accounts/controller/identities.ts';
-import type { Controllers } from '../cluster/controllers/controller.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
-import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
+import type { Controllers } from '../controllers/controller.ts';
 import { toMusterError } from '../lib/errors.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
-import type { DispatcherView } from '../tasks/model/scheduler/view.ts';
+import type { DispatcherView } from '../scheduler/view.ts';
 import { memory as memoryEndpoints } from './api.ts';
 import { Memory } from './controller/memory.ts';
 import { ReplicaRecords } from './controller/replica-records.ts';

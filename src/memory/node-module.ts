@@ -2,19 +2,19 @@
 
 import { createHash, X509Certificate } from 'node:crypto';
 import { authFailureReporter } from '../accounts/node.ts';
-import type { MetricsSampler } from '../cluster/inventory/node/metrics-sampler.ts';
-import type { Lending } from '../cluster/lending/node.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import { addressText } from '../lib/ip-address.ts';
 import { parseSize } from '../lib/size.ts';
 import { version } from '../lib/version.ts';
+import type { MetricsSampler } from '../nodes/inventory/node/metrics-sampler.ts';
+import type { Lending } from '../nodes/lending/node.ts';
 import { outboundCauseOf, textOf } from '../platform/config/model/config.ts';
 import type { DataOf, LinkResponse } from '../platform/link/model/messages.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
-import type { Worker } from '../tasks/node/worker.ts';
+import type { Worker } from '../worker/node/worker.ts';
 import { NodeMemory, type NodeMemoryDeps } from './node.ts';
 import { defaultLentFraction, type MemoryClusterRequest, type MemoryProcesses } from './ports.ts';
 

@@ -2,11 +2,11 @@
  * The daemon's side of remote memory: manages the memory process and relays its requests to the
  * cluster.
  */
-import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
+import type { TlsCredentials } from '../domain/cluster/credentials.ts';
+import { memoryLimits } from '../domain/memory/limits.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
-import { memoryLimits } from './limits.ts';
 import { memoryErrors } from './model/frames.ts';
 import { noRequests, type RequestCounts } from './model/request-stats.ts';
 import {

@@ -3,7 +3,7 @@
  * regions as files.
  */
 import type { Readable } from 'node:stream';
-import type { TlsCredentials } from '../cluster/identity/model/credentials.ts';
+import type { TlsCredentials } from '../domain/cluster/credentials.ts';
 import type {
   DetachedProcess,
   DetachedProcesses,

@@ -8,7 +8,7 @@ import {
   namedObject,
   refTo,
 } from '../platform/http/api/endpoint.ts';
-import { policyRuleKinds, policyRuleModes } from '../tasks/model/placement/task-policy.ts';
+import { policyRuleKinds, policyRuleModes } from '../scheduler/placement/task-policy.ts';
 import { policyLimits } from './limits.ts';
 import { effects } from './model/replay.ts';
 

@@ -1,16 +1,16 @@
 /** Writes root's record of the lending rules. Only the CLI and the start of a node run this code. */
 import { join } from 'node:path';
-import { changedShares, type OwnerChange } from '../cluster/lending/model/approval.ts';
 import {
   changedRules,
   type LendingRules,
   unrestrictedLending,
-} from '../cluster/lending/model/rules.ts';
-import { parseRules } from '../cluster/lending/rules-file.ts';
-import { HostDirectories } from '../cluster/lending/shared-directories.ts';
+} from '../domain/nodes/lending-rules.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { isDivided } from '../lib/system/service-users.ts';
+import { changedShares, type OwnerChange } from '../nodes/lending/model/approval.ts';
+import { parseRules } from '../nodes/lending/rules-file.ts';
+import { HostDirectories } from '../nodes/lending/shared-directories.ts';
 import { approvedRulesFile } from './approved-rules.ts';
 import { runDirectory } from './paths.ts';
 

@@ -2,9 +2,10 @@
  * Root's record of the lending rules that the machine's owner has set, including the shared directories.
  * The daemon's own `lending.json` holds the rules in effect, which can only be stricter.
  */
-import { defaultRules } from '../cluster/lending/model/default-rules.ts';
-import type { LendingRules } from '../cluster/lending/model/rules.ts';
-import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
+
+import type { LendingRules } from '../domain/nodes/lending-rules.ts';
+import { defaultRules } from '../nodes/lending/model/default-rules.ts';
+import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
 import type { Config } from '../platform/config/model/config.ts';
 import { runDirectory } from './paths.ts';
 

@@ -7,16 +7,16 @@
 import { randomUUID } from 'node:crypto';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { assertEmpty, finishBackup, isDaemonState } from '../cluster/backup.ts';
-import { corrections } from '../cluster/lending/model/approval.ts';
-import { unrestrictedLending } from '../cluster/lending/model/rules.ts';
-import { JsonLendingFile } from '../cluster/lending/rules-file.ts';
+import { assertEmpty, finishBackup, isDaemonState } from '../controllers/backups/backup.ts';
 import type { BackupView } from '../daemon/api.ts';
+import { unrestrictedLending } from '../domain/nodes/lending-rules.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { Directory } from '../lib/linux/directory.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { syncPath } from '../lib/system/private-files.ts';
 import { isDivided, serviceUids } from '../lib/system/service-users.ts';
+import { corrections } from '../nodes/lending/model/approval.ts';
+import { JsonLendingFile } from '../nodes/lending/rules-file.ts';
 import { readConfigFile } from '../platform/config/config-file.ts';
 import { approvedRulesFile } from './approved-rules.ts';
 

@@ -7,17 +7,15 @@
 
 import type { HostAuthResult } from '../accounts/ports.ts';
 import type { MachineIds } from '../cluster/identity/model/machine-ids.ts';
-import type { SharedPath } from '../cluster/inventory/ports.ts';
-import type { LendingRules } from '../cluster/lending/model/rules.ts';
-import { BuildOptions } from '../drivers/container/model/build-options.ts';
-import { ContainerOptions } from '../drivers/container/model/container-options.ts';
-import type { ImageCheck } from '../drivers/images/model/image-check.ts';
-import { isolationNames } from '../drivers/model/isolation.ts';
-import { networkModes } from '../drivers/network/model/network-mode.ts';
-import {
-  ProjectNetwork,
-  ProjectRoutes,
-} from '../drivers/network/projects/model/project-network.ts';
+import type { LendingRules } from '../domain/nodes/lending-rules.ts';
+import { BuildOptions } from '../domain/runtimes/build-options.ts';
+import { ContainerOptions } from '../domain/runtimes/container-options.ts';
+import type { ImageCheck } from '../domain/runtimes/image-check.ts';
+import { isolationNames } from '../domain/runtimes/isolation.ts';
+import { networkModes } from '../domain/runtimes/network-mode.ts';
+import { ProjectNetwork, ProjectRoutes } from '../domain/runtimes/project-network.ts';
+import type { Assignment } from '../domain/tasks/assignment.ts';
+import type { OutputTail, Usage } from '../domain/tasks/outcome.ts';
 import type {
   AttemptKey,
   DriverCapabilities,
@@ -30,18 +28,17 @@ import { VolumeJob } from '../drivers/volumes/model/jobs.ts';
 import type { LogFields, LogLevel } from '../lib/ports/log.ts';
 import { operation, operationWithBody, type WithBody } from '../lib/rpc/operations.ts';
 import { Count, nullable, optional, type TSchema, Type } from '../lib/schema.ts';
+import type { SharedPath } from '../nodes/inventory/ports.ts';
 import type { ConfigSources } from '../platform/config/model/config.ts';
 import { secretFileSettings } from '../platform/config/secret-file.ts';
-import type { Assignment } from '../tasks/model/assignment.ts';
-import type { OutputTail, Usage } from '../tasks/model/outcome.ts';
+import type { HeldImage, SentImage } from '../platform/link/ports.ts';
 import type {
   Extracted,
   PackedEnvironment,
   ProducedFile,
   Snapshot,
   UnfinishedAttempt,
-} from '../tasks/ports/attempt-directories.ts';
-import type { HeldImage, SentImage } from '../tasks/ports/controller-client.ts';
+} from '../storage/ports/attempt-directories.ts';
 
 const fields = <const Fields extends Record<string, TSchema>>(properties: Fields) =>
   Type.Object(properties, { additionalProperties: false });

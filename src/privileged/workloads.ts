@@ -5,12 +5,10 @@
 
 import { randomUUID } from 'node:crypto';
 import { join } from 'node:path';
-import type { SharedDirectories } from '../cluster/inventory/ports.ts';
-import { HostDirectories } from '../cluster/lending/shared-directories.ts';
+import { isAtLeast } from '../domain/runtimes/isolation.ts';
+import { hostNetworkRuleOf } from '../domain/runtimes/network-mode.ts';
 import { ContainerDriver } from '../drivers/container/container-driver.ts';
 import { routedDriver } from '../drivers/container/routed-driver.ts';
-import { isAtLeast } from '../drivers/model/isolation.ts';
-import { hostNetworkRuleOf } from '../drivers/network/model/network-mode.ts';
 import { AttemptNetworks } from '../drivers/network/network-namespaces.ts';
 import { withProjectNetworks } from '../drivers/network/projects/project-driver.ts';
 import { ProjectRecords } from '../drivers/network/projects/records.ts';
@@ -22,10 +20,12 @@ import { HostTerminals } from '../drivers/pty/host-terminals.ts';
 import { SandboxedVolumeJobs } from '../drivers/volumes/volume-jobs.ts';
 import type { Clock } from '../lib/ports/clock.ts';
 import type { Log } from '../lib/ports/log.ts';
+import type { SharedDirectories } from '../nodes/inventory/ports.ts';
+import { HostDirectories } from '../nodes/lending/shared-directories.ts';
 import { type Config, textOf } from '../platform/config/model/config.ts';
-import { FileAttemptDirectories } from '../tasks/files/attempt-directories.ts';
-import { highestLevel } from '../tasks/model/isolation-settings.ts';
-import type { AttemptDirectories } from '../tasks/ports/attempt-directories.ts';
+import { FileAttemptDirectories } from '../storage/attempt-directories.ts';
+import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
+import { highestLevel } from '../worker/model/isolation-settings.ts';
 
 export interface Workloads {
   readonly driver: WorkerDriver;

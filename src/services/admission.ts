@@ -1,8 +1,8 @@
 /** The admission steps for the services that a spec links to. */
 import type { Authoriser } from '../access/controller.ts';
+import type { TaskSpec } from '../domain/tasks/spec.ts';
 import { MusterError } from '../lib/errors.ts';
 import { type AdmissionRequest, type CheckStep, ownerOf } from '../tasks/admission/admission.ts';
-import type { TaskSpec } from '../tasks/model/spec.ts';
 import { type SpecUsersDeps, specUsers } from './controller/spec-references.ts';
 import type { GrantedAccess } from './grants/controller.ts';
 

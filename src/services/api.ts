@@ -1,5 +1,6 @@
 /** API schemas and endpoints for services and the access log. */
 
+import { TaskSpec } from '../domain/tasks/spec.ts';
 import { AccessLogEntry } from '../gateway/api.ts';
 import { gatewayLimits } from '../gateway/limits.ts';
 import { GatewaySettings } from '../gateway/model/settings.ts';
@@ -16,7 +17,6 @@ import {
 } from '../platform/http/api/endpoint.ts';
 import { platformLimits } from '../platform/limits.ts';
 import { PolicyWarnings, Spec, State } from '../tasks/api/tasks.ts';
-import { TaskSpec } from '../tasks/model/spec.ts';
 import { serviceStates } from './model/service.ts';
 
 const Version = Type.Integer({

@@ -1,11 +1,12 @@
 /** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
 
-import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
+import { taskLimits } from '../domain/tasks/limits.ts';
 import {
   tunnelRoutes,
   withoutPortOptions,
   withoutProtectedRoutes,
 } from '../gateway/model/routes.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import { gatewayAuthFeature } from '../platform/link/model/core-messages.ts';
@@ -13,7 +14,6 @@ import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import { isBelowOwnerQuota } from '../platform/store/controller/collection.ts';
 import type { FileOperations } from '../tasks/controller/files.ts';
 import type { Queue } from '../tasks/controller/queue.ts';
-import { taskLimits } from '../tasks/limits.ts';
 import { services as serviceEndpoints } from './api.ts';
 import { projects as projectEndpoints } from './compose/api.ts';
 import { ProjectOperations } from './compose/controller/projects.ts';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../daemon/testing/setup.ts';
+import { admitted } from '../domain/testing/admitted.ts';
 import { AuditedCommit } from '../platform/store/controller/collection.ts';
-import { admitted } from '../tasks/testing/admitted.ts';
 
 const { cluster, client } = await startCluster();
 const ann = await cluster.key('submitter');

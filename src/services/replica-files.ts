@@ -3,11 +3,11 @@
 import { readdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { SecretBox } from '../cluster/identity/ports.ts';
-import { levelNumber, levelOfNumber } from '../drivers/model/isolation.ts';
+import { levelNumber, levelOfNumber } from '../domain/runtimes/isolation.ts';
 import type { AttemptKey } from '../drivers/ports.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../lib/system/private-files.ts';
-import type { SavedReplica } from '../tasks/model/local-restart.ts';
-import type { ReplicaStore } from '../tasks/ports/replica-store.ts';
+import type { SavedReplica } from '../worker/model/local-restart.ts';
+import type { ReplicaStore } from '../worker/ports.ts';
 import { openSecretBox, secretKeyFile } from './secrets/secret-box.ts';
 
 const nameOf = ({ taskId, attempt }: AttemptKey) => `${taskId}.${attempt}`;

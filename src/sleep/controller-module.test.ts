@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../cluster/enrolment/testing/cluster.ts';
 import type { ControllerContext } from '../platform/controller/module.ts';
-import { TestCluster } from '../tasks/testing/cluster.ts';
+import { TestCluster } from '../scheduler/testing/cluster.ts';
 import { sleepModule } from './controller-module.ts';
 
 test('a node that floods requests to sleep causes one decision per second', async () => {

@@ -1,13 +1,13 @@
 /** Controller module that lets idle nodes sleep, and wakes them when work is waiting. */
 
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
-import type { NodeDirectory } from '../cluster/nodes/controller/directory.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { type Repeater, repeat } from '../lib/repeat.ts';
+import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import { Collection, commitWith } from '../platform/store/controller/collection.ts';
-import type { DispatcherView } from '../tasks/model/scheduler/view.ts';
+import type { DispatcherView } from '../scheduler/view.ts';
 import { nodesToWake, sendersFor, sleepRefusal, type WaitingTask } from './model/decisions.ts';
 import type { WakeInterface } from './model/link-messages.ts';
 import { isNeighbour } from './model/wake-on-lan.ts';

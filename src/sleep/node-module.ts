@@ -1,12 +1,12 @@
 /** Node module that suspends an idle machine, and wakes its neighbours for the controller. */
 
-import type { Presence } from '../cluster/inventory/ports.ts';
-import type { Lending } from '../cluster/lending/node.ts';
 import { toMusterError } from '../lib/errors.ts';
+import type { Presence } from '../nodes/inventory/ports.ts';
+import type { Lending } from '../nodes/lending/node.ts';
 import type { LinkClient } from '../platform/link/node.ts';
 import type { NodeContext } from '../platform/node/context.ts';
 import type { NodeModule } from '../platform/node/module.ts';
-import type { Worker } from '../tasks/node/worker.ts';
+import type { Worker } from '../worker/node/worker.ts';
 import type { SleepAdapters } from './ports.ts';
 
 export interface SleepModuleAdapters {

@@ -4,7 +4,7 @@ import { audit } from '../../src/cluster/enrolment/testing/cluster.ts';
 import { testCluster } from '../../src/daemon/testing/cluster.ts';
 import { TestWorker } from '../../src/daemon/testing/worker.ts';
 import { TestClient } from '../../src/platform/http/testing/client.ts';
-import { features } from '../../src/tasks/model/placement/demand.ts';
+import { features } from '../../src/scheduler/placement/demand.ts';
 
 const gibibyte = 2 ** 30;
 

@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import test from 'node:test';
-import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
+import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { stdinCompleteFile } from '../../src/drivers/process/stdin-stream.ts';
 import { MusterError } from '../../src/lib/errors.ts';

@@ -6,7 +6,7 @@
 import assert from 'node:assert/strict';
 import { readlink } from 'node:fs/promises';
 import { test } from 'node:test';
-import { type IsolationLevel, isSandboxed } from '../../src/drivers/model/isolation.ts';
+import { type IsolationLevel, isSandboxed } from '../../src/domain/runtimes/isolation.ts';
 import { searchPath } from '../../src/lib/system/programs.ts';
 import { until } from '../support/until.ts';
 import {

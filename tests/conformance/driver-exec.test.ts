@@ -1,7 +1,7 @@
 /** Runs the driver conformance tests against the exec driver. */
 
 import { after, describe } from 'node:test';
-import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
+import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
 import { callTests, commandTests, stdinTests } from './driver-basics.ts';
 import { enterTests } from './driver-enter.ts';
 import { execDriver } from './driver-exec.ts';

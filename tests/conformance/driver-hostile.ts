@@ -12,11 +12,11 @@ import { createServer } from 'node:net';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
-import { driverLimits } from '../../src/drivers/limits.ts';
-import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
+import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
+import { driverLimits } from '../../src/domain/runtimes/limits.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
-import { FileAttemptDirectories } from '../../src/tasks/files/attempt-directories.ts';
+import { FileAttemptDirectories } from '../../src/storage/attempt-directories.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,

@@ -2,7 +2,7 @@
 
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
+import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { type DriverSubject, launchAt, needsLevel, sharedWorld } from './driver-world.ts';
 

@@ -5,7 +5,7 @@ import { stat } from 'node:fs/promises';
 import { availableParallelism } from 'node:os';
 import { join } from 'node:path';
 import test from 'node:test';
-import { type IsolationLevel, isSandboxed } from '../../src/drivers/model/isolation.ts';
+import { type IsolationLevel, isSandboxed } from '../../src/domain/runtimes/isolation.ts';
 import { until } from '../support/until.ts';
 import {
   type DriverSubject,

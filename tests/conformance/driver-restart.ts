@@ -6,7 +6,7 @@ import assert from 'node:assert/strict';
 import { readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import test from 'node:test';
-import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
+import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
 import { until } from '../support/until.ts';
 import { DaemonProcess } from './driver-daemon-process.ts';

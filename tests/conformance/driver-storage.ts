@@ -5,8 +5,8 @@ import { chmod, mkdir, mkdtemp, readFile, stat, symlink, writeFile } from 'node:
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import type { TestContext } from 'node:test';
+import { uploadsDirectory } from '../../src/domain/tasks/mount-points.ts';
 import type { Launch } from '../../src/drivers/ports.ts';
-import { uploadsDirectory } from '../../src/tasks/model/mount-points.ts';
 import { until } from '../support/until.ts';
 import type { DriverWorld } from './driver-world.ts';
 

@@ -9,7 +9,7 @@ import { chmod, mkdir, mkdtemp, readFile, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
-import type { IsolationLevel } from '../../src/drivers/model/isolation.ts';
+import type { IsolationLevel } from '../../src/domain/runtimes/isolation.ts';
 import type {
   AttemptKey,
   Driver,

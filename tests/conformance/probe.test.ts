@@ -5,11 +5,11 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { availableParallelism, tmpdir, totalmem } from 'node:os';
 import { after, before, test } from 'node:test';
-import type { SystemMetrics } from '../../src/cluster/inventory/model/schemas.ts';
-import { HostProbe } from '../../src/cluster/inventory/probes/host-probe.ts';
-import { MachineGpus } from '../../src/cluster/inventory/probes/machine-gpus.ts';
+import type { SystemMetrics } from '../../src/domain/nodes/inventory.ts';
 import { KernelFiles } from '../../src/lib/linux/kernel-files.ts';
 import { createSystemClock } from '../../src/lib/system/clock.ts';
+import { HostProbe } from '../../src/nodes/inventory/probes/host-probe.ts';
+import { MachineGpus } from '../../src/nodes/inventory/probes/machine-gpus.ts';
 import { decodeLine } from '../../src/platform/link/model/line-codec.ts';
 
 const clock = createSystemClock();

@@ -1,5 +1,6 @@
 /** Store conformance tests for commits: atomicity, ordering, validation and visibility. */
 import assert from 'node:assert/strict';
+import { taskLimits } from '../../src/domain/tasks/limits.ts';
 import {
   finishedTask,
   insert,
@@ -10,7 +11,6 @@ import {
   taskId,
   update,
 } from '../../src/platform/store/testing/records.ts';
-import { taskLimits } from '../../src/tasks/limits.ts';
 import { storeTest } from './store-engines.ts';
 
 storeTest('committed records are read back unchanged', async (store) => {

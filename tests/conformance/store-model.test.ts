@@ -2,9 +2,9 @@
  * Model-based property test: random command sequences must leave each store equal to `StoreModel`.
  */
 import assert from 'node:assert/strict';
+import type { TaskRecord } from '../../src/domain/tasks/records.ts';
 import type { Retention, Store, Write } from '../../src/platform/store/ports.ts';
 import { newAttempt, newAudit, newTask, taskId } from '../../src/platform/store/testing/records.ts';
-import type { TaskRecord } from '../../src/tasks/model/records.ts';
 import * as fc from '../support/properties.ts';
 import { storeTest } from './store-engines.ts';
 import { collections, contentOf, contentOfModel, StoreModel } from './store-model.ts';

@@ -1,7 +1,8 @@
 /** Reference model of the store, for model-based property tests. */
+
+import type { AttemptRecord, AuditRecord, TaskRecord } from '../../src/domain/tasks/records.ts';
+import { isTerminal } from '../../src/domain/tasks/states.ts';
 import type { Retention, Store, Write } from '../../src/platform/store/ports.ts';
-import type { AttemptRecord, AuditRecord, TaskRecord } from '../../src/tasks/model/records.ts';
-import { isTerminal } from '../../src/tasks/model/states.ts';
 
 /** The oracle of the property test: the expected contents of a store, in plain arrays and maps. */
 export class StoreModel {

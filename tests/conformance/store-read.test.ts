@@ -1,5 +1,7 @@
 /** Store conformance tests for queries: filters, pagination, ordering and unusual text. */
 import assert from 'node:assert/strict';
+import type { TaskRecord } from '../../src/domain/tasks/records.ts';
+import type { TaskState } from '../../src/domain/tasks/states.ts';
 import type { Page, TaskFilter } from '../../src/platform/store/ports.ts';
 import {
   finishedTask,
@@ -10,8 +12,6 @@ import {
   put,
   taskId,
 } from '../../src/platform/store/testing/records.ts';
-import type { TaskRecord } from '../../src/tasks/model/records.ts';
-import type { TaskState } from '../../src/tasks/model/states.ts';
 import { storeTest } from './store-engines.ts';
 
 const states: readonly TaskState[] = [

@@ -5,7 +5,7 @@ import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from '
 import { chown, mkdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import type { BackupsView } from '../../src/cluster/backups/api.ts';
+import type { BackupsView } from '../../src/controllers/backups/api.ts';
 import { membershipPath } from '../../src/lib/data-directory.ts';
 import type { AlertMessage } from '../../src/observability/alerts/model/alert.ts';
 import { postgresSkipReason, startPostgres, type TestPostgres } from '../support/postgres.ts';

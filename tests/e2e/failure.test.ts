@@ -7,7 +7,7 @@ import { readdirSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { beforeEach, describe, test } from 'node:test';
-import type { NodeState } from '../../src/cluster/nodes/model/liveness.ts';
+import type { NodeState } from '../../src/domain/nodes/liveness.ts';
 import type { TaskView } from '../../src/tasks/api/tasks.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';

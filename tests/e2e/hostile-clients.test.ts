@@ -8,7 +8,7 @@ import { randomBytes } from 'node:crypto';
 import { readdirSync, readFileSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, type TestContext, test } from 'node:test';
-import type { JoinAnswer } from '../../src/cluster/enrolment/model/join-messages.ts';
+import type { JoinAnswer } from '../../src/domain/cluster/join-messages.ts';
 import { gatewayLimits } from '../../src/gateway/limits.ts';
 import { mdnsQuery } from '../../src/gateway/model/mdns.ts';
 import { membershipPath } from '../../src/lib/data-directory.ts';

@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { describe, test } from 'node:test';
 import type { JoinCodeView, JoinRequestView } from '../../src/cluster/enrolment/api.ts';
-import type { NodeView } from '../../src/cluster/nodes/api.ts';
+import type { NodeView } from '../../src/nodes/api.ts';
 import { until } from '../support/until.ts';
 import { copyHome } from './support/copy-home.ts';
 import { fakeClock } from './support/fake-clock.ts';

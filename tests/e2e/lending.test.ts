@@ -1,7 +1,7 @@
 /** End-to-end tests of the lending rules with which an owner limits the use of a machine. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import type { LendingView, NodeDetailView } from '../../src/cluster/nodes/api.ts';
+import type { LendingView, NodeDetailView } from '../../src/nodes/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { untilOnline, useTestBed } from './support/test-bed.ts';

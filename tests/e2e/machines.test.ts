@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { GpuView, NodeDetailView, NodeMetricsView } from '../../src/cluster/nodes/api.ts';
+import type { GpuView, NodeDetailView, NodeMetricsView } from '../../src/nodes/api.ts';
 import type { ExplanationView } from '../../src/tasks/api/tasks.ts';
 import { until } from '../support/until.ts';
 import { FakeGpus, gtx1070, rtx3090 } from './support/fake-gpus.ts';

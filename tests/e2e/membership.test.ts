@@ -4,7 +4,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
 import type { MemberView } from '../../src/cluster/gossip/api.ts';
-import type { EventView } from '../../src/observability/events/api.ts';
+import type { EventView } from '../../src/events/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';
 import { type TestBed, untilOnline, useTestBed } from './support/test-bed.ts';

@@ -5,7 +5,7 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
-import type { NodeView } from '../../src/cluster/nodes/api.ts';
+import type { NodeView } from '../../src/nodes/api.ts';
 import { openScreen } from '../conformance/screen.ts';
 import { missingPackages, testKernel } from '../setup/system-packages.js';
 import { makeImage } from '../support/images.ts';

@@ -5,7 +5,7 @@ import { readFileSync } from 'node:fs';
 import { chown, mkdir, readdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { ProjectNetwork } from '../../src/drivers/network/projects/model/project-network.ts';
+import type { ProjectNetwork } from '../../src/domain/runtimes/project-network.ts';
 import {
   memberAddress,
   serviceAddress,

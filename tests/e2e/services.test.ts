@@ -5,7 +5,7 @@ import assert from 'node:assert/strict';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { describe, test } from 'node:test';
-import type { NodeView } from '../../src/cluster/nodes/api.ts';
+import type { NodeView } from '../../src/nodes/api.ts';
 import type { ServiceView } from '../../src/services/api.ts';
 import { until } from '../support/until.ts';
 import type { MusterNode } from './support/muster-node.ts';

@@ -4,7 +4,7 @@
  */
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
-import type { NodeView } from '../../src/cluster/nodes/api.ts';
+import type { NodeView } from '../../src/nodes/api.ts';
 import { type MusterHome, startMuster } from '../browser/muster-home.ts';
 import { pidsWith, uniqueSeconds } from '../conformance/driver-world.ts';
 import { openScreen, type Screen } from '../conformance/screen.ts';

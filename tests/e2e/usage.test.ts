@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createPublicKey, verify } from 'node:crypto';
 import { describe, test } from 'node:test';
-import type { NodeDetailView } from '../../src/cluster/nodes/api.ts';
+import type { NodeDetailView } from '../../src/nodes/api.ts';
 import type { FailurePlanView } from '../../src/services/failure-plan/api.ts';
 import type { UsageReportView } from '../../src/tasks/usage/api.ts';
 import { until } from '../support/until.ts';

@@ -9,9 +9,9 @@ import {
   openBeacon,
 } from '../../src/cluster/discovery/model/codec.ts';
 import type { BeaconMessage, BeaconRecord } from '../../src/cluster/discovery/model/messages.ts';
-import { beaconTimings } from '../../src/cluster/discovery/model/timing.ts';
-import { nodeIdOfKey } from '../../src/cluster/identity/model/node-id.ts';
-import { clusterLimits } from '../../src/cluster/limits.ts';
+import { beaconTimings } from '../../src/domain/cluster/beacon-timing.ts';
+import { clusterLimits } from '../../src/domain/cluster/limits.ts';
+import { nodeIdOfKey } from '../../src/domain/nodes/node-id.ts';
 import { Random } from '../../src/lib/testing/random.ts';
 
 /** Accepts every signature and proof, so that fuzzed input reaches the code behind those checks. */

@@ -10,7 +10,6 @@ import { matchesExpression } from '../../src/cluster/gossip/model/serf/expressio
 import { Serf } from '../../src/cluster/gossip/model/serf/serf.ts';
 import { decodeTags } from '../../src/cluster/gossip/model/serf/serf-types.ts';
 import { Snapshot } from '../../src/cluster/gossip/model/serf/snapshot.ts';
-import { profiles } from '../../src/cluster/gossip/model/swim/profile.ts';
 import { compressLzw } from '../../src/cluster/gossip/model/wire/compression.ts';
 import { KeyRing } from '../../src/cluster/gossip/model/wire/key-ring.ts';
 import { compressed, messageTypes } from '../../src/cluster/gossip/model/wire/messages.ts';
@@ -18,6 +17,7 @@ import { makePacket } from '../../src/cluster/gossip/model/wire/packet.ts';
 import type { WireSettings } from '../../src/cluster/gossip/model/wire/settings.ts';
 import { StreamDecoder, type StreamMessage } from '../../src/cluster/gossip/model/wire/stream.ts';
 import { encodeMessage } from '../../src/cluster/gossip/model/wire/struct.ts';
+import { profiles } from '../../src/domain/cluster/gossip-profile.ts';
 import { copyOf } from '../../src/lib/bytes.ts';
 import { SeededRandom } from '../sim/membership-network.ts';
 import { iterationMultiplier, seed } from '../support/soak.ts';

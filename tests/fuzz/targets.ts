@@ -7,14 +7,11 @@ import assert from 'node:assert/strict';
 import { posix } from 'node:path';
 import { formatApiKey, parseApiKey } from '../../src/accounts/model/api-key.ts';
 import { SseDecoder } from '../../src/client/sse.ts';
-import { decodeJoinCode, encodeJoinCode } from '../../src/cluster/enrolment/model/join-code.ts';
-import {
-  gpuQueryFields,
-  parseGpuLine,
-  parseProcessLine,
-} from '../../src/cluster/inventory/model/nvidia-smi.ts';
-import { Gpu } from '../../src/cluster/inventory/model/schemas.ts';
-import { readPeerCertificate } from '../../src/cluster/pki/model/certificates.ts';
+import { readPeerCertificate } from '../../src/domain/cluster/certificates.ts';
+import { decodeJoinCode, encodeJoinCode } from '../../src/domain/cluster/join-code.ts';
+import { Gpu } from '../../src/domain/nodes/inventory.ts';
+import { taskLimits } from '../../src/domain/tasks/limits.ts';
+import { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { parseRunnerClaim, parseRunnerReport } from '../../src/drivers/process/runner.ts';
 import { BodyReader } from '../../src/gateway/model/body-reader.ts';
 import { ClientHelloReader } from '../../src/gateway/model/client-hello.ts';
@@ -28,12 +25,15 @@ import { printable } from '../../src/lib/printable.ts';
 import { parseSize } from '../../src/lib/size.ts';
 import { readTar } from '../../src/lib/tar-reader.ts';
 import { matches } from '../../src/lib/validate.ts';
+import {
+  gpuQueryFields,
+  parseGpuLine,
+  parseProcessLine,
+} from '../../src/nodes/inventory/model/nvidia-smi.ts';
 import { loadConfig } from '../../src/platform/config/model/config.ts';
 import { decodeLine, encodeLine, LineSplitter } from '../../src/platform/link/model/line-codec.ts';
-import { taskLimits } from '../../src/tasks/limits.ts';
+import { demandKey, demandOf } from '../../src/scheduler/placement/demand.ts';
 import { checkSpec } from '../../src/tasks/model/check-spec.ts';
-import { demandKey, demandOf } from '../../src/tasks/model/placement/demand.ts';
-import { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { beaconSamples, checkBeacon } from './beacon-target.ts';
 import * as corpora from './corpora.ts';
 import { checkMemory, memorySamples } from './memory-target.ts';

@@ -30,7 +30,7 @@ test('the full tier includes the two tiers that CI runs, and the files that they
 });
 
 test('the system tier has an end-to-end path for every feature', () => {
-  assert.deepEqual(without(featureOrder, Object.keys(endToEndPaths)), ['lib']);
+  assert.deepEqual(without(featureOrder, Object.keys(endToEndPaths)), ['lib', 'domain']);
   assert.deepEqual(
     without(Object.values(endToEndPaths).flat().map(testFileNamed), select('system')),
     [],

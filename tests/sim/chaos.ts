@@ -1,5 +1,5 @@
 /** Schedules random faults in the simulation. */
-import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
+import type { GossipVerdict } from '../../src/domain/nodes/liveness.ts';
 import { policies } from './constraints.ts';
 import type { Controller } from './controller.ts';
 import { type Faults, noFaults } from './faults.ts';

@@ -1,7 +1,7 @@
 /** Placement constraints in the simulation: policies, untrusted nodes and volumes, with their invariants. */
-import type { NodeRecord } from '../../src/cluster/identity/model/node-record.ts';
+import type { NodeRecord } from '../../src/domain/nodes/node-record.ts';
+import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { rule } from '../../src/policy/testing/policies.ts';
-import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import type { Process } from './process.ts';
 import type { SimStore } from './store.ts';
 import type { World } from './world.ts';

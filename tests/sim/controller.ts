@@ -1,22 +1,23 @@
 /** The simulated controller: the production queue, on a simulated clock, store and network. */
-import type { NodeRecord } from '../../src/cluster/identity/model/node-record.ts';
-import type { GossipVerdict } from '../../src/cluster/nodes/model/liveness.ts';
+
+import type { GossipVerdict } from '../../src/domain/nodes/liveness.ts';
+import type { NodeRecord } from '../../src/domain/nodes/node-record.ts';
+import type { TaskRecord } from '../../src/domain/tasks/records.ts';
+import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
+import type { Timing } from '../../src/domain/tasks/timing.ts';
+import { admitted } from '../../src/domain/testing/admitted.ts';
 import { MusterError } from '../../src/lib/errors.ts';
 import type { Clock as ClockPort } from '../../src/lib/ports/clock.ts';
 import type { LinkSession } from '../../src/platform/link/controller/links.ts';
 import type { LinkMessage } from '../../src/platform/link/model/messages.ts';
 import { commitWith } from '../../src/platform/store/controller/collection.ts';
 import { policyOf } from '../../src/policy/testing/policies.ts';
+import { ackDraft } from '../../src/scheduler/outbox.ts';
+import { createScheduler } from '../../src/scheduler/testing/scheduler.ts';
+import type { DispatcherView } from '../../src/scheduler/view.ts';
 import { Services } from '../../src/services/controller/services.ts';
 import type { ServiceRecord } from '../../src/services/model/service.ts';
 import { Volumes } from '../../src/services/volumes/controller.ts';
-import type { TaskRecord } from '../../src/tasks/model/records.ts';
-import { ackDraft } from '../../src/tasks/model/scheduler/outbox.ts';
-import type { DispatcherView } from '../../src/tasks/model/scheduler/view.ts';
-import type { TaskSpec } from '../../src/tasks/model/spec.ts';
-import type { Timing } from '../../src/tasks/model/timing.ts';
-import { admitted } from '../../src/tasks/testing/admitted.ts';
-import { createScheduler } from '../../src/tasks/testing/scheduler.ts';
 import type { SimPolicy } from './constraints.ts';
 import type { Faults } from './faults.ts';
 import { GangSubmitter } from './gangs.ts';

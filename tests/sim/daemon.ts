@@ -1,20 +1,20 @@
 /** The simulated worker daemon, which wraps the production executor. */
 
-import type { NodePolicy } from '../../src/cluster/nodes/model/policy.ts';
+import type { NodePolicy } from '../../src/domain/nodes/policy.ts';
+import type { Assignment } from '../../src/domain/tasks/assignment.ts';
+import type { Readiness } from '../../src/domain/tasks/outcome.ts';
 import type {
   DataOf,
   LinkMessage,
   OutgoingMessage,
 } from '../../src/platform/link/model/messages.ts';
-import type { Assignment } from '../../src/tasks/model/assignment.ts';
+import { features } from '../../src/scheduler/placement/demand.ts';
+import { defaultPolicy } from '../../src/scheduler/placement/node-policy.ts';
 import {
   Executor,
   type ExecutorCommand,
   type ExecutorInput,
-} from '../../src/tasks/model/executor.ts';
-import type { Readiness } from '../../src/tasks/model/outcome.ts';
-import { features } from '../../src/tasks/model/placement/demand.ts';
-import { defaultPolicy } from '../../src/tasks/model/placement/node-policy.ts';
+} from '../../src/worker/model/executor.ts';
 import { Host } from './host.ts';
 import type { Directory, Machine } from './machine.ts';
 import { detectionMsMax, type Process } from './process.ts';

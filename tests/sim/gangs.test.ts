@@ -1,7 +1,7 @@
 /** Simulates multi-node jobs: under random faults, and in scripted cases of starvation and deadlock. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { defaultTiming as timing } from '../../src/tasks/model/timing.ts';
+import { defaultTiming as timing } from '../../src/domain/tasks/timing.ts';
 import { seedsOr } from '../support/soak.ts';
 import { Controller } from './controller.ts';
 import { noFaults as faults } from './faults.ts';

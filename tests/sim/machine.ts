@@ -1,7 +1,8 @@
 /** A simulated worker machine. */
-import type { Assignment } from '../../src/tasks/model/assignment.ts';
-import type { Resources } from '../../src/tasks/model/placement/resources.ts';
-import type { Timing } from '../../src/tasks/model/timing.ts';
+
+import type { Resources } from '../../src/domain/nodes/resources.ts';
+import type { Assignment } from '../../src/domain/tasks/assignment.ts';
+import type { Timing } from '../../src/domain/tasks/timing.ts';
 import type { Controller } from './controller.ts';
 import { Daemon } from './daemon.ts';
 import type { Faults } from './faults.ts';

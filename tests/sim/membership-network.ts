@@ -5,11 +5,11 @@ import type {
   SerfOptions,
   SerfOutput,
 } from '../../src/cluster/gossip/model/serf/serf-types.ts';
-import { profiles } from '../../src/cluster/gossip/model/swim/profile.ts';
 import type { SwimRandom } from '../../src/cluster/gossip/model/swim/random.ts';
 import type { SwimInput } from '../../src/cluster/gossip/model/swim/swim-types.ts';
 import type { WireSettings } from '../../src/cluster/gossip/model/wire/settings.ts';
 import { StreamDecoder } from '../../src/cluster/gossip/model/wire/stream.ts';
+import { profiles } from '../../src/domain/cluster/gossip-profile.ts';
 import { Heap } from '../../src/lib/heap.ts';
 import type { Address } from '../../src/lib/ip-address.ts';
 

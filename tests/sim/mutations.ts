@@ -12,16 +12,16 @@ export interface Mutation {
   readonly to: string;
 }
 
-const dispatcher = 'src/tasks/model/scheduler/dispatcher.ts';
-const tasks = 'src/tasks/model/scheduler/active-tasks.ts';
-const executor = 'src/tasks/model/executor.ts';
-const node = 'src/tasks/model/scheduler/scheduler-node.ts';
-const nodeSet = 'src/tasks/model/scheduler/node-set.ts';
-const liveness = 'src/cluster/nodes/model/liveness.ts';
-const outbox = 'src/tasks/model/scheduler/outbox.ts';
-const after = 'src/tasks/model/scheduler/after-attempt.ts';
-const rules = 'src/tasks/model/placement/rules.ts';
-const trust = 'src/tasks/model/placement/trust.ts';
+const dispatcher = 'src/scheduler/dispatcher.ts';
+const tasks = 'src/scheduler/active-tasks.ts';
+const executor = 'src/worker/model/executor.ts';
+const node = 'src/scheduler/scheduler-node.ts';
+const nodeSet = 'src/scheduler/node-set.ts';
+const liveness = 'src/domain/nodes/liveness.ts';
+const outbox = 'src/scheduler/outbox.ts';
+const after = 'src/scheduler/after-attempt.ts';
+const rules = 'src/scheduler/placement/rules.ts';
+const trust = 'src/scheduler/placement/trust.ts';
 const service = 'src/services/model/service.ts';
 const routes = 'src/services/model/routes.ts';
 const queue = 'src/tasks/controller/queue.ts';
@@ -305,13 +305,13 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a success counts as cancelled',
-    file: 'src/tasks/model/attempt-result.ts',
+    file: 'src/scheduler/attempt-result.ts',
     from: 'if (isKnown && exitCode === 0 && reason === undefined)',
     to: 'if (isKnown && exitCode === 0 && reason === undefined && ending === null)',
   },
   {
     name: 'an attempt that exited before its timeout is reported as timed out',
-    file: 'src/tasks/model/attempt-result.ts',
+    file: 'src/scheduler/attempt-result.ts',
     from: 'if (isKnown && (wasKilled || isEarly))',
     to: 'if (isKnown && wasKilled && !isEarly)',
   },
@@ -324,7 +324,7 @@ export const mutations: readonly Mutation[] = [
   },
   {
     name: 'a cancelled task is placed',
-    file: 'src/tasks/model/scheduler/active-task.ts',
+    file: 'src/scheduler/active-task.ts',
     from: "return this.record.state === 'queued' && !this.awaitsLookup && !this.isFollower;",
     to: 'return true;',
   },

@@ -2,7 +2,7 @@
  * Runs one deterministic simulation of the scheduler: a workload under random faults, followed by a
  * fault-free period in which the cluster must converge.
  */
-import { defaultTiming, type Timing } from '../../src/tasks/model/timing.ts';
+import { defaultTiming, type Timing } from '../../src/domain/tasks/timing.ts';
 import { Chaos } from './chaos.ts';
 import { Controller } from './controller.ts';
 import { type Faults, randomFaults } from './faults.ts';

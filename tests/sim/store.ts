@@ -1,12 +1,12 @@
 /** The simulated controller's durable store. */
-import type { NodeRecord } from '../../src/cluster/identity/model/node-record.ts';
+import type { NodeRecord } from '../../src/domain/nodes/node-record.ts';
+import type { AttemptRecord, TaskRecord } from '../../src/domain/tasks/records.ts';
+import { isTerminal } from '../../src/domain/tasks/states.ts';
 import type { Write } from '../../src/platform/store/ports.ts';
+import type { Batch } from '../../src/scheduler/outbox.ts';
+import { endedAttempts } from '../../src/scheduler/testing/cluster.ts';
 import type { ServiceRecord } from '../../src/services/model/service.ts';
 import type { VolumeRecord } from '../../src/services/volumes/controller.ts';
-import type { AttemptRecord, TaskRecord } from '../../src/tasks/model/records.ts';
-import type { Batch } from '../../src/tasks/model/scheduler/outbox.ts';
-import { isTerminal } from '../../src/tasks/model/states.ts';
-import { endedAttempts } from '../../src/tasks/testing/cluster.ts';
 import type { SimPolicy } from './constraints.ts';
 import type { World } from './world.ts';
 

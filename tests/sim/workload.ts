@@ -1,6 +1,7 @@
 /** Generates the simulation's workload. */
+
+import type { TaskSpec } from '../../src/domain/tasks/spec.ts';
 import { makeTaskId } from '../../src/lib/ids.ts';
-import type { TaskSpec } from '../../src/tasks/model/spec.ts';
 import { hasLostVolume, volumeNamesOf, workloadNames } from './constraints.ts';
 import type { Controller } from './controller.ts';
 import { mustWait } from './mirror.ts';

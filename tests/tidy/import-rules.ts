@@ -29,6 +29,7 @@ const directories = new Set([...featureOrder, 'cli', 'client', 'daemon', 'privil
 const layerPatterns: readonly (readonly [RegExp, Layer])[] = [
   [/^console\//, 'console'],
   [/^src\/client\//, 'client'],
+  [/^src\/(domain|scheduler)\//, 'model'],
   [/\/cli(\/|\.ts$)/, 'cli'],
   [/\/api(\/|\.ts$)/, 'api'],
   [/\/model\/|\/(limits|link-messages)\.ts$|^src\/lib\/[^/]+$/, 'model'],

@@ -4,17 +4,15 @@
  */
 import { type Finding, isTest, lineAt, matchesByLine, type SourceFile } from './source.ts';
 
-const privileged = /^src\/(tasks\/files|drivers|privileged)\/.*\.ts$/;
+const privileged = /^src\/(storage|drivers|privileged)\/.*\.ts$/;
 /** Code in a directory of this name runs only in a confined process. */
 const confined = /\/confined\//;
 
 /** Files that may use paths, each with the reason. The rule reports entries that are not needed. */
 export const pathExemptions: Readonly<Record<string, string>> = {
-  'src/tasks/files/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
-  'src/tasks/files/environment-store.ts':
-    'only the daemon writes to the store, and names are hashes',
-  'src/tasks/files/path-directory.ts':
-    'runs only on Windows and macOS, with the same rights as a task',
+  'src/storage/blob-store.ts': 'only the daemon writes to the store, and names are hashes',
+  'src/storage/environment-store.ts': 'only the daemon writes to the store, and names are hashes',
+  'src/storage/path-directory.ts': 'runs only on Windows and macOS, with the same rights as a task',
   'src/drivers/portable/job-object.ts':
     'runs only on Windows and macOS, with the same rights as a task',
   'src/drivers/portable/portable-driver.ts':

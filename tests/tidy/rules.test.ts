@@ -336,7 +336,7 @@ describe('the rule for paths in privileged code', () => {
   });
 
   test('skips confined code and exempt files, and reports stale exemptions', () => {
-    const files = [path, 'src/tasks/files/confined/x.ts'].map((name) =>
+    const files = [path, 'src/storage/confined/x.ts'].map((name) =>
       example(name, `${imports} load(a);`),
     );
     const exemptions = { [path]: 'needed', 'src/drivers/gone.ts': 'stale' };

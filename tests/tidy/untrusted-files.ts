@@ -13,7 +13,7 @@ const exempt = /\/engine\.ts$/;
  */
 export function untrustedTrees(files: readonly SourceFile[]): readonly Finding[] {
   return files
-    .filter(({ path }) => /^src\/(tasks\/files|drivers\/(process|images|container))\//.test(path))
+    .filter(({ path }) => /^src\/(storage|drivers\/(process|images|container))\//.test(path))
     .filter(({ path }) => !isTest(path) && !exempt.test(path))
     .filter(({ path }) => !blobStore.test(path))
     .flatMap(({ path, text }) =>

@@ -3,21 +3,21 @@
 import { readFileSync } from 'node:fs';
 import { accountLimits } from '../../src/accounts/limits.ts';
 import { serfLimits, swimLimits, wireLimits } from '../../src/cluster/gossip/model/wire/limits.ts';
-import { clusterLimits } from '../../src/cluster/limits.ts';
-import { driverLimits } from '../../src/drivers/limits.ts';
+import { clusterLimits } from '../../src/domain/cluster/limits.ts';
+import { memoryLimits } from '../../src/domain/memory/limits.ts';
+import { driverLimits } from '../../src/domain/runtimes/limits.ts';
+import { taskLimits } from '../../src/domain/tasks/limits.ts';
+import { eventLimits } from '../../src/events/limits.ts';
 import { gatewayLimits } from '../../src/gateway/limits.ts';
 import { formatDuration } from '../../src/lib/duration.ts';
 import { limits } from '../../src/lib/limits.ts';
 import { formatSize } from '../../src/lib/size.ts';
 import { mcpLimits } from '../../src/mcp/limits.ts';
-import { memoryLimits } from '../../src/memory/limits.ts';
-import { eventLimits } from '../../src/observability/events/limits.ts';
 import { observabilityLimits } from '../../src/observability/limits.ts';
 import { platformLimits } from '../../src/platform/limits.ts';
 import { policyLimits } from '../../src/policy/limits.ts';
 import { poolLimits } from '../../src/pools/limits.ts';
 import { serviceLimits } from '../../src/services/limits.ts';
-import { taskLimits } from '../../src/tasks/limits.ts';
 import { webLimits } from '../../src/web/limits.ts';
 import { generatedFrom } from './generated-from.ts';
 
@@ -31,17 +31,17 @@ const sections: readonly Section[] = [
   { title: 'Accounts and sign-in', source: 'src/accounts/limits.ts', values: accountLimits },
   {
     title: 'Cluster membership and inventory',
-    source: 'src/cluster/limits.ts',
+    source: 'src/domain/cluster/limits.ts',
     values: clusterLimits,
   },
-  { title: 'Tasks', source: 'src/tasks/limits.ts', values: taskLimits },
+  { title: 'Tasks', source: 'src/domain/tasks/limits.ts', values: taskLimits },
   { title: 'Policies', source: 'src/policy/limits.ts', values: policyLimits },
   { title: 'Pools', source: 'src/pools/limits.ts', values: poolLimits },
-  { title: 'Drivers and images', source: 'src/drivers/limits.ts', values: driverLimits },
+  { title: 'Drivers and images', source: 'src/domain/runtimes/limits.ts', values: driverLimits },
   { title: 'Services', source: 'src/services/limits.ts', values: serviceLimits },
   { title: 'Gateway', source: 'src/gateway/limits.ts', values: gatewayLimits },
-  { title: 'Remote memory', source: 'src/memory/limits.ts', values: memoryLimits },
-  { title: 'Events', source: 'src/observability/events/limits.ts', values: eventLimits },
+  { title: 'Remote memory', source: 'src/domain/memory/limits.ts', values: memoryLimits },
+  { title: 'Events', source: 'src/events/limits.ts', values: eventLimits },
   {
     title: 'Alerts and logs',
     source: 'src/observability/limits.ts',

@@ -1,9 +1,10 @@
 /** Generator of the state machine reference. */
-import { joinRequestTransitions } from '../../src/cluster/enrolment/model/join-messages.ts';
-import { nodeTransitions } from '../../src/cluster/nodes/model/liveness.ts';
-import { caTransitions } from '../../src/cluster/pki/model/ca-rotation.ts';
+
+import { caTransitions } from '../../src/domain/cluster/ca-rotation.ts';
+import { joinRequestTransitions } from '../../src/domain/cluster/join-messages.ts';
+import { nodeTransitions } from '../../src/domain/nodes/liveness.ts';
+import { attemptTransitions, taskTransitions } from '../../src/domain/tasks/states.ts';
 import { alertTransitions } from '../../src/observability/alerts/model/alert.ts';
-import { attemptTransitions, taskTransitions } from '../../src/tasks/model/states.ts';
 import { generatedFrom } from './generated-from.ts';
 
 type Transitions = Readonly<Record<string, Readonly<Record<string, string>>>>;
@@ -14,20 +15,20 @@ const machines: readonly { title: string; about: string; source: string; table: 
     title: 'Tasks',
     about:
       'A task is work that runs to completion. Between attempts it is `queued` or `pending` again.',
-    source: 'src/tasks/model/states.ts',
+    source: 'src/domain/tasks/states.ts',
     table: taskTransitions,
   },
   {
     title: 'Attempts',
     about: 'An attempt is one placement of a task on a node. Its number is the fencing epoch.',
-    source: 'src/tasks/model/states.ts',
+    source: 'src/domain/tasks/states.ts',
     table: attemptTransitions,
   },
   {
     title: 'Nodes',
     about:
       'The controller derives the liveness of a node from its control link, gossip and beacons.',
-    source: 'src/cluster/nodes/model/liveness.ts',
+    source: 'src/domain/nodes/liveness.ts',
     table: nodeTransitions,
   },
   {
@@ -40,14 +41,14 @@ const machines: readonly { title: string; about: string; source: string; table: 
     title: 'Join requests',
     about:
       'A request from a machine to join the cluster. It waits for a person to approve or deny it.',
-    source: 'src/cluster/enrolment/model/join-messages.ts',
+    source: 'src/domain/cluster/join-messages.ts',
     table: joinRequestTransitions,
   },
   {
     title: 'CA rotation',
     about:
       'Exactly one CA signs at a time. In `settled`, only that CA is trusted; in other states, previous CAs are trusted too.',
-    source: 'src/cluster/pki/model/ca-rotation.ts',
+    source: 'src/domain/cluster/ca-rotation.ts',
     table: caTransitions,
   },
 ];

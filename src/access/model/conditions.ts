@@ -1,6 +1,6 @@
 /** The conditions from which the access rules are built, and the facts that they read. */
 
-import { type ApiRole, hasRole, scopesAllow } from '../../accounts/model/roles.ts';
+import { type ApiRole, hasRole, scopesAllow } from '../../domain/roles.ts';
 import type { Owned } from '../../lib/principals.ts';
 import type { Condition } from './decide.ts';
 

@@ -1,6 +1,6 @@
 /** The form of an access rule, and how it is evaluated. */
 
-import type { ApiRole, Scope } from '../../accounts/model/roles.ts';
+import type { ApiRole, Scope } from '../../domain/roles.ts';
 import type { Owned } from '../../lib/principals.ts';
 
 /** The fields of a principal that rules can read. */

@@ -1,7 +1,7 @@
 /** Hand-written cases for every access rule, and a check that they notice any change to a rule. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ApiRole } from '../../accounts/model/roles.ts';
+import type { ApiRole } from '../../domain/roles.ts';
 import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
 import { type Grantable, type Use } from './conditions.ts';
 import { allows, type Owners, type Rule, type Subject } from './decide.ts';

@@ -1,10 +1,10 @@
 /** API schemas and endpoints for API keys. */
 
+import { apiRoles, scopes } from '../../domain/roles.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, Id, named, refTo } from '../../platform/http/api/endpoint.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { accountLimits } from '../limits.ts';
-import { apiRoles, scopes } from '../model/roles.ts';
 
 export const Role = Type.Enum([...apiRoles]);
 

@@ -1,4 +1,6 @@
 /** API schemas and endpoints for console sessions and sign-in links. */
+
+import { apiRoles } from '../../domain/roles.ts';
 import { nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,7 +10,6 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { apiRoles } from '../model/roles.ts';
 import { Role } from './keys.ts';
 
 const session = {

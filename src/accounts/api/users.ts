@@ -1,11 +1,11 @@
 /** API schemas and endpoints for user accounts. */
 
+import { accountWeights, userNamePattern } from '../../domain/roles.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { Count, nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
 import { platformLimits } from '../../platform/limits.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { accountLimits } from '../limits.ts';
-import { accountWeights, userNamePattern } from '../model/roles.ts';
 import { RequestsPerMinute, Role } from './keys.ts';
 
 const quota = 'quota for all running work of the account together; null means no limit';

@@ -3,13 +3,13 @@
 import { type Cli, listing, showing } from '../../cli/cli.ts';
 import { readNewPassword, readOwnPassword } from '../../cli/prompt.ts';
 import { type Fields, fromNow, viewOf, yesNo } from '../../cli/render/column.ts';
+import type { ApiRole, Scope } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { AuditView } from '../api/audit.ts';
 import type { CreatedKeyView, KeyView } from '../api/keys.ts';
 import type { SessionView, SigninLinkView } from '../api/sessions.ts';
 import type { UserView } from '../api/users.ts';
-import type { ApiRole, Scope } from '../model/roles.ts';
 
 type Arguments = readonly string[];
 const auditLimit = 50;

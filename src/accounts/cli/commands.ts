@@ -8,10 +8,10 @@ import {
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
+import { accountWeights, apiRoles, scopes } from '../../domain/roles.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { parseSize } from '../../lib/size.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { accountLimits } from '../limits.ts';
-import { accountWeights, apiRoles, scopes } from '../model/roles.ts';
 
 const rateLimit = {
   word: 'all',

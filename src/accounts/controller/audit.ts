@@ -3,6 +3,8 @@
  * endpoints.
  */
 
+import type { ApiRole } from '../../domain/roles.ts';
+import type { AuditRecord } from '../../domain/tasks/records.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
@@ -22,10 +24,8 @@ import {
 } from '../../platform/http/api/handlers.ts';
 import { AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../platform/store/ports.ts';
-import type { AuditRecord } from '../../tasks/model/records.ts';
 import type { AuditView, audit as endpoints } from '../api/audit.ts';
 import { accountLimits } from '../limits.ts';
-import type { ApiRole } from '../model/roles.ts';
 
 /** Maximum number of rate limiters. Above it, the oldest is evicted. */
 const limitersMax = 10_000;

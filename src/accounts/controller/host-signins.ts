@@ -1,9 +1,10 @@
 /**
  * Sign-in with the operating system accounts of the controller's host, and their mapping to roles.
  */
+
+import { type ApiRole, apiRoles, isUserName } from '../../domain/roles.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { type Config, listOf } from '../../platform/config/model/config.ts';
-import { type ApiRole, apiRoles, isUserName } from '../model/roles.ts';
 import type { HostAccounts } from '../ports.ts';
 
 /** Interval at which the groups of signed-in accounts are checked again. */

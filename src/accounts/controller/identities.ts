@@ -2,16 +2,7 @@
  * Resolves credentials and task owners to identities and roles. Also revokes the credentials that
  * were created by a removed key, user or node.
  */
-import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
-import type {
-  Identity,
-  IdentitySource,
-  KeyIdentity,
-  LocalUser,
-  SessionIdentity,
-} from '../../platform/http/ports.ts';
-import type { Step } from '../../platform/store/controller/collection.ts';
+import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import {
   type ApiRole,
   type Creator,
@@ -21,7 +12,16 @@ import {
   linkActor,
   parseLinkActor,
   type UserRecord,
-} from '../model/roles.ts';
+} from '../../domain/roles.ts';
+import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
+import type {
+  Identity,
+  IdentitySource,
+  KeyIdentity,
+  LocalUser,
+  SessionIdentity,
+} from '../../platform/http/ports.ts';
+import type { Step } from '../../platform/store/controller/collection.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';

@@ -1,6 +1,7 @@
 /** API keys: storage and verification. */
 import { hash } from 'node:crypto';
-import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
+import { caFingerprintBytes } from '../../domain/cluster/join-code.ts';
+import type { ApiRole, Creator, Scope } from '../../domain/roles.ts';
 import { encodeBase32, fromHex } from '../../lib/bytes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -21,7 +22,6 @@ import {
   formatApiKey,
   parseApiKey,
 } from '../model/api-key.ts';
-import type { ApiRole, Creator, Scope } from '../model/roles.ts';
 
 /**
  * Maximum number of entries in the cache of verified key strings. The cache needs its own limit,

@@ -1,8 +1,9 @@
 /** Single sign-on: creates or updates the account of an OpenID Connect identity, and starts a session. */
+
+import type { ApiRole, UserRecord } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import { type OidcIdentity, oidcRoleOf, oidcUserName } from '../model/oidc.ts';
-import type { ApiRole, UserRecord } from '../model/roles.ts';
 import type { OidcChecks, OidcProvider } from '../ports.ts';
 import type { Audit } from './audit.ts';
 import type { Identities } from './identities.ts';

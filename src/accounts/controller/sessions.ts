@@ -1,5 +1,6 @@
 /** Browser sessions and single-use sign-in links. */
 import { hash } from 'node:crypto';
+import { type ApiRole, type Creator, isCreatedBy } from '../../domain/roles.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
@@ -10,7 +11,6 @@ import {
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { accountLimits } from '../limits.ts';
-import { type ApiRole, type Creator, isCreatedBy } from '../model/roles.ts';
 
 /** Lifetime of a single-use sign-in link. */
 export const signinLinkLifetimeMs = 10 * 60_000;

@@ -1,11 +1,12 @@
 /** Handlers for the user endpoints. */
+
+import type { UserRecord } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Call } from '../../platform/controller/module.ts';
 import { userOf } from '../../platform/http/api/caller.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { users as endpoints, UserView } from '../api/users.ts';
-import type { UserRecord } from '../model/roles.ts';
 import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 import type { Users } from './users.ts';

@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import type { StoredPassword } from '../../domain/roles.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import type { StoredPassword } from '../model/roles.ts';
 import type { Passwords } from '../ports.ts';
 import { Users } from './users.ts';
 

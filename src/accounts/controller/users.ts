@@ -1,4 +1,7 @@
 /** Cluster user accounts: storage and password rules. */
+
+import type { AccountLimits } from '../../domain/roles.ts';
+import { type ApiRole, isUserName, type OidcSubject, type UserRecord } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { platformLimits } from '../../platform/limits.ts';
@@ -9,8 +12,6 @@ import {
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { accountLimits } from '../limits.ts';
-import type { AccountLimits } from '../model/roles.ts';
-import { type ApiRole, isUserName, type OidcSubject, type UserRecord } from '../model/roles.ts';
 import type { Passwords } from '../ports.ts';
 
 export interface UsersDeps {

@@ -1,8 +1,8 @@
 /** The format, parsing and validation of API keys. */
-import { caFingerprintBytes } from '../../cluster/enrolment/model/join-code.ts';
+import { caFingerprintBytes } from '../../domain/cluster/join-code.ts';
+import type { ApiRole, Creator, Scope } from '../../domain/roles.ts';
 import { decodeBase32, encodeBase32, equalBytes, fromHex } from '../../lib/bytes.ts';
 import { type Parsed, parseFailure } from '../../lib/errors.ts';
-import type { ApiRole, Creator, Scope } from './roles.ts';
 
 /**
  * An API key has the form `mk1_<CA fingerprint>_<key id>_<secret>`, with each part in base32. The

@@ -1,8 +1,8 @@
 /** Tests the mapping of host accounts and groups to roles. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { isUserName } from '../../domain/roles.ts';
 import { hostAccountOf, hostRole, hostUser, mayHaveRole } from '../controller/host-signins.ts';
-import { isUserName } from './roles.ts';
 
 const roles = { admin: ['@sudo', 'carol'], operator: ['alice', '@users'], viewer: ['@users'] };
 

@@ -1,5 +1,5 @@
 /** Maps an identity from an OpenID Connect provider to a user name and a role. */
-import { type ApiRole, apiRoles, isUserName, type OidcSubject } from './roles.ts';
+import { type ApiRole, apiRoles, isUserName, type OidcSubject } from '../../domain/roles.ts';
 
 export interface OidcIdentity extends OidcSubject {
   /** The claims of the ID token and of the userinfo response. */

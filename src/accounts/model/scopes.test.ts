@@ -1,7 +1,7 @@
 /** Tests which routes each API key scope grants access to. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { scopes, scopesAllow } from './roles.ts';
+import { scopes, scopesAllow } from '../../domain/roles.ts';
 
 test('a scope grants access to its own tags only', () => {
   assert.equal(scopesAllow(['tasks'], 'tasks'), true);

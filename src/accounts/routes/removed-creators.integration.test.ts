@@ -5,10 +5,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { JoinCodeView } from '../../cluster/enrolment/api.ts';
-import { decodeJoinCode } from '../../cluster/enrolment/model/join-code.ts';
 import { joinByCode } from '../../cluster/enrolment/node.ts';
 import { testApplicant } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
+import { decodeJoinCode } from '../../domain/cluster/join-code.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import { contextForCaller } from '../../platform/http/api/handlers.ts';

@@ -2,8 +2,9 @@
  * Divides the entries of a directory into archives. A boundary depends only on the entry before it, as in
  * content-defined chunking, so an added, changed or deleted file affects only its own archive or a neighbour.
  */
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { ArchiveEntry } from '../../lib/tar-writer.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 
 /** The cost of an entry apart from its content, expressed in bytes. */
 const entryCostBytes = 4096;

@@ -9,10 +9,10 @@ import {
   type Stats,
 } from 'node:fs';
 import { posix } from 'node:path';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { withSlashes } from '../../lib/operating-system.ts';
 import type { ArchiveEntry } from '../../lib/tar-writer.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { fileError } from '../errors.ts';
 import { IgnoreRules } from './ignore-rules.ts';
 

@@ -37,14 +37,14 @@ export function define(program: MusterCommand, run: Run): void {
       max: 10_000,
     })
     .choice('--kind <kind>', 'show only events of this kind', ['node', 'task', 'alert', 'cluster'])
-    .remoteAction(run(async () => (await import('../../observability/events/cli.ts')).showEvents));
+    .remoteAction(run(async () => (await import('../../events/cli.ts')).showEvents));
 
   defineLogs(program, run);
 
   leaf(program, 'doctor', 'diagnose problems with this machine and its network', [
     ['muster doctor', 'works while the node is down; exits with 1 if it finds a blocker'],
     ['muster doctor --format json', 'machine-readable output'],
-  ]).action(run(async () => (await import('../doctor/cli.ts')).runDoctorCommand));
+  ]).action(run(async () => (await import('../../observability/doctor/cli.ts')).runDoctorCommand));
 
   leaf(program, 'backup <directory>', 'write a consistent backup of the cluster state', [
     ['muster backup /mnt/usb/muster-today', 'runs online; the directory must not exist'],

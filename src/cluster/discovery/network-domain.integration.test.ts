@@ -4,7 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { networkDomain } from '../inventory/probes/host-probe.ts';
+import { networkDomain } from '../../nodes/inventory/probes/host-probe.ts';
 
 test('the network domain comes from resolv.conf or the host name, ignoring public domains', (context) => {
   const directory = mkdtempSync(join(tmpdir(), 'domain-'));

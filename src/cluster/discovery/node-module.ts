@@ -1,7 +1,7 @@
 /** Node module that announces this node on the LAN and locates controllers. */
 
+import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
 import type { Gossip } from '../gossip/node/gossip.ts';
 import type { ClonedControllerGuard } from '../identity/node/cloned-controller.ts';
 import { controllerCandidates } from '../identity/node/membership.ts';

@@ -1,6 +1,8 @@
 /** API schemas and endpoints for join codes and join requests. */
 
-import { localRoles } from '../../accounts/model/roles.ts';
+import { JoinAnswer, JoinOffer, JoinProgress } from '../../domain/cluster/join-messages.ts';
+import { nodeRoles } from '../../domain/nodes/node-roles.ts';
+import { localRoles } from '../../domain/roles.ts';
 import { nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -10,9 +12,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { nodeRoles } from '../identity/model/node-roles.ts';
 import { defaultLocalRoleFor } from '../identity/model/trust.ts';
-import { JoinAnswer, JoinOffer, JoinProgress } from './model/join-messages.ts';
 
 export const LocalRole = Type.Enum([...localRoles]);
 
@@ -67,7 +67,7 @@ export const JoinRequest = namedObject('JoinRequest', {
 });
 export type JoinRequestView = Wire<typeof JoinRequest>;
 
-/** Responses to a machine that is not yet a member. See `model/join-messages.ts`. */
+/** Responses to a machine that is not yet a member. See `src/domain/cluster/join-messages.ts`. */
 export const JoinResponseSchema = named('JoinResponse', JoinAnswer);
 export const JoinOfferSchema = named('JoinOffer', JoinOffer);
 export const JoinProgressSchema = named('JoinProgress', JoinProgress);

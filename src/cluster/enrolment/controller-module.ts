@@ -1,18 +1,18 @@
 /** Controller module for enrolment: join codes, join requests and node certificates. */
 
 import type { Identities } from '../../accounts/controller/identities.ts';
+import type { ClusterFacts, ControllerAddress } from '../../domain/cluster/join-messages.ts';
+import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import type { ExecutableOperations } from '../../install/controller.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { LanProbe } from '../../lib/ports/network.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import type { NodeRecord } from '../identity/model/node-record.ts';
 import type { ClusterCa } from '../pki/controller.ts';
 import type { ControllerView } from './api.ts';
 import { joining } from './api.ts';
 import type { DialBack, JoinRequestInfo, RenewalRequest } from './controller/admission.ts';
 import { Enrolment } from './controller/enrolment.ts';
 import { invitationAddresses, JoinOperations, joiningOperations } from './controller/operations.ts';
-import type { ClusterFacts, ControllerAddress } from './model/join-messages.ts';
 
 export interface EnrolmentAdapters {
   readonly lanProbe: LanProbe;

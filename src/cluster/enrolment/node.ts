@@ -3,6 +3,21 @@
  */
 
 import { createHash, X509Certificate } from 'node:crypto';
+import { isValidAt } from '../../domain/cluster/certificates.ts';
+import type { MakeCertificateRequest, NodeIdentity } from '../../domain/cluster/credentials.ts';
+import {
+  caFingerprintBytes,
+  decodeJoinCode,
+  defaultHttpsPort,
+  type JoinCode,
+} from '../../domain/cluster/join-code.ts';
+import {
+  JoinAnswer,
+  type JoinApplication,
+  JoinOffer,
+  JoinProgress,
+} from '../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { equalBytes, toHex } from '../../lib/bytes.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { splitHostPort, withDefaultPort } from '../../lib/ip-address.ts';
@@ -12,25 +27,10 @@ import { errorsOf, raceStaggered } from '../../lib/race.ts';
 import type { Static, TSchema } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { configuredReach, isEphemeral, textOf } from '../../platform/config/model/config.ts';
+import type { JoinClient } from '../../platform/link/ports.ts';
 import type { NodeDeps } from '../../platform/node/context.ts';
-import type { JoinClient } from '../../tasks/ports/controller-client.ts';
-import type { MakeCertificateRequest, NodeIdentity } from '../identity/model/credentials.ts';
 import { validityOf } from '../identity/node/membership.ts';
-import { clusterLimits } from '../limits.ts';
-import { isValidAt } from '../pki/model/certificates.ts';
 import { approvalDigits, commitmentTo, joinStatement, nonceBytes } from './model/approval.ts';
-import {
-  caFingerprintBytes,
-  decodeJoinCode,
-  defaultHttpsPort,
-  type JoinCode,
-} from './model/join-code.ts';
-import {
-  JoinAnswer,
-  type JoinApplication,
-  JoinOffer,
-  JoinProgress,
-} from './model/join-messages.ts';
 
 export interface Applicant {
   readonly identity: NodeIdentity;

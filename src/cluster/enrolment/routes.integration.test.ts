@@ -2,14 +2,14 @@
 import assert from 'node:assert/strict';
 import { after, before, test } from 'node:test';
 import { type TestCluster, testCluster } from '../../daemon/testing/cluster.ts';
+import { decodeJoinCode } from '../../domain/cluster/join-code.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
+import type { NodeView } from '../../nodes/api.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import { HttpsControllerFiles, HttpsJoinClient } from '../../platform/link/controller-client.ts';
-import { FileBlobs } from '../../tasks/files/blob-store.ts';
-import type { NodeView } from '../nodes/api.ts';
+import { FileBlobs } from '../../storage/blob-store.ts';
 import type { ActiveJoinCodeView, JoinCodeView, JoinRequestView } from './api.ts';
-import { decodeJoinCode } from './model/join-code.ts';
 import { joinByApproval, joinByCode } from './node.ts';
 import { testApplicant } from './testing/cluster.ts';
 

@@ -3,6 +3,14 @@
  */
 
 import type { FastifyReply } from 'fastify';
+import {
+  JoinByApproval,
+  JoinByCode,
+  JoinPoll,
+  JoinReveal,
+  NodeRenewal,
+  NodeRenewed,
+} from '../../domain/cluster/join-messages.ts';
 import { PlatformField } from '../../install/api.ts';
 import { type ExecutableOperations, installScript } from '../../install/controller.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -25,14 +33,6 @@ import { abortOnPermissionLoss } from '../../platform/http/streams.ts';
 import { JoinOfferSchema, JoinProgressSchema, JoinResponseSchema } from './api.ts';
 import type { JoinOperations } from './controller/operations.ts';
 import type { enrolmentModule } from './controller-module.ts';
-import {
-  JoinByApproval,
-  JoinByCode,
-  JoinPoll,
-  JoinReveal,
-  NodeRenewal,
-  NodeRenewed,
-} from './model/join-messages.ts';
 
 /** Adds the hand-written routes of enrolment. */
 export function addEnrolmentRoutes(

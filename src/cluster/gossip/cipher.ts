@@ -12,9 +12,9 @@ import {
   randomFillSync,
   verify,
 } from 'node:crypto';
+import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { BeaconCrypto } from '../discovery/model/codec.ts';
-import { clusterLimits } from '../limits.ts';
 import { type CipherKey, KeyRing, keyBytes, type MakeCipherKey } from './model/wire/key-ring.ts';
 
 /**

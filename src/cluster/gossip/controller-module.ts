@@ -4,8 +4,8 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { newGossipKey } from '../enrolment/controller/create-cluster.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../identity/ports.ts';
-import { decodeNodeTags } from '../nodes/model/node-tags.ts';
 import { GossipKeyRotation } from './controller/key-rotation.ts';
+import { decodeNodeTags } from './model/node-tags.ts';
 import type { Member } from './model/serf/serf-types.ts';
 
 const keysDocument = { collection: 'settings', id: 'gossip_keys' } as const;

@@ -1,6 +1,6 @@
 /** Converts a node's stored identity key for verifying its signatures. */
 import { createPublicKey, type KeyObject } from 'node:crypto';
-import type { NodeRecord } from './model/node-record.ts';
+import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 
 export function identityKeyOf({
   identityPublicKey,

@@ -11,13 +11,13 @@ import {
 } from 'node:crypto';
 import { access, mkdir, mkdtemp, rename, rm } from 'node:fs/promises';
 import { join } from 'node:path';
+import type { NodeIdentity } from '../../domain/cluster/credentials.ts';
+import { nodeIdOfKey } from '../../domain/nodes/node-id.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
 import { matches } from '../../lib/validate.ts';
-import type { NodeIdentity } from './model/credentials.ts';
 import { isSameMachine, type MachineIds } from './model/machine-ids.ts';
-import { nodeIdOfKey } from './model/node-id.ts';
 
 /**
  * The result of `openIdentity`. `moved` means that the directory came from another machine, which

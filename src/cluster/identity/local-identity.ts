@@ -1,5 +1,8 @@
 /** Selects the daemon's identity at startup, and detects cloned controllers. */
 
+import { checkNodeIdentity } from '../../domain/cluster/certificates.ts';
+import type { NodeIdentity, TlsCredentials } from '../../domain/cluster/credentials.ts';
+import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
 import { sendRequest } from '../../lib/net/http-request.ts';
@@ -8,11 +11,8 @@ import type { Endpoint } from '../../lib/ports/network.ts';
 import { Type } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
 import { isNodeAt } from '../../platform/link/tls/connection.ts';
-import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
-import { checkNodeIdentity } from '../pki/model/certificates.ts';
 import { readAuthorityFiles } from './authority-files.ts';
 import { keepMovedIdentity, openIdentity, replaceIdentity } from './identity-directory.ts';
-import type { NodeIdentity, TlsCredentials } from './model/credentials.ts';
 import type { MachineIds } from './model/machine-ids.ts';
 
 export interface IdentityOptions {

@@ -4,12 +4,12 @@ import { mkdtemp, readFile, rm, stat, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import test, { afterEach, beforeEach } from 'node:test';
-import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
+import type { NodeIdentity } from '../../domain/cluster/credentials.ts';
+import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import { testAuthority, testNode } from '../pki/testing/certificates.ts';
 import { createCertificateRequest } from '../pki/x509/certificate-request.ts';
 import { identityDirectory, openIdentity } from './identity-directory.ts';
 import { readMembership, saveMembership } from './membership-file.ts';
-import type { NodeIdentity } from './model/credentials.ts';
 
 let home: string;
 let identity: NodeIdentity;

@@ -2,16 +2,16 @@
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { trustedCas } from '../../domain/cluster/ca-rotation.ts';
+import { readPeerCertificate } from '../../domain/cluster/certificates.ts';
+import type { NodeIdentity } from '../../domain/cluster/credentials.ts';
+import { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import { membershipPath } from '../../lib/data-directory.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { readPrivateFile, writePrivateFile } from '../../lib/system/private-files.ts';
 import { matches } from '../../lib/validate.ts';
-import { JoinAnswer } from '../enrolment/model/join-messages.ts';
 import { snapshotPath } from '../gossip/snapshot-file.ts';
-import { trustedCas } from '../pki/model/ca-rotation.ts';
-import { readPeerCertificate } from '../pki/model/certificates.ts';
 import { identityDirectory, openIdentity } from './identity-directory.ts';
-import type { NodeIdentity } from './model/credentials.ts';
 import type { MachineIds } from './model/machine-ids.ts';
 
 /**

@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as nextTick } from 'node:timers/promises';
+import type { NodeIdentity } from '../../domain/cluster/credentials.ts';
+import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import { loadConfig } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
-import type { JoinAnswer } from '../enrolment/model/join-messages.ts';
-import type { NodeIdentity } from './model/credentials.ts';
 import { createMembershipState } from './node/membership.ts';
 import { identityModule } from './node-module.ts';
 

@@ -1,11 +1,11 @@
 /** Node module that keeps the stored membership up to date and detects a cloned controller. */
 
+import { controllerSetOf, withControllerSet } from '../../domain/cluster/controller-set.ts';
 import { uncaughtErrorLogEntry } from '../../lib/errors.ts';
 import { gossipKeys } from '../../platform/config/model/config.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import { controllerSetOf, withControllerSet } from '../controllers/model/controller-set.ts';
 import type { Gossip } from '../gossip/node/gossip.ts';
 import type { NodeCertificate } from '../pki/node.ts';
 import { changeBetween, type RestrictedNodes, withChange } from './model/restricted-nodes.ts';

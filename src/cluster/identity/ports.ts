@@ -1,5 +1,5 @@
 /** Interfaces for the cluster CA and secret encryption. */
-import type { Validity } from '../pki/model/certificates.ts';
+import type { Validity } from '../../domain/cluster/certificates.ts';
 
 /** The subject of a node or service certificate. */
 export interface CertificateSubject {

@@ -1,8 +1,9 @@
 /** API schema and endpoints for the cluster CA and its rotation. */
+
+import type { CaPhase } from '../../domain/cluster/ca-rotation.ts';
+import { nodeStates } from '../../domain/nodes/liveness.ts';
 import { Count, nullable, optional, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
-import { nodeStates } from '../nodes/model/liveness.ts';
-import type { CaPhase } from './model/ca-rotation.ts';
 
 const caPhases: CaPhase[] = ['settled', 'overlap', 'handover'];
 

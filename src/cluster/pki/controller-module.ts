@@ -1,7 +1,7 @@
 /** Controller module for the cluster CA and its rotation. */
 
 import type { Keys } from '../../accounts/controller/keys.ts';
-import type { Events } from '../../observability/events/controller.ts';
+import type { Events } from '../../events/controller.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Enrolment } from '../enrolment/controller/enrolment.ts';
 import type { GossipKeyRotation } from '../gossip/controller/key-rotation.ts';

@@ -2,10 +2,11 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
-import type { ClusterEvent } from '../../observability/events/model/event-log.ts';
+import { caHandoverMs } from '../../domain/cluster/ca-rotation.ts';
+import { decodeJoinCode } from '../../domain/cluster/join-code.ts';
+import type { ClusterEvent } from '../../events/model/event-log.ts';
 import { readCluster } from '../enrolment/controller/create-cluster.ts';
 import { Enrolment } from '../enrolment/controller/enrolment.ts';
-import { decodeJoinCode } from '../enrolment/model/join-code.ts';
 import { joinByCode } from '../enrolment/node.ts';
 import {
   audit,
@@ -15,7 +16,6 @@ import {
   testController,
   testServer,
 } from '../enrolment/testing/cluster.ts';
-import { caHandoverMs } from './model/ca-rotation.ts';
 import { MemoryAuthorityKeys, testClusterCa } from './testing/ca.ts';
 
 const dayMs = 86_400_000;

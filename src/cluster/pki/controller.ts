@@ -1,34 +1,9 @@
 /**
  * The controller's cluster CA: issues node certificates, drives CA rotation, and serves the CA
- * endpoints. The rotation state machine is in `model/ca-rotation.ts`.
+ * endpoints. The rotation state machine is in `src/domain/cluster/ca-rotation.ts`.
  */
 
 import type { Keys } from '../../accounts/controller/keys.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
-import { Mutex } from '../../lib/mutex.ts';
-import type { Clock } from '../../lib/ports/clock.ts';
-import type { Log } from '../../lib/ports/log.ts';
-import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
-import type { ClusterEvent } from '../../observability/events/model/event-log.ts';
-import type { Call } from '../../platform/controller/module.ts';
-import type { Operations } from '../../platform/http/api/endpoint.ts';
-import { type AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
-import type { Store, Write } from '../../platform/store/ports.ts';
-import type { AuditRecord } from '../../tasks/model/records.ts';
-import type { Enrolment } from '../enrolment/controller/enrolment.ts';
-import type { ClusterFacts } from '../enrolment/model/join-messages.ts';
-import { keyRotationDue } from '../gossip/controller/key-rotation.ts';
-import type { ClusterRecord } from '../identity/model/node-record.ts';
-import type {
-  Authority,
-  AuthorityKeys,
-  CertificateSubject,
-  IssuedCertificate,
-  SigningAuthority,
-} from '../identity/ports.ts';
-import { clusterLimits } from '../limits.ts';
-import type { NodeState } from '../nodes/model/liveness.ts';
-import type { ca as endpoints } from './api.ts';
 import {
   type CaState,
   caEndMs,
@@ -43,8 +18,33 @@ import {
   replaceCa,
   resumeCa,
   settleCa,
-} from './model/ca-rotation.ts';
-import { caPermitsName } from './model/certificates.ts';
+} from '../../domain/cluster/ca-rotation.ts';
+import { caPermitsName } from '../../domain/cluster/certificates.ts';
+import type { ClusterFacts } from '../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../domain/cluster/limits.ts';
+import type { NodeState } from '../../domain/nodes/liveness.ts';
+import type { ClusterRecord } from '../../domain/nodes/node-record.ts';
+import type { AuditRecord } from '../../domain/tasks/records.ts';
+import type { ClusterEvent } from '../../events/model/event-log.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { Mutex } from '../../lib/mutex.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Log } from '../../lib/ports/log.ts';
+import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
+import type { Call } from '../../platform/controller/module.ts';
+import type { Operations } from '../../platform/http/api/endpoint.ts';
+import { type AuditedCommit, commitWith } from '../../platform/store/controller/collection.ts';
+import type { Store, Write } from '../../platform/store/ports.ts';
+import type { Enrolment } from '../enrolment/controller/enrolment.ts';
+import { keyRotationDue } from '../gossip/controller/key-rotation.ts';
+import type {
+  Authority,
+  AuthorityKeys,
+  CertificateSubject,
+  IssuedCertificate,
+  SigningAuthority,
+} from '../identity/ports.ts';
+import type { ca as endpoints } from './api.ts';
 
 /** Interval for checking whether all nodes have switched to the new CA after a key compromise. */
 const handoverCheckMs = 500;

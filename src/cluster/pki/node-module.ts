@@ -1,9 +1,9 @@
 /** Node module that renews the node's certificate and follows CA rotations. */
 
+import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { ControllerAddress } from '../enrolment/model/join-messages.ts';
 import { type Certifier, NodeCertificate } from './node.ts';
 
 interface PkiDeps {

@@ -1,10 +1,10 @@
 /** Tests certificate renewal on a node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { lanNames } from '../../domain/cluster/certificates.ts';
 import { loadConfig } from '../../platform/config/model/config.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { ManualClock, testIdentity } from '../enrolment/testing/cluster.ts';
-import { lanNames } from './model/certificates.ts';
 import { NodeCertificate } from './node.ts';
 import { testAuthority } from './testing/certificates.ts';
 import { createCertificateRequest } from './x509/certificate-request.ts';

@@ -1,20 +1,27 @@
 /** Keeps a node's certificate and trusted CAs up to date. */
 import { X509Certificate } from 'node:crypto';
+import { trustedCas } from '../../domain/cluster/ca-rotation.ts';
+import {
+  caPermitsName,
+  isValidAt,
+  lanNames,
+  renewalDue,
+} from '../../domain/cluster/certificates.ts';
+import {
+  type ClusterFacts,
+  type ControllerAddress,
+  type JoinAnswer,
+  NodeRenewed,
+} from '../../domain/cluster/join-messages.ts';
+import { stableNameOf } from '../../domain/cluster/stable-name.ts';
+import { cleanNodeName } from '../../domain/nodes/node-id.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
 import { matches } from '../../lib/validate.ts';
 import { isEphemeral } from '../../platform/config/model/config.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
-import { stableNameOf } from '../controllers/model/stable-name.ts';
 import { renewalStatement } from '../enrolment/model/approval.ts';
-import {
-  type ClusterFacts,
-  type ControllerAddress,
-  type JoinAnswer,
-  NodeRenewed,
-} from '../enrolment/model/join-messages.ts';
-import { cleanNodeName } from '../identity/model/node-id.ts';
 import {
   certificatesOf,
   httpsAddressesOf,
@@ -22,8 +29,6 @@ import {
   isSignedBy,
   validityOf,
 } from '../identity/node/membership.ts';
-import { trustedCas } from './model/ca-rotation.ts';
-import { caPermitsName, isValidAt, lanNames, renewalDue } from './model/certificates.ts';
 
 /**
  * Interval for checking the certificate's validity. The check is periodic, because the system clock

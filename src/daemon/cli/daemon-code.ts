@@ -1,9 +1,9 @@
 /** The parts of the daemon that CLI commands load on demand. */
 
 import type { DiscoveryView, RunningNodeView } from '../../cluster/discovery/api.ts';
-import type { DoctorReport } from '../../cluster/doctor/model/diagnose.ts';
-import type { OwnerChange } from '../../cluster/lending/model/approval.ts';
 import type { ExpectedSignature, PinnedKey, SignedFields } from '../../install/model/signature.ts';
+import type { OwnerChange } from '../../nodes/lending/model/approval.ts';
+import type { DoctorReport } from '../../observability/doctor/model/diagnose.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 import type { ProviderDefinition } from '../../pools/model/definition.ts';
 import type { BackupView } from '../api.ts';

@@ -8,10 +8,10 @@ import { setTimeout as delay } from 'node:timers/promises';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import { connect } from '../../client/connect.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
-import type { NodeView } from '../../cluster/nodes/api.ts';
-import { nodeListView } from '../../cluster/nodes/cli/views.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { reworded, toMusterError } from '../../lib/errors.ts';
+import type { NodeView } from '../../nodes/api.ts';
+import { nodeListView } from '../../nodes/cli/views.ts';
 import { startInBackground } from './launch.ts';
 
 const nodesDefault = 3;

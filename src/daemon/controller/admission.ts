@@ -2,6 +2,8 @@
 
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
+import { withImpliedNetwork } from '../../domain/tasks/multi-node.ts';
+import type { TaskNotifications } from '../../observability/notifications/controller.ts';
 import { checkAdmitRules } from '../../policy/admission.ts';
 import { checkLinks, checkLinksOfOwner } from '../../services/admission.ts';
 import {
@@ -27,9 +29,7 @@ import {
 } from '../../tasks/admission/steps.ts';
 import { checkResume } from '../../tasks/checkpoints/admission.ts';
 import type { Checkpoints } from '../../tasks/checkpoints/controller.ts';
-import type { TaskNotifications } from '../../tasks/controller/notifications.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import { withImpliedNetwork } from '../../tasks/model/multi-node.ts';
 
 interface AdmissionDeps extends TaskCreators {
   readonly access: Authoriser;

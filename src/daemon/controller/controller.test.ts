@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { test } from 'node:test';
+import { admitted } from '../../domain/testing/admitted.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { admitted } from '../../tasks/testing/admitted.ts';
 import { testControllerDeps } from '../testing/controller-deps.ts';
 import { openController } from './controller.ts';
 

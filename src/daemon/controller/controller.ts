@@ -1,10 +1,10 @@
 /** Opens and closes a controller: constructs its modules, starts them and stops them. */
 
 import { auditMiddleware } from '../../accounts/controller/audit.ts';
-import { stableNameOf } from '../../cluster/controllers/model/stable-name.ts';
 import { readCluster } from '../../cluster/enrolment/controller/create-cluster.ts';
-import type { ClusterRecord } from '../../cluster/identity/model/node-record.ts';
 import type { OpenAuthority } from '../../cluster/pki/controller-module.ts';
+import { stableNameOf } from '../../domain/cluster/stable-name.ts';
+import type { ClusterRecord } from '../../domain/nodes/node-record.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { startInOrder, stopInReverse } from '../../lib/lifecycle.ts';
 import type {

@@ -3,34 +3,36 @@
 import { Authoriser } from '../../access/controller.ts';
 import { migrateOwnerIds } from '../../accounts/controller/migrate-owner-ids.ts';
 import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
-import { type BackupsAdapters, backupsModule } from '../../cluster/backups/controller-module.ts';
-import { clusterModule } from '../../cluster/controller-module.ts';
-import {
-  type ControllersAdapters,
-  controllersModule,
-} from '../../cluster/controllers/controller-module.ts';
 import {
   type EnrolmentAdapters,
   enrolmentModule,
 } from '../../cluster/enrolment/controller-module.ts';
 import { type GossipAdapters, gossipModule } from '../../cluster/gossip/controller-module.ts';
-import { inventoryModule } from '../../cluster/inventory/controller-module.ts';
-import type { NodeTracker } from '../../cluster/nodes/controller/directory.ts';
-import { directoryModule } from '../../cluster/nodes/controller/directory-module.ts';
-import { observerModule } from '../../cluster/nodes/controller/observer-module.ts';
-import { type NodesAdapters, nodesModule } from '../../cluster/nodes/controller-module.ts';
 import { type OpenAuthority, pkiModule } from '../../cluster/pki/controller-module.ts';
+import {
+  type BackupsAdapters,
+  backupsModule,
+} from '../../controllers/backups/controller-module.ts';
+import {
+  type ControllersAdapters,
+  controllersModule,
+} from '../../controllers/controller-module.ts';
+import { eventsModule } from '../../events/controller-module.ts';
+import type { ClusterEvent } from '../../events/model/event-log.ts';
 import { type GatewayAdapters, gatewayModule } from '../../gateway/controller-module.ts';
 import { type InstallAdapters, installModule } from '../../install/controller-module.ts';
 import { isPortableSystem } from '../../lib/operating-system.ts';
 import { memoryModule } from '../../memory/controller-module.ts';
+import type { NodeTracker } from '../../nodes/controller/directory.ts';
+import { directoryModule } from '../../nodes/controller/directory-module.ts';
+import { observerModule } from '../../nodes/controller/observer-module.ts';
+import { type NodesAdapters, nodesModule } from '../../nodes/controller-module.ts';
+import { inventoryModule } from '../../nodes/inventory/controller-module.ts';
 import {
   type AlertsAdapters,
   alertsModule,
   watchersModule,
 } from '../../observability/alerts/controller-module.ts';
-import { eventsModule } from '../../observability/events/controller-module.ts';
-import type { ClusterEvent } from '../../observability/events/model/event-log.ts';
 import { TaskTelemetry } from '../../observability/export/controller.ts';
 import {
   type NodeLogsAdapters,
@@ -42,6 +44,7 @@ import {
 } from '../../observability/metrics/controller-module.ts';
 import { notificationsModule } from '../../observability/notifications/controller-module.ts';
 import { requestsModule } from '../../observability/requests/controller-module.ts';
+import { clusterModule } from '../../observability/status/controller-module.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { policyModule } from '../../policy/controller-module.ts';

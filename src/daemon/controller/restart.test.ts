@@ -1,12 +1,12 @@
 /** Tests that a controller can be stopped and started again in one process. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { admitted } from '../../domain/testing/admitted.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../lib/ports/network.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { LinkEnvelope } from '../../platform/link/model/line-codec.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { admitted } from '../../tasks/testing/admitted.ts';
 import { testControllerDeps } from '../testing/controller-deps.ts';
 import { registration } from '../testing/worker.ts';
 import { openController } from './controller.ts';

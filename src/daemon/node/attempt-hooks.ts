@@ -1,24 +1,24 @@
-/** The ordered list of attempt hooks. See src/tasks/node/attempt-hook.ts. */
+/** The ordered list of attempt hooks. See src/worker/node/attempt-hook.ts. */
 
 import type { Log } from '../../lib/ports/log.ts';
 import { regionInputsHook, regionOutputsHook } from '../../memory/attempt-hook.ts';
 import { logForwardingHook } from '../../observability/export/attempt-hook.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
+import type { ControllerFiles } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import { secretsHook } from '../../services/secrets/attempt-hook.ts';
 import { checkpointHook } from '../../tasks/checkpoints/attempt-hook.ts';
-import type { AttemptHook } from '../../tasks/node/attempt-hook.ts';
-import { healthHook } from '../../tasks/node/hooks/health.ts';
-import { portsHook } from '../../tasks/node/hooks/host-ports.ts';
-import { imageHook } from '../../tasks/node/hooks/image.ts';
-import { inputsHook } from '../../tasks/node/hooks/inputs.ts';
-import { outputsHook } from '../../tasks/node/hooks/outputs.ts';
-import { progressHook } from '../../tasks/node/hooks/progress.ts';
-import { setupHook } from '../../tasks/node/hooks/setup.ts';
-import { stdinHook } from '../../tasks/node/hooks/stdin.ts';
-import { syncHook } from '../../tasks/node/hooks/sync.ts';
-import type { ControllerFiles } from '../../tasks/ports/controller-client.ts';
 import { receiptHook } from '../../tasks/receipts/attempt-hook.ts';
+import type { AttemptHook } from '../../worker/node/attempt-hook.ts';
+import { healthHook } from '../../worker/node/hooks/health.ts';
+import { portsHook } from '../../worker/node/hooks/host-ports.ts';
+import { imageHook } from '../../worker/node/hooks/image.ts';
+import { inputsHook } from '../../worker/node/hooks/inputs.ts';
+import { outputsHook } from '../../worker/node/hooks/outputs.ts';
+import { progressHook } from '../../worker/node/hooks/progress.ts';
+import { setupHook } from '../../worker/node/hooks/setup.ts';
+import { stdinHook } from '../../worker/node/hooks/stdin.ts';
+import { syncHook } from '../../worker/node/hooks/sync.ts';
 import type { NodeWorkerDeps } from './worker-adapters.ts';
 
 /** Everything that the hooks need. Each hook declares the part that it uses. */

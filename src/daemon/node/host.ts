@@ -2,22 +2,19 @@
  * Handlers for the endpoints that every node serves itself: shutdown, leave, lending, members and
  * network.
  */
-import {
-  type PromotionRequest,
-  type PromotionView,
-  promotion,
-} from '../../cluster/controllers/api.ts';
+
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import { type MemberView, memberSearch, members } from '../../cluster/gossip/api.ts';
 import { memberValues } from '../../cluster/gossip/model/member-columns.ts';
-import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
-import { lendingView } from '../../cluster/nodes/api.ts';
+import { type PromotionRequest, type PromotionView, promotion } from '../../controllers/api.ts';
+import type { LendingChange, LendingState } from '../../domain/nodes/lending-rules.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { compileListQuery } from '../../lib/list-query.ts';
+import { lendingView } from '../../nodes/api.ts';
 import { type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import type { EndpointHandlers } from '../../platform/http/api/handlers.ts';
-import { localReplicas } from '../../tasks/api/local-replicas.ts';
-import { type LocalWork, localReplicaOperations } from '../../tasks/node/local-replicas.ts';
+import { localReplicas } from '../../worker/api.ts';
+import { type LocalWork, localReplicaOperations } from '../../worker/node/local-replicas.ts';
 import {
   type BackupView,
   host as hostEndpoints,

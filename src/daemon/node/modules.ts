@@ -1,11 +1,7 @@
 /** The ordered list of modules that every node runs. See ../README.md. */
 
 import type { Readable } from 'node:stream';
-import type { ControllerSet } from '../../cluster/controllers/model/controller-set.ts';
-import type { ControllerRequirements } from '../../cluster/controllers/model/link-messages.ts';
-import { leaderModule } from '../../cluster/controllers/node-module.ts';
 import { discoveryModule } from '../../cluster/discovery/node-module.ts';
-import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import type { Member } from '../../cluster/gossip/model/serf/serf-types.ts';
 import { gossipModule } from '../../cluster/gossip/node-module.ts';
 import { identityModule } from '../../cluster/identity/node-module.ts';
@@ -13,6 +9,10 @@ import type { LocalControllerHandle } from '../../cluster/identity/ports.ts';
 import type { ClusterContext } from '../../cluster/node/context.ts';
 import type { Certifier } from '../../cluster/pki/node.ts';
 import { pkiModule } from '../../cluster/pki/node-module.ts';
+import type { ControllerRequirements } from '../../controllers/model/link-messages.ts';
+import { leaderModule } from '../../controllers/node-module.ts';
+import type { ControllerSet } from '../../domain/cluster/controller-set.ts';
+import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { upgradeModule } from '../../install/node-module.ts';
 import type { Upgrader } from '../../install/ports.ts';
 import { MusterError } from '../../lib/errors.ts';

@@ -1,12 +1,12 @@
 /** Implements the local-socket endpoints of a node on top of its modules. */
 
-import type { PromotionRequest, PromotionView } from '../../cluster/controllers/api.ts';
 import type { NetworkView } from '../../cluster/discovery/api.ts';
-import type { LendingChange, LendingState } from '../../cluster/lending/model/rules.ts';
 import type { ClusterContext } from '../../cluster/node/context.ts';
+import type { PromotionRequest, PromotionView } from '../../controllers/api.ts';
+import type { LendingChange, LendingState } from '../../domain/nodes/lending-rules.ts';
 import { MusterError, reworded } from '../../lib/errors.ts';
 import { isEphemeral } from '../../platform/config/model/config.ts';
-import type { LocalWork } from '../../tasks/node/local-replicas.ts';
+import type { LocalWork } from '../../worker/node/local-replicas.ts';
 import type { BackupView, LeaveView, ShutdownView } from '../api.ts';
 import type { Host } from './host.ts';
 import { createNodeModules, type NodeModules, type NodeModulesDeps } from './modules.ts';

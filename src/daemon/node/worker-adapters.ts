@@ -1,20 +1,20 @@
 /** The adapters that the daemon provides to the modules of a worker. */
 
-import type { ArchiveAdapters } from '../../cluster/backups/node-module.ts';
-import type { InventoryAdapters } from '../../cluster/inventory/node-module.ts';
-import type { LendingAdapters } from '../../cluster/lending/node-module.ts';
-import type { RegistrationAdapters } from '../../cluster/nodes/node/registration.ts';
+import type { ArchiveAdapters } from '../../controllers/backups/node-module.ts';
 import type { DriversAdapters } from '../../drivers/node-module.ts';
 import type { GatewayNodeAdapters } from '../../gateway/node-module.ts';
 import type { TransferCap } from '../../lib/transfer-cap.ts';
 import type { MemoryAdapters } from '../../memory/node-module.ts';
 import type { RegionFiles } from '../../memory/ports.ts';
+import type { InventoryAdapters } from '../../nodes/inventory/node-module.ts';
+import type { LendingAdapters } from '../../nodes/lending/node-module.ts';
 import type { WatcherModuleAdapters } from '../../observability/alerts/node-module.ts';
 import type { LinkAdapters } from '../../platform/link/node-module.ts';
 import type { VolumeAdapters } from '../../services/volumes/node-module.ts';
 import type { SleepModuleAdapters } from '../../sleep/node-module.ts';
-import type { WorkerModuleAdapters } from '../../tasks/node-module.ts';
 import type { TerminalAdapters } from '../../tasks/terminals/node-module.ts';
+import type { WorkerModuleAdapters } from '../../worker/node-module.ts';
+import type { RegistrationAdapters } from '../../worker/registration/node.ts';
 
 /** Each module declares the adapters that it needs. */
 export interface NodeWorkerDeps

@@ -1,14 +1,13 @@
 /** The ordered list of modules that run only on workers. See ../README.md. */
 
-import { backupsModule } from '../../cluster/backups/node-module.ts';
-import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
 import { httpsAddressesOf } from '../../cluster/identity/node/membership.ts';
-import { inventoryModule, probesModule } from '../../cluster/inventory/node-module.ts';
-import { lendingModule } from '../../cluster/lending/node-module.ts';
-import { statusModule } from '../../cluster/nodes/node-module.ts';
+import { backupsModule } from '../../controllers/backups/node-module.ts';
+import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { driversModule } from '../../drivers/node-module.ts';
 import { gatewayModule } from '../../gateway/node-module.ts';
 import { memoryModule } from '../../memory/node-module.ts';
+import { inventoryModule, probesModule } from '../../nodes/inventory/node-module.ts';
+import { lendingModule } from '../../nodes/lending/node-module.ts';
 import { watcherModule } from '../../observability/alerts/node-module.ts';
 import { nodeLogModule } from '../../observability/logs/node-module.ts';
 import { controllerClientModule, linkModule } from '../../platform/link/node-module.ts';
@@ -19,8 +18,9 @@ import { providersModule } from '../../pools/node/providers.ts';
 import type { Providers } from '../../pools/ports.ts';
 import { volumeJobsModule } from '../../services/volumes/node-module.ts';
 import { sleepModule } from '../../sleep/node-module.ts';
-import { tasksModule } from '../../tasks/node-module.ts';
 import { terminalsModule } from '../../tasks/terminals/node-module.ts';
+import { tasksModule } from '../../worker/node-module.ts';
+import { statusModule } from '../../worker/registration/node-module.ts';
 import { attemptHooks } from './attempt-hooks.ts';
 import type { NodeWorkerDeps } from './worker-adapters.ts';
 

@@ -3,18 +3,18 @@
  */
 
 import { addAccountRoutes } from '../../accounts/routes/sessions.ts';
-import { addBackupRoutes } from '../../cluster/backups/routes.ts';
 import { addEnrolmentRoutes } from '../../cluster/enrolment/routes.ts';
-import { addInventoryRoutes } from '../../cluster/inventory/routes.ts';
 import { addClusterRoutes } from '../../cluster/routes.ts';
 import { addHypercoreRoutes } from '../../compat/hypercore/routes/spawn.ts';
 import { addRetireClusterRoutes } from '../../compat/retire-cluster/routes/add-routes.ts';
+import { addBackupRoutes } from '../../controllers/backups/routes.ts';
+import { addEventRoutes } from '../../events/routes.ts';
 import { addGatewayRoutes } from '../../gateway/routes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import type { ConsoleFiles } from '../../lib/ports/process.ts';
 import { addMcpRoutes } from '../../mcp/routes/http.ts';
-import { addEventRoutes } from '../../observability/events/routes.ts';
+import { addInventoryRoutes } from '../../nodes/inventory/routes.ts';
 import { addNodeLogRoutes } from '../../observability/logs/routes.ts';
 import { metricsRoutes, RequestMetrics } from '../../observability/metrics/routes.ts';
 import { userOf } from '../../platform/http/api/caller.ts';

@@ -1,13 +1,13 @@
 /** The API server of every node. It forwards requests, unless a controller's app replaces it. */
 
-import { promotion } from '../../cluster/controllers/api.ts';
 import { type NetworkView, network } from '../../cluster/discovery/api.ts';
 import type { MeasuredMachine } from '../../cluster/discovery/model/descriptor.ts';
 import { type MemberView, members } from '../../cluster/gossip/api.ts';
-import { KnownNodes } from '../../cluster/nodes/node/known-nodes.ts';
+import { promotion } from '../../controllers/api.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import { principalId } from '../../lib/principals.ts';
+import { KnownNodes } from '../../nodes/node/known-nodes.ts';
 import { LocalLogOperations } from '../../observability/logs/controller.ts';
 import { EndpointHandlers, roleCheckMiddleware } from '../../platform/http/api/handlers.ts';
 import { Authenticator, Peers } from '../../platform/http/authenticate.ts';
@@ -20,8 +20,8 @@ import {
 } from '../../platform/http/server.ts';
 import { serverTiming } from '../../platform/http/server-timing.ts';
 import { FailedSignins } from '../../platform/http/signin-throttle.ts';
-import { localReplicas } from '../../tasks/api/local-replicas.ts';
-import { localReplicaOperations } from '../../tasks/node/local-replicas.ts';
+import { localReplicas } from '../../worker/api.ts';
+import { localReplicaOperations } from '../../worker/node/local-replicas.ts';
 import { host, state } from '../api.ts';
 import {
   type Host,

@@ -1,10 +1,10 @@
 /** The operations of the process that listens on the network for `muster join` and `muster doctor`. */
 
-import type { NetworkFacts } from '../../cluster/doctor/model/facts.ts';
-import type { NetworkQuery } from '../../cluster/doctor/node.ts';
-import type { ClockComparison } from '../../cluster/inventory/probes/sntp-client.ts';
 import { operation, type WithBody } from '../../lib/rpc/operations.ts';
 import { Type } from '../../lib/schema.ts';
+import type { ClockComparison } from '../../nodes/inventory/probes/sntp-client.ts';
+import type { NetworkFacts } from '../../observability/doctor/model/facts.ts';
+import type { NetworkQuery } from '../../observability/doctor/node.ts';
 import type { Config } from '../../platform/config/model/config.ts';
 
 /** The process trusts its parent, so inputs have types but no validation. */

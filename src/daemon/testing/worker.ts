@@ -2,6 +2,7 @@
 import assert from 'node:assert/strict';
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
+import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import {
@@ -10,7 +11,6 @@ import {
   linkVersion,
   type OutgoingMessage,
 } from '../../platform/link/model/messages.ts';
-import type { AttemptOutcome } from '../../tasks/model/outcome.ts';
 import type { JoinedNode, TestCluster } from './cluster.ts';
 
 export const registration: DataOf<'register'> = {

@@ -3,6 +3,9 @@
 import { createHash } from 'node:crypto';
 import { basename, dirname } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
+import { imageCheckOf } from '../../domain/runtimes/image-check.ts';
+import { isAtLeast } from '../../domain/runtimes/isolation.ts';
+import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { usageOfGroupOf } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -14,12 +17,9 @@ import {
   readBootId,
   readProcessStat,
 } from '../../lib/system/process-table.ts';
-import type { Usage } from '../../tasks/model/outcome.ts';
-import type { HeldImage } from '../../tasks/ports/controller-client.ts';
+import type { HeldImage } from '../../platform/link/ports.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { isForMachine, stopSignalOf } from '../images/model/documents.ts';
-import { imageCheckOf } from '../images/model/image-check.ts';
-import { isAtLeast } from '../model/isolation.ts';
 import { prepareBindMounts, seedVolumes, writesToHost } from '../mounts/bind-mounts.ts';
 import { stagesDirectory } from '../mounts/mount-stage.ts';
 import { setuidProfile } from '../mounts/setuid-profile.ts';

@@ -1,8 +1,8 @@
 /** Builds the `docker create` or `podman create` command line for an attempt. */
 
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { commandOf, imageVariableName } from '../images/model/documents.ts';
-import { driverLimits } from '../limits.ts';
 import { type PreparedMounts, writesToHost } from '../mounts/bind-mounts.ts';
 import { setuidCapabilities } from '../mounts/setuid-profile.ts';
 import { hostsOf } from '../network/network-namespaces.ts';

@@ -2,10 +2,18 @@
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { stripVTControlCharacters } from 'node:util';
+import { type BuildOptions, buildArguments } from '../../domain/runtimes/build-options.ts';
+import {
+  canonicalImageName,
+  type ImageReference,
+  isLoopbackRegistry,
+  parseImageName,
+} from '../../domain/runtimes/image-reference.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { HeldImage } from '../../tasks/ports/controller-client.ts';
+import type { HeldImage } from '../../platform/link/ports.ts';
 import {
   type Download,
   downloadArchive,
@@ -17,20 +25,12 @@ import {
   unusableImageError,
   withPeerFailure,
 } from '../images/model/image-errors.ts';
-import {
-  canonicalImageName,
-  type ImageReference,
-  isLoopbackRegistry,
-  parseImageName,
-} from '../images/model/reference.ts';
 import { parsePullError } from '../images/model/registry-errors.ts';
 import { RegistryClient } from '../images/registry-client.ts';
 import { readImage } from '../images/unpack-image.ts';
 import { archiveOf, digestOf, entriesOf } from '../images/write-archive.ts';
-import { driverLimits } from '../limits.ts';
 import type { ImageSource } from '../ports.ts';
 import type { Engine } from './engine.ts';
-import { type BuildOptions, buildArguments } from './model/build-options.ts';
 
 /** No file with image metadata is larger than this. */
 const fileBytesMax = 256 << 20;

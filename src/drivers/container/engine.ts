@@ -5,6 +5,7 @@ import { lstat, mkdir, readFile, readlink, rm, stat, symlink } from 'node:fs/pro
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { pipeline, Readable } from 'node:stream';
+import type { CheckConfig } from '../../domain/runtimes/image-check.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { sendRequest } from '../../lib/net/http-request.ts';
 import {
@@ -13,7 +14,6 @@ import {
   runProgram,
   startProgram,
 } from '../../lib/system/programs.ts';
-import type { CheckConfig } from '../images/model/image-check.ts';
 
 /** An engine that does not respond within this time is considered unavailable. */
 const responseTimeoutMs = 10_000;

@@ -5,7 +5,7 @@ import { mkdir, mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { levelOfNumber } from '../model/isolation.ts';
+import { levelOfNumber } from '../../domain/runtimes/isolation.ts';
 import type { Launch } from '../ports.ts';
 import { runnerDirectory } from '../process/runner.ts';
 import type { ContainerDriver } from './container-driver.ts';

@@ -1,8 +1,8 @@
 /** Combines the exec driver and the container driver into one. */
 
+import { type IsolationLevel, levelNumber } from '../../domain/runtimes/isolation.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { type IsolationLevel, levelNumber } from '../model/isolation.ts';
 import { runtimeFor } from '../model/runtimes.ts';
 import type { AttemptKey, Driver, DriverCapabilities, DriverEvents, Launch } from '../ports.ts';
 import { runnerDirectory } from '../process/runner.ts';

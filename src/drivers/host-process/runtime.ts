@@ -1,7 +1,7 @@
 /** The runtime that runs a command as a host process, with or without resource limits. */
 
 import { basename, join } from 'node:path';
-import { isAtLeast } from '../model/isolation.ts';
+import { isAtLeast } from '../../domain/runtimes/isolation.ts';
 import type { Launch } from '../ports.ts';
 import type { Attempt } from '../process/attempt.ts';
 import { hostProcesses } from '../process/attempt-processes.ts';

@@ -8,6 +8,8 @@
  */
 
 import { basename, dirname, join } from 'node:path';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { enclosingMount } from '../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -16,8 +18,6 @@ import { Slots } from '../../lib/slots.ts';
 import { startConfinedHelper } from '../../lib/system/confined-process.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import { enclosingMount } from '../../tasks/model/mount-points.ts';
-import { driverLimits } from '../limits.ts';
 import type { ImageConfig, ImageUser } from './model/documents.ts';
 import {
   directoriesToCopy,

@@ -6,7 +6,7 @@ import type { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { HelperProcess } from '../../lib/system/confined-process.ts';
-import type { SentImage } from '../../tasks/ports/controller-client.ts';
+import type { SentImage } from '../../platform/link/ports.ts';
 import type { ImageSource } from '../ports.ts';
 import { ImageBounds } from './image-bounds.ts';
 import { ImageParts, type imageOperations, packedFile, validResult } from './protocol.ts';

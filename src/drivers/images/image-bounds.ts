@@ -1,7 +1,7 @@
 /** Limits on the size of an image and on the disk space that it may use. */
 import type { StatsFs } from 'node:fs';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { driverLimits } from '../limits.ts';
 
 /** Disk space that images must leave free for tasks. */
 export const keepFreeBytes = 512 << 20;

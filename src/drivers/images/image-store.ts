@@ -2,10 +2,15 @@
 import { createHash, randomUUID } from 'node:crypto';
 import { basename, join } from 'node:path';
 import { Readable } from 'node:stream';
+import {
+  canonicalImageName,
+  type ImageReference,
+  parseImageName,
+} from '../../domain/runtimes/image-reference.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { HeldImage, SentImage } from '../../tasks/ports/controller-client.ts';
+import type { HeldImage, SentImage } from '../../platform/link/ports.ts';
 import type { ImageSource } from '../ports.ts';
 import { type AttemptImage, type AttemptRequest, prepareAttemptImage } from './attempt-image.ts';
 import {
@@ -16,7 +21,6 @@ import {
 } from './download.ts';
 import { freeBytes, keepFreeBytes } from './image-bounds.ts';
 import { unusableImageError, withPeerFailure } from './model/image-errors.ts';
-import { canonicalImageName, type ImageReference, parseImageName } from './model/reference.ts';
 import {
   type ContainerDocuments,
   type ImageFormat,

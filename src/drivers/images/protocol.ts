@@ -3,11 +3,11 @@
  * validates every result, because a hostile image or registry may have compromised the subprocess.
  */
 
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { operation, type WithBody } from '../../lib/rpc/operations.ts';
 import { type TSchema, Type, type Wire } from '../../lib/schema.ts';
 import { matches } from '../../lib/validate.ts';
-import { driverLimits } from '../limits.ts';
 import { ImageAccounts } from './model/accounts.ts';
 import { Descriptor, Digest, ImageConfig, ImageUser } from './model/documents.ts';
 

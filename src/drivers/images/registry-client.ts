@@ -1,12 +1,16 @@
 /** Accesses image registries through unprivileged subprocesses. */
 import { addAbortSignal, Readable } from 'node:stream';
+import {
+  canonicalImageName,
+  type ImageReference,
+  parseImageName,
+} from '../../domain/runtimes/image-reference.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { Slots } from '../../lib/slots.ts';
 import { type HelperProcess, startUnprivileged } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import { driverLimits } from '../limits.ts';
 import { Digest } from './model/documents.ts';
-import { canonicalImageName, type ImageReference, parseImageName } from './model/reference.ts';
 import { invalidResult, RegistryImage, type registryOperations, validResult } from './protocol.ts';
 import { loginOf } from './registry-login.ts';
 

@@ -1,10 +1,10 @@
 /** The unprivileged process that communicates with a registry about one repository. See README.md. */
 import { PassThrough, pipeline } from 'node:stream';
+import { parseImageName } from '../../domain/runtimes/image-reference.ts';
 import { dispatchTo } from '../../lib/rpc/operations.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { serveUnprivileged } from '../../lib/system/confine.ts';
 import { checkPlatform, findManifest, ImageConfig, parseDocument } from './model/documents.ts';
-import { parseImageName } from './model/reference.ts';
 import { registryOperations } from './protocol.ts';
 import { type RegistrySession, Repository } from './registry.ts';
 

@@ -2,7 +2,7 @@
 import { readFile } from 'node:fs/promises';
 import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { type ImageReference, registryName } from './model/reference.ts';
+import { type ImageReference, registryName } from '../../domain/runtimes/image-reference.ts';
 
 /** Returns the Base64 `user:password` that `docker login` stored for this registry. */
 export async function loginOf(reference: ImageReference): Promise<string | undefined> {

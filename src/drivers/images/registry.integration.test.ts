@@ -10,9 +10,9 @@ import { type TestContext, test } from 'node:test';
 import { pathToFileURL } from 'node:url';
 import { until } from '../../../tests/support/until.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { parseImageName } from '../../domain/runtimes/image-reference.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
-import { parseImageName } from './model/reference.ts';
 import { Repository } from './registry.ts';
 import { nameByDigest } from './registry-client.ts';
 

@@ -1,11 +1,11 @@
 /** Reads and unpacks a downloaded image in a confined process, and checks the files that it leaves. */
 
 import type { Stats } from 'node:fs';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import type { Directory } from '../../lib/linux/directory.ts';
 import { Slots } from '../../lib/slots.ts';
 import { startConfinedHelper } from '../../lib/system/confined-process.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import { driverLimits } from '../limits.ts';
 import type { Download, DownloadContext, ImageProcess } from './download.ts';
 import { type AttributeTable, decodeAttributes } from './model/file-attributes.ts';
 import { imageMountPoints, imageNetworkFiles } from './model/image-paths.ts';

@@ -1,9 +1,9 @@
 /** Renders the settings files that launcher.sh and guest-init.sh read, including QEMU's arguments. */
-import { driverLimits } from '../limits.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { guestMemoryBytes } from '../../domain/runtimes/microvm.ts';
 import { hostsOf } from '../network/network-namespaces.ts';
 import type { Launch } from '../ports.ts';
 import { shellQuote } from '../process/runner.ts';
-import { guestMemoryBytes } from './model/microvm.ts';
 
 export interface Guest {
   readonly launch: Launch;

@@ -5,12 +5,13 @@
 
 import { createHash } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import type { MicrovmMode } from '../../domain/runtimes/microvm.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ImageStore } from '../images/image-store.ts';
-import { driverLimits } from '../limits.ts';
-import type { IsolationLevel } from '../model/isolation.ts';
 import type { Launch } from '../ports.ts';
 import { driverDirectoryName } from '../process/host.ts';
 import type { ExecHost } from '../process/host-types.ts';
@@ -24,7 +25,6 @@ import {
 } from '../process/self-test.ts';
 import buildScript from './build.sh' with { type: 'text' };
 import initScript from './guest-init.sh' with { type: 'text' };
-import type { MicrovmMode } from './model/microvm.ts';
 import { type PreparedMicrovm, prepareMicrovm } from './prepare-microvm.ts';
 import type { MicrovmRequirements } from './requirements.ts';
 

@@ -1,6 +1,9 @@
 /** Turns the launch of a microVM into the command and the mounts of a sandbox that runs QEMU. */
 
 import { join } from 'node:path';
+import { type ImageCheck, imageCheckOf } from '../../domain/runtimes/image-check.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { microvmContainerSettings } from '../../domain/runtimes/microvm.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { attemptVariable } from '../../lib/system/process-table.ts';
@@ -9,8 +12,6 @@ import type { ContainerImage } from '../images/image-store.ts';
 import { resolveUser } from '../images/model/accounts.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { commandOf, environmentOf, signalNumber, stopSignalOf } from '../images/model/documents.ts';
-import { type ImageCheck, imageCheckOf } from '../images/model/image-check.ts';
-import { driverLimits } from '../limits.ts';
 import { type BindMount, prepareBindMounts, seedVolumes } from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName } from '../process/attempt.ts';
@@ -20,7 +21,6 @@ import { isCache } from '../process/volumes.ts';
 import { sandboxUid } from '../sandbox/system-view.ts';
 import { type Guest, renderLauncherSettings, renderTaskSettings } from './guest-settings.ts';
 import launcherScript from './launcher.sh' with { type: 'text' };
-import { microvmContainerSettings } from './model/microvm.ts';
 import { resultFile } from './result.ts';
 import sessionScript from './session.sh' with { type: 'text' };
 

@@ -3,11 +3,12 @@
  * only on a machine that has QEMU.
  */
 
+import { isAtLeast } from '../../domain/runtimes/isolation.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { withMicrovmOverhead } from '../../domain/runtimes/microvm.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { ProcessStat } from '../../lib/system/process-table.ts';
 import { isContainerImage } from '../images/image-store.ts';
-import { driverLimits } from '../limits.ts';
-import { isAtLeast } from '../model/isolation.ts';
 import type { Launch } from '../ports.ts';
 import type { Attempt } from '../process/attempt.ts';
 import { sandboxProcesses } from '../process/attempt-processes.ts';
@@ -18,7 +19,6 @@ import { noSupport, type Support } from '../process/self-test.ts';
 import { signalAttempt } from '../process/signal-attempt.ts';
 import { invokeSandbox, sandboxStartProblem } from '../sandbox/invocation.ts';
 import type { Microvms } from './microvms.ts';
-import { withMicrovmOverhead } from './model/microvm.ts';
 import { microvmTraits } from './model/traits.ts';
 import { readMicrovmResult } from './result.ts';
 

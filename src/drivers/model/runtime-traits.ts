@@ -1,5 +1,5 @@
 /** What a runtime declares about itself. Placement, the worker, the drivers and `muster doctor` read it. */
-import type { IsolationLevel } from './isolation.ts';
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 
 /** The properties of a runtime that are the same on every node. */
 export interface RuntimeTraits {

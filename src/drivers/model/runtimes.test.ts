@@ -1,7 +1,7 @@
 /** Tests the selection of runtimes, and the numbers of isolation levels. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { isolationNames, levelNumber, levelOfNumber } from './isolation.ts';
+import { isolationNames, levelNumber, levelOfNumber } from '../../domain/runtimes/isolation.ts';
 import { runtimeFor } from './runtimes.ts';
 
 test('isolation levels keep the numbers that are stored and sent', () => {

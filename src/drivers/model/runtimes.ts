@@ -1,10 +1,11 @@
 /** The list of all runtimes, and the rule that selects one for an attempt. */
+
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import { engineTraits } from '../container/model/traits.ts';
 import { hostProcessTraits } from '../host-process/model/traits.ts';
 import { microvmTraits } from '../microvm/model/traits.ts';
 import { runcTraits } from '../oci/model/traits.ts';
 import { bubblewrapTraits } from '../sandbox/model/traits.ts';
-import type { IsolationLevel } from './isolation.ts';
 import type { RuntimeTraits } from './runtime-traits.ts';
 
 /** In order of preference within an isolation level. */

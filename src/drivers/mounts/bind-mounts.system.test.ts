@@ -4,7 +4,7 @@ import { mkdir, mkdtemp, readFile, rm, symlink, writeFile } from 'node:fs/promis
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { uploadsDirectory } from '../../tasks/model/mount-points.ts';
+import { uploadsDirectory } from '../../domain/tasks/mount-points.ts';
 import type { Launch } from '../ports.ts';
 import { VolumeDirectories } from '../process/volumes.ts';
 import { prepareBindMounts, seedVolumes } from './bind-mounts.ts';

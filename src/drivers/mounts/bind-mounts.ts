@@ -3,6 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import { fstatSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
+import { enclosingMount, uploadsDirectory } from '../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import {
@@ -11,7 +12,6 @@ import {
   type IdMapping,
   type Ids,
 } from '../../lib/linux/mount-api.ts';
-import { enclosingMount, uploadsDirectory } from '../../tasks/model/mount-points.ts';
 import { moveTree } from '../images/attempt-image.ts';
 import { containerIdMax } from '../images/model/accounts.ts';
 import type { Launch, MountOptions } from '../ports.ts';

@@ -2,9 +2,9 @@
 import { createSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer } from 'node:net';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { socketsAt } from './listening-sockets.ts';
-import type { Protocol } from './model/network-mode.ts';
 
 /**
  * Returns an unused TCP port on `host`, for protocols that must know their port before they bind.

@@ -1,11 +1,11 @@
 /** Creates sockets in the network namespaces of other processes. */
 import { closeSync, constants, fchownSync, openSync, writeSync } from 'node:fs';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { ipToBytes } from '../../lib/ip-address.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
 import { localRouteRequest } from './model/client-address.ts';
-import type { Protocol } from './model/network-mode.ts';
 
 const newNetwork = 0x4000_0000;
 /** SOCK_STREAM or SOCK_DGRAM, with SOCK_NONBLOCK and SOCK_CLOEXEC. */

@@ -1,7 +1,7 @@
 /** Selects how the daemon and the gateway obtain sockets in attempts' network namespaces. */
 import { readlinkSync } from 'node:fs';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import type { Protocol } from './model/network-mode.ts';
 import { AttemptNetworks, type NetworkAccess, notListeningError } from './network-namespaces.ts';
 import { routerId } from './projects/records.ts';
 import { noProjectSocket } from './projects/sockets.ts';

@@ -13,11 +13,11 @@ import {
   watch,
 } from 'node:fs';
 import { join } from 'node:path';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { LinkedNetwork, LinkedNetworks } from '../../lib/ports/network.ts';
 import { readProcessStat } from '../../lib/system/process-table.ts';
 import { clientAddress } from './model/client-address.ts';
-import type { Protocol } from './model/network-mode.ts';
 import { ipv4, ipv6, listenAt, socketFrom, socketTo, within } from './namespace-sockets.ts';
 import { ProjectRecords, projectFilePrefix } from './projects/records.ts';
 import { openProjectSocket, type ProjectAccess } from './projects/sockets.ts';

@@ -9,6 +9,7 @@
 import { closeSync, writeSync } from 'node:fs';
 import { Socket } from 'node:net';
 import { clearTimeout, setTimeout } from 'node:timers';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { LinkedNetwork } from '../../lib/ports/network.ts';
 import {
@@ -16,7 +17,6 @@ import {
   type DescriptorMessage,
   receiveMessage,
 } from '../../lib/system/descriptor-passing.ts';
-import type { Protocol } from './model/network-mode.ts';
 import { AttemptNetworks, type NetworkAccess, notListeningError } from './network-namespaces.ts';
 import { noProjectSocket } from './projects/sockets.ts';
 import {

@@ -2,6 +2,9 @@
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { type ImageCheck, imageCheckOf } from '../../domain/runtimes/image-check.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { type OciFeature, ociRequirements } from '../../domain/runtimes/oci-features.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import {
@@ -19,9 +22,7 @@ import {
   type StopSignal,
   stopSignalOf,
 } from '../images/model/documents.ts';
-import { type ImageCheck, imageCheckOf } from '../images/model/image-check.ts';
 import { writableCopiesDirectory } from '../images/model/image-paths.ts';
-import { driverLimits } from '../limits.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';
 import type { Launch } from '../ports.ts';
 import { attemptName } from '../process/attempt.ts';
@@ -34,7 +35,6 @@ import { prepareMounts } from './container-mounts.ts';
 import { hostCapabilities, hostDevices, networkFilesOf } from './host-files.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
 import { hostsText, resolverText } from './model/network-files.ts';
-import { type OciFeature, ociRequirements } from './model/oci-features.ts';
 import {
   createNamespaces,
   enterNamespaces,

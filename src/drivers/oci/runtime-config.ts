@@ -1,6 +1,6 @@
 /** Builds a container's `config.json` (https://github.com/opencontainers/runtime-spec). */
 
-import type { ContainerOptions } from '../container/model/container-options.ts';
+import type { ContainerOptions } from '../../domain/runtimes/container-options.ts';
 import { capabilitiesOf, tmpfsOptions } from '../container/model/privileges.ts';
 import type { ContainerUser } from '../images/model/accounts.ts';
 import { setuidCapabilities, setuidProfile } from '../mounts/setuid-profile.ts';

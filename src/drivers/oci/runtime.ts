@@ -1,8 +1,8 @@
 /** The runtime that runs an image as an OCI container, with runc. */
 
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
-import { driverLimits } from '../limits.ts';
 import type { Launch } from '../ports.ts';
 import { type Attempt, supervisorPid } from '../process/attempt.ts';
 import { scanProcesses } from '../process/attempt-processes.ts';

@@ -1,12 +1,12 @@
 /** Determines whether this machine can run images as OCI containers. */
 
 import { join } from 'node:path';
+import type { OciFeature } from '../../domain/runtimes/oci-features.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 import type { OciPrograms, Programs } from '../process/host-types.ts';
 import { bundleDirectory } from './model/mount-plan.ts';
-import type { OciFeature } from './model/oci-features.ts';
 import { createNamespaces, enterNamespaces, rootIdOf } from './namespaces.ts';
 
 const probeMsMax = 60_000;

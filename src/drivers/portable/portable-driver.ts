@@ -8,13 +8,13 @@ import { connect, type Socket } from 'node:net';
 import { userInfo } from 'node:os';
 import { basename, join, relative, resolve } from 'node:path';
 import { Writable } from 'node:stream';
+import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, succeeds } from '../../lib/errors.ts';
 import { isWindows, needsLinux } from '../../lib/operating-system.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { longRunningEnvironment, subprocessArguments } from '../../lib/subprocess.ts';
 import { readJsonLines, writeJsonLine } from '../../lib/system/detached-processes.ts';
 import { startProgram } from '../../lib/system/programs.ts';
-import type { Usage } from '../../tasks/model/outcome.ts';
 import type {
   AttemptKey,
   Driver,

@@ -1,5 +1,6 @@
 /** Polls running attempts for resource usage, limit violations and the exit of adopted attempts. */
 
+import type { Usage } from '../../domain/tasks/outcome.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
   descendants,
@@ -7,7 +8,6 @@ import {
   readProcessMemory,
   readProcessTable,
 } from '../../lib/system/process-table.ts';
-import type { Usage } from '../../tasks/model/outcome.ts';
 import type { DriverLoad } from '../ports.ts';
 import type { Attempt } from './attempt.ts';
 import { supervisorPid } from './attempt.ts';

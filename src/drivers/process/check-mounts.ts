@@ -14,9 +14,13 @@
 import type { Stats } from 'node:fs';
 import { lstat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
+import {
+  checkMountPoints,
+  enclosingMount,
+  resolveVarTmp,
+} from '../../domain/tasks/mount-points.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
-import { checkMountPoints, enclosingMount, resolveVarTmp } from '../../tasks/model/mount-points.ts';
 import type { Launch } from '../ports.ts';
 
 /**

@@ -1,11 +1,11 @@
 /** Enforces the disk limits of running attempts by measuring their directories with `du`. */
 
 import { text } from 'node:stream/consumers';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import { driverLimits } from '../limits.ts';
 import type { Attempt } from './attempt.ts';
 import { isCache } from './volumes.ts';
 

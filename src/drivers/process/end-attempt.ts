@@ -1,10 +1,10 @@
 /** Cleans up after an attempt has exited, and builds its exit report. */
 
 import { readFileSync } from 'node:fs';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
-import { isSandboxed } from '../model/isolation.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Attempt, FoundEnd } from './attempt.ts';
 import type { ExecHost } from './host-types.ts';

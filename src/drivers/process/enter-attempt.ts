@@ -2,6 +2,7 @@
 
 import { readFile, readlink } from 'node:fs/promises';
 import { join } from 'node:path';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
@@ -11,7 +12,6 @@ import {
   readProcessTable,
 } from '../../lib/system/process-table.ts';
 import { helperEnvironment } from '../../lib/system/programs.ts';
-import { isSandboxed } from '../model/isolation.ts';
 import type { CommandDescriptor, TerminalCommand } from '../pty/ports.ts';
 import { withoutSetuid } from '../sandbox/seccomp.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';

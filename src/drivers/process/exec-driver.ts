@@ -2,6 +2,8 @@
 
 import { resolve } from 'node:path';
 import type { Readable, Writable } from 'node:stream';
+import { type IsolationLevel, isSandboxed } from '../../domain/runtimes/isolation.ts';
+import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Cgroups } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -9,9 +11,7 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import { pause, readUptimeMs } from '../../lib/system/clock.ts';
 import { sendSignal, threadsByUid } from '../../lib/system/process-table.ts';
-import type { Usage } from '../../tasks/model/outcome.ts';
-import type { HeldImage } from '../../tasks/ports/controller-client.ts';
-import { type IsolationLevel, isSandboxed } from '../model/isolation.ts';
+import type { HeldImage } from '../../platform/link/ports.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import { runtimeFor } from '../model/runtimes.ts';
 import { readOnlyVolumes } from '../mounts/bind-mounts.ts';

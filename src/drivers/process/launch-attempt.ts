@@ -1,6 +1,8 @@
 /** Validates a launch and prepares the attempt's directory, cgroup and limits for a runner. */
 
 import { isAbsolute, join, relative } from 'node:path';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptGroup, Cgroups, GroupLimits } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
@@ -9,8 +11,6 @@ import { threadsByUid } from '../../lib/system/process-table.ts';
 import { isPrivileged } from '../container/launch-options.ts';
 import { isContainerImage } from '../images/image-store.ts';
 import { imageVariableName } from '../images/model/documents.ts';
-import { driverLimits } from '../limits.ts';
-import { isSandboxed } from '../model/isolation.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import { runtimeFor } from '../model/runtimes.ts';
 import { writesToHost } from '../mounts/bind-mounts.ts';

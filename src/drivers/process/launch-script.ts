@@ -3,12 +3,16 @@
  */
 
 import { readFile } from 'node:fs/promises';
+import type { ImageCheck } from '../../domain/runtimes/image-check.ts';
+import {
+  type IsolationLevel,
+  levelNumber,
+  levelOfNumber,
+} from '../../domain/runtimes/isolation.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { UidMeter } from '../../lib/linux/cgroups.ts';
 import { attemptVariable, type ProcessIdentity } from '../../lib/system/process-table.ts';
 import type { StopSignal } from '../images/model/documents.ts';
-import type { ImageCheck } from '../images/model/image-check.ts';
-import { type IsolationLevel, levelNumber, levelOfNumber } from '../model/isolation.ts';
 import type { SandboxHost } from './host-types.ts';
 import { runnerDirectory, shellQuote } from './runner.ts';
 

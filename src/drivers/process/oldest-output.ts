@@ -3,9 +3,9 @@
  * punching a hole over the oldest lines.
  */
 import { closeSync, constants, readSync } from 'node:fs';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { openCLibrary } from '../../lib/system/libc.ts';
-import { driverLimits } from '../limits.ts';
 
 export type OutputStream = 'stdout' | 'stderr';
 

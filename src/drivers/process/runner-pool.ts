@@ -5,10 +5,11 @@
  * attempt) or `leftovers` (cleanup in progress). Sandboxed and unsandboxed attempts use separate
  * slot ranges when attempts have their own uids.
  */
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { nextTurn } from '../../lib/system/clock.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { isNetworkIdle } from '../network/isolated-network.ts';
 import type { Runner, RunnerNetwork } from './runner.ts';
 

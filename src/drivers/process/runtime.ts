@@ -7,12 +7,12 @@
  * within one call or event of the driver, so a runtime adds no message to the privileged process.
  */
 
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { AttemptGroup } from '../../lib/linux/cgroups.ts';
 import type { Directory } from '../../lib/linux/directory.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { ProcessStat } from '../../lib/system/process-table.ts';
 import type { ImageStore } from '../images/image-store.ts';
-import type { IsolationLevel } from '../model/isolation.ts';
 import type { RuntimeTraits } from '../model/runtime-traits.ts';
 import type { Launch } from '../ports.ts';
 import type { TerminalCommand } from '../pty/ports.ts';

@@ -2,16 +2,16 @@
 
 import { randomUUID } from 'node:crypto';
 import { basename, dirname, join } from 'node:path';
-import { toMusterError } from '../../lib/errors.ts';
-import { Directory } from '../../lib/linux/directory.ts';
-import type { Clock } from '../../lib/ports/clock.ts';
 import {
   type IsolationLevel,
   isolationNames,
   isSandboxed,
   levelNumber,
-} from '../model/isolation.ts';
-import type { NetworkMode } from '../network/model/network-mode.ts';
+} from '../../domain/runtimes/isolation.ts';
+import type { NetworkMode } from '../../domain/runtimes/network-mode.ts';
+import { toMusterError } from '../../lib/errors.ts';
+import { Directory } from '../../lib/linux/directory.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
 import type { Driver, DriverCapabilities, DriverEvents, DriverExit, Launch } from '../ports.ts';
 import { driverDirectoryName } from './host.ts';
 import type { ExecHost } from './host-types.ts';

@@ -1,12 +1,12 @@
 /** Builds an attempt's exit report from its runner's report, its files and its cgroup. */
 
 import { constants } from 'node:os';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import type { Usage } from '../../domain/tasks/outcome.ts';
+import { notStarted } from '../../domain/tasks/states.ts';
 import type { GroupUsage, UidMeter } from '../../lib/linux/cgroups.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { formatSize } from '../../lib/size.ts';
-import type { Usage } from '../../tasks/model/outcome.ts';
-import { notStarted } from '../../tasks/model/states.ts';
-import { isSandboxed } from '../model/isolation.ts';
 import type { DriverExit } from '../ports.ts';
 import type { Attempt, FoundEnd } from './attempt.ts';
 import type { LaunchRecord } from './launch-script.ts';

@@ -2,6 +2,7 @@
 
 import { readFileSync } from 'node:fs';
 import { constants } from 'node:os';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { pause } from '../../lib/system/clock.ts';
 import {
@@ -12,7 +13,6 @@ import {
 } from '../../lib/system/process-table.ts';
 import { runProgram } from '../../lib/system/programs.ts';
 import { type StopSignal, signalNumber } from '../images/model/documents.ts';
-import { isSandboxed } from '../model/isolation.ts';
 import type { Driver } from '../ports.ts';
 import { type Attempt, supervisorPid } from './attempt.ts';
 import { insideSandbox, scanProcesses, sharedUidProcesses } from './attempt-processes.ts';

@@ -3,10 +3,10 @@
 import { closeSync, constants, openSync, readSync } from 'node:fs';
 import { join } from 'node:path';
 import { Writable } from 'node:stream';
+import type { Usage } from '../../domain/tasks/outcome.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { runProgram } from '../../lib/system/programs.ts';
-import type { Usage } from '../../tasks/model/outcome.ts';
 
 /**
  * A marker that is created once all of stdin has been delivered. If it is missing, a restart

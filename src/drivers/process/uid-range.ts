@@ -2,8 +2,8 @@
 import { createHash } from 'node:crypto';
 import { access, mkdir, readdir, readFile, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { succeeds } from '../../lib/errors.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 
 /** The first uid for attempts, above the ranges that systemd and container engines allocate. */
 const firstUid = 2_000_000_000;

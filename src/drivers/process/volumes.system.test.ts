@@ -7,9 +7,9 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { succeeds } from '../../lib/errors.ts';
 import { treeDepthMax } from '../../lib/linux/directory.ts';
-import { driverLimits } from '../limits.ts';
 import { VolumeDirectories } from './volumes.ts';
 
 test('a cache is reused, never shared concurrently, and evicted when unused', async (context) => {

@@ -1,10 +1,10 @@
 /** Stores volumes and caches, and transfers their ownership between attempts. */
 
 import { basename, join } from 'node:path';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory, treeDepthMax } from '../../lib/linux/directory.ts';
 import { serviceUids } from '../../lib/system/service-users.ts';
-import { driverLimits } from '../limits.ts';
 import { MountStage } from '../mounts/mount-stage.ts';
 import { PathClaims } from '../mounts/path-claims.ts';
 

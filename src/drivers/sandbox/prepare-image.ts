@@ -1,10 +1,10 @@
 /** Combines an image's settings with those of a launch. */
 import { join } from 'node:path';
+import { imageCheckOf } from '../../domain/runtimes/image-check.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { AttemptRequest } from '../images/attempt-image.ts';
 import { checkDeclaredVolumes } from '../images/model/declared-volumes.ts';
 import { commandOf, environmentOf, stopSignalOf } from '../images/model/documents.ts';
-import { imageCheckOf } from '../images/model/image-check.ts';
 import { isWithin, normalise } from '../images/model/image-paths.ts';
 import { rootDirectory } from '../images/protocol.ts';
 import type { Launch } from '../ports.ts';

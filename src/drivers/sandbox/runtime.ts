@@ -1,7 +1,7 @@
 /** The runtime that runs a command, on the host's files or in an image, in a bubblewrap sandbox. */
 
 import { join } from 'node:path';
-import { isSandboxed } from '../model/isolation.ts';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
 import { fileMountPoints, prepareBindMounts, seedVolumes } from '../mounts/bind-mounts.ts';
 import type { Attempt } from '../process/attempt.ts';
 import { sandboxProcesses } from '../process/attempt-processes.ts';

@@ -1,7 +1,7 @@
 /** Stores and validates the custom certificates that users upload for the gateways. */
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
-import { expiresSoon } from '../../cluster/pki/model/certificates.ts';
+import { expiresSoon } from '../../domain/cluster/certificates.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';

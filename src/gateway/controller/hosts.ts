@@ -1,5 +1,5 @@
 /** The host names under which the cluster serves its services. */
-import { lanNames } from '../../cluster/pki/model/certificates.ts';
+import { lanNames } from '../../domain/cluster/certificates.ts';
 import { isDomainName } from '../../lib/domain-name.ts';
 import { serviceOfHost } from '../model/routes.ts';
 

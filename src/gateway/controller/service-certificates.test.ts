@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
 import { p256KeyPem, testAuthority } from '../../cluster/pki/testing/certificates.ts';
 import { createCertificateRequest } from '../../cluster/pki/x509/certificate-request.ts';
+import { readPeerCertificate } from '../../domain/cluster/certificates.ts';
 import { ServiceCertificates } from './service-certificates.ts';
 
 async function certificates(owners: Readonly<Record<string, readonly string[]>> = {}) {

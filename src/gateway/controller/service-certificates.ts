@@ -1,7 +1,8 @@
 /** Issues certificates for services from the cluster CA. */
-import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
+
 import type { Authority } from '../../cluster/identity/ports.ts';
-import { lanNames } from '../../cluster/pki/model/certificates.ts';
+import { lanNames } from '../../domain/cluster/certificates.ts';
+import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isLoopback } from '../../lib/ip-address.ts';
 import type { Clock } from '../../lib/ports/clock.ts';

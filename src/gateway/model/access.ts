@@ -1,5 +1,5 @@
 /** Access control for services: who is admitted, and the credentials that gateways verify. */
-import { apiRoles, hasRole } from '../../accounts/model/roles.ts';
+import { apiRoles, hasRole } from '../../domain/roles.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { gatewayLimits } from '../limits.ts';
 

@@ -1,9 +1,9 @@
 /** The gateway's routing table and load balancing. The controller sends the table to every trusted node. */
 
-import { ProjectRoutes } from '../../drivers/network/projects/model/project-network.ts';
+import { ProjectRoutes } from '../../domain/runtimes/project-network.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { platformLimits } from '../../platform/limits.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { gatewayLimits } from '../limits.ts';
 import { AccessRule } from './access.ts';
 import { hostLengthMax } from './custom-certificates.ts';

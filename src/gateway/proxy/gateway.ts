@@ -11,8 +11,8 @@ import {
   type Socket,
 } from 'node:net';
 import type { SecureContext, Server, TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
-import type { Protocol } from '../../drivers/network/model/network-mode.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import type { ProjectAccess } from '../../drivers/network/projects/sockets.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import {

@@ -4,10 +4,7 @@
  */
 import { closeSync, writeSync } from 'node:fs';
 import type { Socket } from 'node:net';
-import type {
-  ProjectRoute,
-  RoutedMember,
-} from '../../drivers/network/projects/model/project-network.ts';
+import type { ProjectRoute, RoutedMember } from '../../domain/runtimes/project-network.ts';
 import { type ProjectService, servicesOf } from '../../drivers/network/projects/model/topology.ts';
 import type { MemberRecord, RouterRecord } from '../../drivers/network/projects/records.ts';
 import type { ProjectAccess } from '../../drivers/network/projects/sockets.ts';

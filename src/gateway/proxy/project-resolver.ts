@@ -4,8 +4,8 @@
  */
 import { once } from 'node:events';
 import { createServer, Socket } from 'node:net';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { flowOf, sendTo, udpSocketOf } from '../../drivers/network/datagram-sockets.ts';
-import type { Protocol } from '../../drivers/network/model/network-mode.ts';
 import { type ProjectService, resolveName } from '../../drivers/network/projects/model/topology.ts';
 import type { MemberRecord } from '../../drivers/network/projects/records.ts';
 import type { ProjectAccess } from '../../drivers/network/projects/sockets.ts';

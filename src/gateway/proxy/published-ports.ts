@@ -6,7 +6,7 @@
 import type { Socket as UdpSocket } from 'node:dgram';
 import { once } from 'node:events';
 import { createServer, Server, type Socket } from 'node:net';
-import type { Protocol } from '../../drivers/network/model/network-mode.ts';
+import type { Protocol } from '../../domain/runtimes/network-mode.ts';
 import { isLoopback } from '../../lib/ip-address.ts';
 import { tcpOptions } from '../../lib/net/listeners.ts';
 import { splice } from '../../lib/net/splice.ts';

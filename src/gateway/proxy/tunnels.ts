@@ -2,7 +2,6 @@
 
 import type { Socket } from 'node:net';
 import { connect, type TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
 import {
   isClientOnly,
   isSignedBy,
@@ -13,7 +12,8 @@ import {
   checkNodeIdentity,
   isValidAt,
   readPeerCertificate,
-} from '../../cluster/pki/model/certificates.ts';
+} from '../../domain/cluster/certificates.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { readHead } from '../../lib/net/read-head.ts';
 import { splice } from '../../lib/net/splice.ts';
 import type { Clock } from '../../lib/ports/clock.ts';

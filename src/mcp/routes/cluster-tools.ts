@@ -1,8 +1,9 @@
 /** The MCP tools that describe the cluster and its nodes. */
-import type { HistoryView } from '../../cluster/nodes/api.ts';
-import { nodeStates } from '../../cluster/nodes/model/liveness.ts';
+
+import { nodeStates } from '../../domain/nodes/liveness.ts';
+import { eventKinds } from '../../events/model/event-log.ts';
 import { Type } from '../../lib/schema.ts';
-import { eventKinds } from '../../observability/events/model/event-log.ts';
+import type { HistoryView } from '../../nodes/api.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import { json, NoToolArguments, pageFields, readOnlyTool, withPageSize } from './tool.ts';
 

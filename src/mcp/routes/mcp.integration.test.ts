@@ -7,13 +7,13 @@ import {
   StreamableHTTPClientTransport,
 } from '@modelcontextprotocol/client';
 import * as fc from '../../../tests/support/properties.ts';
-import type { ApiRole } from '../../accounts/model/roles.ts';
 import {
   type TestCluster,
   testCluster,
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import type { ApiRole } from '../../domain/roles.ts';
 import type { Caller } from '../../platform/http/api/caller.ts';
 import { contextForCaller } from '../../platform/http/api/handlers.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';

@@ -9,7 +9,7 @@ import {
   ResourceTemplate,
   WebStandardStreamableHTTPServerTransport,
 } from '@modelcontextprotocol/server';
-import { hasRole } from '../../accounts/model/roles.ts';
+import { hasRole } from '../../domain/roles.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { hasScopeFor } from '../../platform/http/api/caller.ts';
 import { arrayTools, scheduleTools } from './batch-tools.ts';

@@ -1,9 +1,10 @@
 /** The MCP tools that deploy and operate services. */
+
+import { TaskSpec } from '../../domain/tasks/spec.ts';
 import { Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import { type ServiceView, services } from '../../services/api.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
-import { TaskSpec } from '../../tasks/model/spec.ts';
 import { specOf, workloadFields } from './spec-fields.ts';
 import { json, pageFields, readOnlyTool, tool, withPageSize } from './tool.ts';
 

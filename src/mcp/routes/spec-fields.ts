@@ -1,11 +1,11 @@
 /** The parts of a task spec that an assistant can set. */
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { FileRef, TaskSpec } from '../../domain/tasks/spec.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { requireScope } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import { FileRef, TaskSpec } from '../../tasks/model/spec.ts';
 import type { ToolContext } from './tool.ts';
 
 const spec = TaskSpec.properties;

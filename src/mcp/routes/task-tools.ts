@@ -1,12 +1,12 @@
 /** The MCP tools that run tasks and read their results. */
 import { addAbortSignal } from 'node:stream';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { isTerminal, taskStates } from '../../domain/tasks/states.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { OutputStreamName } from '../../tasks/api/logs.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import { withoutSecrets } from '../../tasks/controller/task-views.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import { isTerminal, taskStates } from '../../tasks/model/states.ts';
 import { idempotencyKeyField, jobFields, specOf } from './spec-fields.ts';
 import {
   json,

@@ -1,8 +1,8 @@
 /** Tests the limits and cleanup of replica records. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { memoryLimits } from '../limits.ts';
 import { ReplicaRecords } from './replica-records.ts';
 
 const join = { kind: 'join', epoch: 0, backup: 'b', owner: 'user:anna' } as const;

@@ -1,8 +1,9 @@
 /** The controller's durable record of the primary and backup of each replicated region. */
+
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Collection, commitWith } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import { memoryLimits } from '../limits.ts';
 import { afterClaim, type ReplicaClaim, type ReplicaRecord } from '../model/replica-record.ts';
 
 /** Stores a `ReplicaRecord` for each replicated region, by handle. */

@@ -1,10 +1,11 @@
 /** Collects the usage and the request counters of all memory servers, for node lists and metrics. */
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+
 import { compareNames } from '../../lib/compare-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { LinkResponse } from '../../platform/link/model/messages.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/scheduler-node.ts';
+import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
 
 /** A node that does not respond within this time is left out. */
 const reportTimeoutMs = 3000;

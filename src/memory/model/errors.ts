@@ -1,5 +1,5 @@
 /** The texts of ERROR responses in the memory protocol. */
-import { memoryLimits } from '../limits.ts';
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { type Allocation, leases, memoryErrors } from './frames.ts';
 
 /** The default text for each error code. */

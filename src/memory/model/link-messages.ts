@@ -1,7 +1,8 @@
 /** Control link messages for remote memory. */
+
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { AttemptRef, defineMessages, Id, text } from '../../platform/link/model/define-messages.ts';
-import { memoryLimits } from '../limits.ts';
 import { requestDurationBounds } from './request-stats.ts';
 
 /** The address of a memory server and a ticket for it. The REST API returns the same fields. */

@@ -5,7 +5,7 @@
  * or written. A region is inactive while it is loaded from disk, if it is corrupt or could not be
  * loaded, and while this node holds it as a backup.
  */
-import { memoryLimits } from '../limits.ts';
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import {
   type Allocation,
   type Handle,

@@ -13,7 +13,7 @@
  * - Clocks affect only how long a failover takes, never its safety.
  */
 
-import { memoryLimits } from '../limits.ts';
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import {
   decodeAllocation,
   decodeGrant,

@@ -1,6 +1,7 @@
 /** The command table of a memory session, and the handlers for commands that do not access region content. */
+
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { copyOf } from '../../lib/bytes.ts';
-import { memoryLimits } from '../limits.ts';
 import {
   allocationErrorText,
   anonymousLeaseText,

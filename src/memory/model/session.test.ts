@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { copyOf } from '../../lib/bytes.ts';
-import { memoryLimits } from '../limits.ts';
 import {
   commands,
   decodeErrorPayload,

@@ -2,12 +2,12 @@
 import { statfsSync, statSync } from 'node:fs';
 import { chmod, mkdir, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import { readOrCreateSecret } from '../../lib/system/private-files.ts';
 import { ThreadClient } from '../../platform/store/sqlite/thread-client.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { leases, memoryErrors } from '../model/frames.ts';
 import type { StoreBatch, StoredChange } from '../model/persistent-regions.ts';
 import type { Regions } from '../model/regions.ts';

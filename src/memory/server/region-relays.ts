@@ -5,8 +5,8 @@
  */
 import { MemoryServerError } from '../../client/memory-client.ts';
 import { type AccessCriteria, RemoteMemory } from '../../client/remote-memory.ts';
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { type ErrorCode, toMusterError } from '../../lib/errors.ts';
-import { memoryLimits } from '../limits.ts';
 import {
   commands,
   decodeAllocation,

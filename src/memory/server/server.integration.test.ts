@@ -8,9 +8,9 @@ import { connect as connectByTls } from 'node:tls';
 import { until } from '../../../tests/support/until.ts';
 import { MemoryClient } from '../../client/memory-client.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { testCertificates } from '../../gateway/testing/gateways.ts';
 import { limits } from '../../lib/limits.ts';
-import { memoryLimits } from '../limits.ts';
 import {
   commands,
   encodeAllocation,

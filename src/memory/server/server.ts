@@ -1,11 +1,11 @@
 /** The TCP server for remote memory: connections, TLS, authentication, limits and timeouts. */
 import type { SecureContext } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
-import { readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
+import { readPeerCertificate } from '../../domain/cluster/certificates.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
+import { memoryLimits } from '../../domain/memory/limits.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
 import { AuthThrottle, Handshakes, tlsServerContext } from '../../lib/net/listeners.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import { memoryLimits } from '../limits.ts';
 import { memoryErrors } from '../model/frames.ts';
 import { ResponseBuffer, responseBufferBytesMax } from '../model/outgoing.ts';
 import type { Regions } from '../model/regions.ts';

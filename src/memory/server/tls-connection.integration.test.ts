@@ -3,7 +3,7 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { type TestContext, test } from 'node:test';
 import { type ConnectionOptions, connect, createSecureContext, type TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { testCertificates } from '../../gateway/testing/gateways.ts';
 import { TlsConnection } from './tls-connection.ts';
 

@@ -1,4 +1,6 @@
 /** API schemas and endpoints for alerts, alert rules, silences and notification channels. */
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { Count, nullable, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -9,7 +11,6 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { observabilityLimits } from '../limits.ts';
 import { AlertSchema } from './model/alert.ts';
 import { alertRuleNames } from './model/rules.ts';

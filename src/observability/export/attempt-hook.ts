@@ -2,8 +2,8 @@
 import { toMusterError } from '../../lib/errors.ts';
 import type { Log } from '../../lib/ports/log.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { Attempt, AttemptHook } from '../../tasks/node/attempt-hook.ts';
-import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
+import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import type { Attempt, AttemptHook } from '../../worker/node/attempt-hook.ts';
 
 interface Deps {
   readonly forwardOutput: Telemetry['forwardOutput'];

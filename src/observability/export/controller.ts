@@ -1,13 +1,14 @@
 /** Records the durations of tasks for Prometheus, and exports the spans of finished tasks. */
-import { errorText } from '../../lib/errors.ts';
-import type { Log } from '../../lib/ports/log.ts';
-import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { TaskObserver } from '../../tasks/controller/queue.ts';
+
 import {
   type AttemptRecord,
   completingAttempt,
   type TaskRecord,
-} from '../../tasks/model/records.ts';
+} from '../../domain/tasks/records.ts';
+import { errorText } from '../../lib/errors.ts';
+import type { Log } from '../../lib/ports/log.ts';
+import type { Telemetry } from '../../lib/ports/telemetry.ts';
+import type { TaskObserver } from '../../tasks/controller/queue.ts';
 import { Histogram, type Sample } from '../metrics/model/exposition.ts';
 import { taskSpans } from './model/task-spans.ts';
 

@@ -13,8 +13,8 @@ import { type MusterHome, startMuster } from '../../../tests/browser/muster-home
 import { missingPackages, systemPath } from '../../../tests/setup/system-packages.js';
 import { until } from '../../../tests/support/until.ts';
 import type { AuditView } from '../../accounts/api/audit.ts';
+import type { EventView } from '../../events/api.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
-import type { EventView } from '../events/api.ts';
 import type { RequestEntryView } from '../requests/api.ts';
 import { startOtlpReceiver } from './testing/otlp-receiver.ts';
 

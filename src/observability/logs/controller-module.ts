@@ -1,7 +1,7 @@
 /** Controller module that serves the daemon logs of all nodes. */
 
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';

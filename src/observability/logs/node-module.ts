@@ -4,9 +4,9 @@ import { toMusterError } from '../../lib/errors.ts';
 import { type LogLinesQuery, logLineJson } from '../../lib/log-line.ts';
 import type { NodeLog } from '../../lib/ports/log.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { ControllerFiles } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { ControllerFiles } from '../../tasks/ports/controller-client.ts';
 
 export function nodeLogModule(
   { nodeLog, log }: NodeContext,

@@ -1,6 +1,7 @@
 /** HTTP routes that read and follow daemon logs. */
 
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { LogLine, type LogLinesQuery, type LogLineView, logLevels } from '../../lib/log-line.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { authenticatedCaller, type Caller } from '../../platform/http/api/caller.ts';
@@ -11,7 +12,6 @@ import { success } from '../../platform/http/envelope.ts';
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import { IdParams, jsonResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import { disableIdleTimeout, requestAbortSignal, SseStream } from '../../platform/http/streams.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import type { LocalLogOperations, LogLineReader, NodeLogOperations } from './controller.ts';
 import type { nodeLogsModule } from './controller-module.ts';
 

@@ -1,10 +1,9 @@
 /** Collects the samples that the controller exports to Prometheus. */
 
-import type { StatusView } from '../../cluster/api.ts';
-import { needsAttention } from '../../cluster/backups/model/status.ts';
-import type { ControllersView } from '../../cluster/controllers/api.ts';
-import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+import type { ControllersView } from '../../controllers/api.ts';
+import { needsAttention } from '../../controllers/backups/model/status.ts';
+import type { Gpu } from '../../domain/nodes/inventory.ts';
+import type { Events } from '../../events/controller.ts';
 import type { GatewayMetrics, Gateways } from '../../gateway/controller/reports.ts';
 import { durationBounds, responseClasses } from '../../gateway/model/access-log.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -13,15 +12,16 @@ import type { Telemetry } from '../../lib/ports/telemetry.ts';
 import type { MemoryReport } from '../../memory/controller/usage.ts';
 import { commands, memoryErrors } from '../../memory/model/frames.ts';
 import { requestDurationBounds } from '../../memory/model/request-stats.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { LiveCounts } from '../../platform/http/controller/live-feed.ts';
+import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { Services } from '../../services/controller/services.ts';
 import { serviceCounts } from '../../services/model/replicas.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/scheduler-node.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
 import type { Alerts } from '../alerts/controller/alerts.ts';
 import { alertRuleNames } from '../alerts/model/rules.ts';
-import type { Events } from '../events/controller.ts';
 import type { TaskTelemetry } from '../export/controller.ts';
+import type { StatusView } from '../status/api.ts';
 import type { ExportedMetric, Labels, Sample } from './model/exposition.ts';
 
 /** The current values of named counters. */

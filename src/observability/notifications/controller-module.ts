@@ -1,9 +1,9 @@
 /** Controller module for notifications about finished tasks and job arrays. */
 
+import type { Events } from '../../events/controller.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
-import { browserChannel, TaskNotifications } from '../../tasks/controller/notifications.ts';
 import type { AlertChannel } from '../alerts/ports.ts';
-import type { Events } from '../events/controller.ts';
+import { browserChannel, TaskNotifications } from './controller.ts';
 
 interface NotificationsAdapters {
   readonly alertChannels: readonly AlertChannel[];

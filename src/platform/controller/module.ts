@@ -1,7 +1,7 @@
 /** The interface between the daemon and the controller side of a feature. See src/daemon/README.md. */
 
-import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
-import type { ClusterRecord, NodeRecord } from '../../cluster/identity/model/node-record.ts';
+import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
+import type { ClusterRecord, NodeRecord } from '../../domain/nodes/node-record.ts';
 import type { Lifecycle } from '../../lib/lifecycle.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -10,7 +10,7 @@ import type { AuthenticatedCaller } from '../http/api/caller.ts';
 import type { EndpointContext, EndpointHandlers } from '../http/api/handlers.ts';
 import type { LinkHandlers } from '../link/api.ts';
 import type { DataOf, OutgoingMessage } from '../link/model/messages.ts';
-import { AuditedCommit } from '../store/controller/collection.ts';
+import type { AuditedCommit } from '../store/controller/collection.ts';
 import type { Store } from '../store/ports.ts';
 
 /** What the daemon provides to every controller module. */

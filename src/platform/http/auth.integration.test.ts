@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { stat } from 'node:fs/promises';
 import { after, before, test } from 'node:test';
-import { apiRoles } from '../../accounts/model/roles.ts';
 import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
 import { type TestCluster, testCluster, testGroup } from '../../daemon/testing/cluster.ts';
+import { apiRoles } from '../../domain/roles.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import { TestClient } from './testing/client.ts';
 import { documentedRoutes } from './testing/routes.ts';

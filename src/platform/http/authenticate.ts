@@ -4,9 +4,9 @@ import { createServer, type IncomingHttpHeaders, type IncomingMessage } from 'no
 import { isIP, type Socket } from 'node:net';
 import { type Duplex, duplexPair } from 'node:stream';
 import { TLSSocket } from 'node:tls';
-import { apiRoles, lesserRole, linkActor } from '../../accounts/model/roles.ts';
-import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import type { PeerCertificate } from '../../cluster/pki/model/certificates.ts';
+import type { PeerCertificate } from '../../domain/cluster/certificates.ts';
+import type { NodeRecord } from '../../domain/nodes/node-record.ts';
+import { apiRoles, lesserRole, linkActor } from '../../domain/roles.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { principalId } from '../../lib/principals.ts';

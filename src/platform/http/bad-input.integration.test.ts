@@ -9,7 +9,7 @@ import { connect, type TLSSocket } from 'node:tls';
 import { until } from '../../../tests/support/until.ts';
 import { errorFromResponse } from '../../client/errors.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
-import { taskLimits } from '../../tasks/limits.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { platformLimits } from '../limits.ts';
 
 const { cluster, client } = await startCluster();

@@ -13,8 +13,8 @@ import { type Agent, request as httpsRequest, type RequestOptions } from 'node:h
 import { type Duplex, Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
-import { checkNodeIdentity } from '../../cluster/pki/model/certificates.ts';
+import { checkNodeIdentity } from '../../domain/cluster/certificates.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { addressGroup, FairShare } from '../../lib/fair-share.ts';
 import { createAgent } from '../../lib/net/dial-tls.ts';

@@ -12,13 +12,13 @@ import type { AddressInfo } from 'node:net';
 import { text } from 'node:stream/consumers';
 import { after, before, test } from 'node:test';
 import { createServer, TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
 import {
   type TestCluster,
   testCluster,
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { untilStdinComes } from '../../daemon/testing/setup.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import { platformLimits } from '../limits.ts';

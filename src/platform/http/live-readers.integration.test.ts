@@ -6,9 +6,9 @@ import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { readSse } from '../../client/sse.ts';
-import { clusterLimits } from '../../cluster/limits.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { serverTiming } from './server-timing.ts';
 

@@ -5,12 +5,12 @@ import { test } from 'node:test';
 import { constants, createGunzip } from 'node:zlib';
 import { readSse } from '../../client/sse.ts';
 import { TableMirror } from '../../client/table-mirror.ts';
-import type { LiveGpuView } from '../../cluster/inventory/api.ts';
-import type { Gpu } from '../../cluster/inventory/model/schemas.ts';
-import type { NodeView } from '../../cluster/nodes/api.ts';
 import { testForwardingServer } from '../../daemon/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import type { Gpu } from '../../domain/nodes/inventory.ts';
+import type { NodeView } from '../../nodes/api.ts';
+import type { LiveGpuView } from '../../nodes/inventory/api.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
 import { TestClient } from './testing/client.ts';
 

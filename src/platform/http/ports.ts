@@ -1,5 +1,5 @@
 /** Interfaces through which the API server identifies callers and limits their requests. */
-import type { ApiRole, Creator, Scope } from '../../accounts/model/roles.ts';
+import type { ApiRole, Creator, Scope } from '../../domain/roles.ts';
 
 /** The holder of a credential, with the holder's current role. */
 export interface Identity {

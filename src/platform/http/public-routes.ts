@@ -1,6 +1,6 @@
 /** Routes that need no authentication: health checks and the cluster CA certificate. */
 import { X509Certificate } from 'node:crypto';
-import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
+import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Type } from '../../lib/schema.ts';
 import type { StoreHealth } from '../store/controller/commit-loop.ts';

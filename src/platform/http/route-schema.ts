@@ -1,7 +1,7 @@
 /** Helpers that build route schemas: metadata, responses and common parameters. */
 
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { Time, type TSchema, Type } from '../../lib/schema.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { roleRequirements as needsTexts, type RoleRequirement, refTo } from './api/endpoint.ts';
 import { ErrorResponse, Pagination } from './api/envelope.ts';
 

@@ -6,7 +6,7 @@ import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { text } from 'node:stream/consumers';
 import { after, test } from 'node:test';
-import { taskLimits } from '../../tasks/limits.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { openApp } from './testing/app.ts';
 
 const app = openApp();

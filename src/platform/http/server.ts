@@ -17,7 +17,7 @@ import { createServer as createSocketServer, type Server, type Socket } from 'no
 import { networkInterfaces } from 'node:os';
 import type { Duplex } from 'node:stream';
 import { TLSSocket, type Server as TlsServer } from 'node:tls';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { isNamedPipe } from '../../lib/data-directory.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import {

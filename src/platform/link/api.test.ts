@@ -2,9 +2,9 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { unrestrictedLending } from '../../cluster/lending/model/rules.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { message } from '../../tasks/testing/cluster.ts';
+import { message } from '../../scheduler/testing/cluster.ts';
 import { handle, type LinkHandlers, PendingLinkRequests } from './api.ts';
 import type { OutgoingMessage } from './model/messages.ts';
 

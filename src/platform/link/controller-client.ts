@@ -12,9 +12,9 @@ import type { LookupFunction } from 'node:net';
 import { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
 import { urlToHttpOptions } from 'node:url';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
-import { checkNodeIdentity, readPeerCertificate } from '../../cluster/pki/model/certificates.ts';
-import { imageHeaders } from '../../drivers/images/model/reference.ts';
+import { checkNodeIdentity, readPeerCertificate } from '../../domain/cluster/certificates.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
+import { imageHeaders } from '../../domain/runtimes/image-reference.ts';
 import { type ErrorCode, errorMeanings, MusterError, toMusterError } from '../../lib/errors.ts';
 import { createAgent } from '../../lib/net/dial-tls.ts';
 import { HttpLimitError, sendRequest } from '../../lib/net/http-request.ts';
@@ -29,7 +29,7 @@ import type {
   JoinClient,
   JoinSteps,
   SentImage,
-} from '../../tasks/ports/controller-client.ts';
+} from './ports.ts';
 
 interface ControllerFilesOptions {
   readonly clock: Clock;

@@ -1,6 +1,6 @@
 /** Controller module that accepts control links and dispatches their messages to the other modules. */
 
-import type { PeerIdentity } from '../../cluster/pki/model/certificates.ts';
+import type { PeerIdentity } from '../../domain/cluster/certificates.ts';
 import { addressGroup } from '../../lib/fair-share.ts';
 import { limits } from '../../lib/limits.ts';
 import type { LineListener } from '../../lib/ports/network.ts';

@@ -1,9 +1,8 @@
 /** Node modules for the connections to the controller: the control link and the HTTP client. */
 
-import type { ControllerAddress } from '../../cluster/enrolment/model/join-messages.ts';
+import type { ControllerAddress } from '../../domain/cluster/join-messages.ts';
 import { splitHostPort } from '../../lib/ip-address.ts';
 import type { DialLine, HttpsTarget } from '../../lib/ports/network.ts';
-import type { ControllerClient, ControllerTarget } from '../../tasks/ports/controller-client.ts';
 import { outboundCauseOf, timingOf } from '../config/model/config.ts';
 import type { NodeContext } from '../node/context.ts';
 import type { NodeModule } from '../node/module.ts';
@@ -11,6 +10,7 @@ import { handle, mergeLinkHandlers } from './api.ts';
 import { LinkEnvelope } from './model/line-codec.ts';
 import type { OutgoingMessage } from './model/messages.ts';
 import { LinkClient, type LinkClientHandlers } from './node.ts';
+import type { ControllerClient, ControllerTarget } from './ports.ts';
 
 export interface LinkAdapters {
   readonly dial: DialLine;

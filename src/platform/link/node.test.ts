@@ -4,7 +4,7 @@ import { test } from 'node:test';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { LineHandlers } from '../../lib/ports/network.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
-import { registration } from '../../tasks/testing/cluster.ts';
+import { registration } from '../../scheduler/testing/cluster.ts';
 import { encodeLine, LinkEnvelope } from './model/line-codec.ts';
 import { type LinkMessage, linkVersion } from './model/messages.ts';
 import { LinkClient } from './node.ts';

@@ -3,8 +3,8 @@
 import type { ClientRequest, IncomingMessage } from 'node:http';
 import type { Duplex } from 'node:stream';
 import type { WebSocket, WebSocketServer } from 'ws';
-import type { TlsCredentials } from '../../cluster/identity/model/credentials.ts';
-import { checkNodeIdentity } from '../../cluster/pki/model/certificates.ts';
+import { checkNodeIdentity } from '../../domain/cluster/certificates.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { limits } from '../../lib/limits.ts';
 import { createAgent } from '../../lib/net/dial-tls.ts';

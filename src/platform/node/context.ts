@@ -1,18 +1,18 @@
 /** The adapters and shared state that the daemon provides to node modules. */
 
-import type { JoinAnswer } from '../../cluster/enrolment/model/join-messages.ts';
 import type {
   MakeCertificateRequest,
   NodeIdentity,
   TlsCredentials,
-} from '../../cluster/identity/model/credentials.ts';
+} from '../../domain/cluster/credentials.ts';
+import type { JoinAnswer } from '../../domain/cluster/join-messages.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, LogTap, NodeLog } from '../../lib/ports/log.ts';
 import type { DialBackListener, Endpoint, Lan, LocalAddresses } from '../../lib/ports/network.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { Telemetry } from '../../lib/ports/telemetry.ts';
-import type { JoinClient } from '../../tasks/ports/controller-client.ts';
 import type { Config } from '../config/model/config.ts';
+import type { JoinClient } from '../link/ports.ts';
 
 /** The adapters that every member of a cluster needs. */
 export interface NodeDeps {

@@ -1,6 +1,6 @@
 /** The interface of the controller's durable store. */
-import type { AttemptRecord, AuditRecord, TaskRecord } from '../../tasks/model/records.ts';
-import type { TaskState } from '../../tasks/model/states.ts';
+import type { AttemptRecord, AuditRecord, TaskRecord } from '../../domain/tasks/records.ts';
+import type { TaskState } from '../../domain/tasks/states.ts';
 
 /** One change. A commit applies a list of writes in order and atomically. */
 export type Write =

@@ -1,14 +1,15 @@
 /** Converts records to and from rows, for all store implementations. */
-import { MusterError } from '../../lib/errors.ts';
-import type { AttemptOutcome } from '../../tasks/model/outcome.ts';
+
+import type { AttemptOutcome } from '../../domain/tasks/outcome.ts';
 import type {
   AttemptRecord,
   AuditRecord,
   TaskGroup,
   TaskRecord,
-} from '../../tasks/model/records.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { isTerminal } from '../../tasks/model/states.ts';
+} from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { isTerminal } from '../../domain/tasks/states.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { Write } from './ports.ts';
 
 /**

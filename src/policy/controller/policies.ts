@@ -1,11 +1,12 @@
 /** Stores policies, keeps the scheduler's copy of them current, and implements their endpoints. */
 
-import type { Pings } from '../../cluster/nodes/controller/pings.ts';
+import { taskTitle } from '../../domain/tasks/records.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { errorText, MusterError } from '../../lib/errors.ts';
 import { Mutex } from '../../lib/mutex.ts';
 import { suggestionFor } from '../../lib/suggestions.ts';
 import { isoTime } from '../../lib/wall-time.ts';
+import type { Pings } from '../../nodes/controller/pings.ts';
 import type { Call, ControllerContext } from '../../platform/controller/module.ts';
 import type { Input, Operations } from '../../platform/http/api/endpoint.ts';
 import {
@@ -13,9 +14,8 @@ import {
   Collection,
   type Step,
 } from '../../platform/store/controller/collection.ts';
+import { demandKey } from '../../scheduler/placement/demand.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import { demandKey } from '../../tasks/model/placement/demand.ts';
-import { taskTitle } from '../../tasks/model/records.ts';
 import type { policies as endpoints, PolicyTestView, PolicyView } from '../api.ts';
 import { policyLimits } from '../limits.ts';
 import type { CompiledPolicy } from '../model/compile.ts';

@@ -1,7 +1,7 @@
 /** A parsed policy file, before its expressions have been checked. */
 
 import { MusterError } from '../../lib/errors.ts';
-import type { PolicyVerdict } from '../../tasks/model/placement/task-policy.ts';
+import type { PolicyVerdict } from '../../scheduler/placement/task-policy.ts';
 
 export interface RuleDefinition {
   readonly name: string;

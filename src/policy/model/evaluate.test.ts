@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
-import { features } from '../../tasks/model/placement/demand.ts';
-import type { EnrolledNode } from '../../tasks/model/scheduler/scheduler-node.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { newRecord, success, TestCluster } from '../../tasks/testing/cluster.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { features } from '../../scheduler/placement/demand.ts';
+import type { EnrolledNode } from '../../scheduler/scheduler-node.ts';
+import { newRecord, success, TestCluster } from '../../scheduler/testing/cluster.ts';
 import { hypercorePolicy, policyOf, rule } from '../testing/policies.ts';
 
 /** A dispatcher with the given nodes, each of which has 4 CPUs. */

@@ -8,14 +8,14 @@
  * Invariant: an enforced `admit` or `place` rule passes only if it evaluates to true.
  */
 
-import type { ApiRole } from '../../accounts/model/roles.ts';
-import type { Candidate } from '../../tasks/model/placement/candidate.ts';
+import type { ApiRole } from '../../domain/roles.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import type { Candidate } from '../../scheduler/placement/candidate.ts';
 import type {
   ClusterPolicy,
   PolicyVerdict,
   TaskPolicy,
-} from '../../tasks/model/placement/task-policy.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
+} from '../../scheduler/placement/task-policy.ts';
 import { policyLimits } from '../limits.ts';
 import { type RuleDefinition, ruleText } from './definition.ts';
 import {

@@ -3,21 +3,21 @@
  * docs/reference/policy-fields.md are all derived from these tables.
  */
 
-import { type ApiRole, apiRoles } from '../../accounts/model/roles.ts';
-import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
+import { type ApiRole, apiRoles } from '../../domain/roles.ts';
 import {
   canonicalImageName,
   parseImageName,
   registryName,
-} from '../../drivers/images/model/reference.ts';
-import { isolationNames } from '../../drivers/model/isolation.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import type { Candidate } from '../../tasks/model/placement/candidate.ts';
-import { demandOf } from '../../tasks/model/placement/demand.ts';
-import { networkDemandOf } from '../../tasks/model/placement/node-policy.ts';
-import { hasSetupNetwork } from '../../tasks/model/setup.ts';
-import { priorities, type TaskSpec } from '../../tasks/model/spec.ts';
-import { blobsOf, hostMountsOf, mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
+} from '../../domain/runtimes/image-reference.ts';
+import { isolationNames } from '../../domain/runtimes/isolation.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { hasSetupNetwork } from '../../domain/tasks/setup.ts';
+import { priorities, type TaskSpec } from '../../domain/tasks/spec.ts';
+import { blobsOf, hostMountsOf, mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
+import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
+import type { Candidate } from '../../scheduler/placement/candidate.ts';
+import { demandOf } from '../../scheduler/placement/demand.ts';
+import { networkDemandOf } from '../../scheduler/placement/node-policy.ts';
 import { policyLimits } from '../limits.ts';
 
 interface Values {

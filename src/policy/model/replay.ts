@@ -1,9 +1,9 @@
 /** Determines what a policy would have done with a task that has already been submitted. */
 
-import type { Candidate } from '../../tasks/model/placement/candidate.ts';
-import type { Demand } from '../../tasks/model/placement/demand.ts';
-import { nodesFor } from '../../tasks/model/placement/place.ts';
-import type { TaskPolicy } from '../../tasks/model/placement/task-policy.ts';
+import type { Candidate } from '../../scheduler/placement/candidate.ts';
+import type { Demand } from '../../scheduler/placement/demand.ts';
+import { nodesFor } from '../../scheduler/placement/place.ts';
+import type { TaskPolicy } from '../../scheduler/placement/task-policy.ts';
 import { ruleText } from './definition.ts';
 
 export const effects = ['rejected', 'held', 'moved', 'warned'] as const;

@@ -2,7 +2,7 @@
 
 import { parse, TomlError } from 'smol-toml';
 import { suggestionFor } from '../../lib/suggestions.ts';
-import { policyRuleKinds, policyRuleModes } from '../../tasks/model/placement/task-policy.ts';
+import { policyRuleKinds, policyRuleModes } from '../../scheduler/placement/task-policy.ts';
 import {
   invalidPolicy,
   isTable,

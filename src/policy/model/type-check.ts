@@ -4,8 +4,8 @@
  */
 
 import type { CelEnv, parse } from '@bufbuild/cel';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { mostSimilar, suggestionFor } from '../../lib/suggestions.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import { policyLimits } from '../limits.ts';
 import { enumerations, type Field, type Variable, variables } from './fields.ts';
 

@@ -1,7 +1,7 @@
 /** Command definitions for `pools`. */
 
 import { group, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
-import { clusterLimits } from '../../cluster/limits.ts';
+import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { poolLimits } from '../limits.ts';
 import { providerKinds } from '../model/definition.ts';
 

@@ -7,11 +7,11 @@
  */
 
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
-import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+import type { NodeRecord } from '../../domain/nodes/node-record.ts';
 import { toHex } from '../../lib/bytes.ts';
 import { errorText } from '../../lib/errors.ts';
 import { type Repeater, repeat } from '../../lib/repeat.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ControllerContext } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf, LinkResponse } from '../../platform/link/model/messages.ts';
@@ -21,12 +21,12 @@ import {
   commitWith,
   type Step,
 } from '../../platform/store/controller/collection.ts';
+import type { Candidate } from '../../scheduler/placement/candidate.ts';
+import type { Demand } from '../../scheduler/placement/demand.ts';
+import type { ElasticCapacity } from '../../scheduler/placement/elastic-capacity.ts';
+import { blockerOf, explain, firstFailedRule } from '../../scheduler/placement/place.ts';
+import type { SchedulerNode } from '../../scheduler/scheduler-node.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
-import type { Candidate } from '../../tasks/model/placement/candidate.ts';
-import type { Demand } from '../../tasks/model/placement/demand.ts';
-import type { ElasticCapacity } from '../../tasks/model/placement/elastic-capacity.ts';
-import { blockerOf, explain, firstFailedRule } from '../../tasks/model/placement/place.ts';
-import type { SchedulerNode } from '../../tasks/model/scheduler/scheduler-node.ts';
 import { poolLimits } from '../limits.ts';
 import { isWorkerOf } from '../model/definition.ts';
 import {

@@ -1,6 +1,6 @@
 /** What the owner of a node offers to the cluster as a pool, and how that node runs the provider. */
 
-import { clusterLimits } from '../../cluster/limits.ts';
+import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { nullable, type Static, Texts, Type } from '../../lib/schema.ts';
 import { poolLimits } from '../limits.ts';
 

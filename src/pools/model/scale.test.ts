@@ -1,8 +1,8 @@
 /** Tests of the scaling rule. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { demandOf } from '../../tasks/model/placement/demand.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { demandOf } from '../../scheduler/placement/demand.ts';
 import { testOffer } from '../testing/offer.ts';
 import { slurmAllocation } from './allocation.ts';
 import type { PoolOffer } from './definition.ts';

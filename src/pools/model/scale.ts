@@ -8,9 +8,9 @@
  */
 
 import { formatDuration } from '../../lib/duration.ts';
-import type { Candidate } from '../../tasks/model/placement/candidate.ts';
-import type { Demand } from '../../tasks/model/placement/demand.ts';
-import { firstFailedRule } from '../../tasks/model/placement/place.ts';
+import type { Candidate } from '../../scheduler/placement/candidate.ts';
+import type { Demand } from '../../scheduler/placement/demand.ts';
+import { firstFailedRule } from '../../scheduler/placement/place.ts';
 import { poolLimits } from '../limits.ts';
 import type { PoolOffer } from './definition.ts';
 

@@ -1,11 +1,11 @@
 /** Describes a pool's future worker as a node, so that the placement rules decide what fits the pool. */
 
-import { networkFeatures } from '../../drivers/network/model/network-mode.ts';
-import { ociFeatures } from '../../drivers/oci/model/oci-features.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import { type Candidate, noResources } from '../../tasks/model/placement/candidate.ts';
-import { features } from '../../tasks/model/placement/demand.ts';
-import { NodeGpus } from '../../tasks/model/placement/node-gpus.ts';
+import { networkFeatures } from '../../domain/runtimes/network-mode.ts';
+import { ociFeatures } from '../../domain/runtimes/oci-features.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { type Candidate, noResources } from '../../scheduler/placement/candidate.ts';
+import { features } from '../../scheduler/placement/demand.ts';
+import { NodeGpus } from '../../scheduler/placement/node-gpus.ts';
 import { wallTimeMarginMs } from './allocation.ts';
 import type { PoolOffer } from './definition.ts';
 

@@ -5,7 +5,7 @@ import { isEphemeral, textOf } from '../../platform/config/model/config.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { Worker } from '../../tasks/node/worker.ts';
+import type { Worker } from '../../worker/node/worker.ts';
 import { poolLimits } from '../limits.ts';
 import { wallTimeMarginMs } from '../model/allocation.ts';
 import { endingMessage } from '../model/ending.ts';

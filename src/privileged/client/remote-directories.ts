@@ -1,5 +1,5 @@
 /** The daemon's proxy for the attempt directories, which only the privileged process can access. */
-import type { AttemptDirectories } from '../../tasks/ports/attempt-directories.ts';
+import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
 import type { PrivilegedConnection } from './connection.ts';
 import { keyOf } from './remote-driver.ts';
 

@@ -4,7 +4,8 @@
  */
 
 import { PassThrough, type Readable, type Writable } from 'node:stream';
-import type { ImageCheck } from '../../drivers/images/model/image-check.ts';
+import type { ImageCheck } from '../../domain/runtimes/image-check.ts';
+import type { Usage } from '../../domain/tasks/outcome.ts';
 import type { NodeRoutes } from '../../drivers/network/projects/model/topology.ts';
 import type {
   AttemptKey,
@@ -18,8 +19,7 @@ import type {
 } from '../../drivers/ports.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { Usage } from '../../tasks/model/outcome.ts';
-import type { HeldImage } from '../../tasks/ports/controller-client.ts';
+import type { HeldImage } from '../../platform/link/ports.ts';
 import type { PrivilegedChannel, PrivilegedConnection } from './connection.ts';
 
 /** An attempt whose exit has not been reported yet. */

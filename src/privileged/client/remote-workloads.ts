@@ -1,7 +1,7 @@
 /** The daemon's proxies for the adapters that run in the privileged process. */
 
 import { PassThrough } from 'node:stream';
-import { hostPathOf, missingShare } from '../../cluster/lending/model/shares.ts';
+import { hostPathOf, missingShare } from '../../domain/nodes/shares.ts';
 import type { TerminalRequest, Terminals } from '../../drivers/ports.ts';
 import type { Pty, TerminalSize } from '../../drivers/pty/ports.ts';
 import { MusterError } from '../../lib/errors.ts';

@@ -4,7 +4,7 @@ import { mkdtemp, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { unrestrictedLending } from '../../cluster/lending/model/rules.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import type { Launch } from '../../drivers/ports.ts';
 import { Admission } from './admission.ts';
 

@@ -7,14 +7,14 @@
  */
 
 import { join } from 'node:path';
-import { closedByClock } from '../../cluster/lending/model/lending-gate.ts';
-import type { LendingRules } from '../../cluster/lending/model/rules.ts';
+import type { LendingRules } from '../../domain/nodes/lending-rules.ts';
+import { defaultMemoryBytes, type Resources } from '../../domain/nodes/resources.ts';
 import { runtimeFor } from '../../drivers/model/runtimes.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { Directory } from '../../lib/linux/directory.ts';
 import { usableCpus, usableMemoryBytes } from '../../lib/linux/process-limits.ts';
-import { defaultMemoryBytes, type Resources } from '../../tasks/model/placement/resources.ts';
+import { closedByClock } from '../../nodes/lending/model/lending-gate.ts';
 
 const fileName = 'reservation.json';
 const fileBytesMax = 256;

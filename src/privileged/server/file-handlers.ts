@@ -1,6 +1,7 @@
 /** The privileged process's handlers for the `files.*` operations on attempt directories. */
+
+import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
-import type { Assignment } from '../../tasks/model/assignment.ts';
 import { assertAttemptDirectory } from './owner-rules.ts';
 import type { HandlerGroup, SessionContext } from './session-context.ts';
 

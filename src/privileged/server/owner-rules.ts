@@ -4,15 +4,15 @@
  */
 
 import { basename, dirname, join } from 'node:path';
-import type { LendingRules } from '../../cluster/lending/model/rules.ts';
+import type { LendingRules } from '../../domain/nodes/lending-rules.ts';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import { hostNetworkRefusal, hostNetworkRuleOf } from '../../domain/runtimes/network-mode.ts';
 import { isPrivileged } from '../../drivers/container/launch-options.ts';
 import { consentCommand } from '../../drivers/container/model/privileges.ts';
-import { isSandboxed } from '../../drivers/model/isolation.ts';
-import { hostNetworkRefusal, hostNetworkRuleOf } from '../../drivers/network/model/network-mode.ts';
 import type { AttemptKey, Launch } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
-import { allowedLevels } from '../../tasks/model/isolation-settings.ts';
+import { allowedLevels } from '../../worker/model/isolation-settings.ts';
 
 /** The device files of NVIDIA, AMD, Intel and Jetson GPUs, and of WSL. */
 const gpuDevice =

@@ -7,6 +7,7 @@ import { confirm } from '../../cli/prompt.ts';
 import { ago, columnsOf, sparseViewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { deleteService } from '../../client/services.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import type { AccessLogEntryView } from '../../gateway/api.ts';
 import { describeAccess } from '../../gateway/model/access-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
@@ -19,7 +20,6 @@ import { printPolicyWarnings } from '../../tasks/cli/notices.ts';
 import { prepareSpec } from '../../tasks/cli/prepare-spec.ts';
 import { requireCommand } from '../../tasks/cli/run.ts';
 import { portsOf, type RunOptions } from '../../tasks/cli/spec.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { ServiceView } from '../api.ts';
 import {
   type ComposeOptions,

@@ -1,6 +1,5 @@
 /** Command definitions for services. */
 
-import { apiRoles } from '../../accounts/model/roles.ts';
 import {
   choiceOption,
   durationOption,
@@ -10,6 +9,7 @@ import {
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
+import { apiRoles } from '../../domain/roles.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { idleMsMax, idleMsMin } from '../../gateway/model/idle.ts';
 import { linesOption, tailOption } from '../../tasks/cli/commands.ts';

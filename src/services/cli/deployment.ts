@@ -6,7 +6,7 @@ import type { Cli } from '../../cli/cli.ts';
 import { withInterruptCleanup } from '../../cli/environment.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
 import { untilStopped } from '../../client/services.ts';
-import { publicPortNames } from '../../tasks/model/port-spec.ts';
+import { publicPortNames } from '../../domain/tasks/port-spec.ts';
 import type { ServiceView } from '../api.ts';
 import { RolloutProgress } from './rollout-progress.ts';
 

@@ -1,5 +1,5 @@
 /** Converts the gateway flags of `muster deploy` and `muster services update` to API fields. */
-import type { ApiRole } from '../../accounts/model/roles.ts';
+import type { ApiRole } from '../../domain/roles.ts';
 import type { GatewaySettings } from '../../gateway/model/settings.ts';
 import { MusterError } from '../../lib/errors.ts';
 

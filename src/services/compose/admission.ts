@@ -1,10 +1,10 @@
 /** The admission steps for project networks, and for the privileged workloads that can be in them. */
 import type { Authoriser } from '../../access/controller.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
 import { type CheckStep, workOf } from '../../tasks/admission/admission.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
 import type { SpecUsersDeps } from '../controller/spec-references.ts';
 
 interface NetworkStepDeps extends SpecUsersDeps {

@@ -1,4 +1,7 @@
 /** API schemas and endpoints for Compose projects. */
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { FileRef } from '../../domain/tasks/spec.ts';
 import { GatewaySettings } from '../../gateway/model/settings.ts';
 import { nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
@@ -11,8 +14,6 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import { FileRef } from '../../tasks/model/spec.ts';
 import { adopt, allowStorageChange, Service } from '../api.ts';
 import { serviceLimits } from '../limits.ts';
 import { serviceStates } from '../model/service.ts';

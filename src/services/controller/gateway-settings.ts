@@ -3,17 +3,17 @@
  * sticky sessions.
  */
 
-import { isUserName } from '../../accounts/model/roles.ts';
-import { isPrivateDomain, isWithin } from '../../cluster/pki/model/certificates.ts';
+import { isPrivateDomain, isWithin } from '../../domain/cluster/certificates.ts';
+import { isUserName } from '../../domain/roles.ts';
+import { publicPortNames } from '../../domain/tasks/port-spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import type { GatewaySettings } from '../../gateway/model/settings.ts';
 import { isDomainName } from '../../lib/domain-name.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Wire } from '../../lib/schema.ts';
-import { pinned } from '../../tasks/model/placement/selector.ts';
-import { publicPortNames } from '../../tasks/model/port-spec.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
+import { pinned } from '../../scheduler/placement/selector.ts';
 import { isRoutedPort, publishedPortsOf } from '../model/published-ports.ts';
 import {
   dataNodeOf,

@@ -3,7 +3,10 @@
 import { isDeepStrictEqual } from 'node:util';
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+import { type AdmittedSpec, derivedSpec } from '../../domain/tasks/admitted-spec.ts';
+import { publicPortNames } from '../../domain/tasks/port-spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { mountedVolumesOf, volumesOf, writtenVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AcmeCertificates } from '../../gateway/controller/acme-certificates.ts';
 import type { ServiceHosts } from '../../gateway/controller/hosts.ts';
 import type { Gateways } from '../../gateway/controller/reports.ts';
@@ -15,10 +18,12 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ownedBy } from '../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { Call } from '../../platform/controller/module.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { type Input, type Operations, pageOf } from '../../platform/http/api/endpoint.ts';
 import { checkOwnerQuota, noSuch, type Step } from '../../platform/store/controller/collection.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import {
   type Admission,
   type AdmissionRequest,
@@ -27,11 +32,6 @@ import {
 } from '../../tasks/admission/admission.ts';
 import { specWithoutSecrets } from '../../tasks/controller/task-views.ts';
 import type { Uploads } from '../../tasks/controller/uploads.ts';
-import { type AdmittedSpec, derivedSpec } from '../../tasks/model/admitted-spec.ts';
-import { publicPortNames } from '../../tasks/model/port-spec.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { mountedVolumesOf, volumesOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
 import type { services as endpoints, ServiceView } from '../api.ts';
 import {
   checkServiceProject,

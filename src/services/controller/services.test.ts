@@ -2,17 +2,17 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { newTask } from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { admitted } from '../../domain/testing/admitted.ts';
 import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { QueueSlotBudget, queueCapacityFor } from '../../scheduler/active-tasks.ts';
+import { defaultPolicy } from '../../scheduler/placement/node-policy.ts';
+import { TestCluster } from '../../scheduler/testing/cluster.ts';
 import { noChangedGroups } from '../../tasks/controller/reconciler.ts';
-import { defaultPolicy } from '../../tasks/model/placement/node-policy.ts';
-import { newTask } from '../../tasks/model/records.ts';
-import { QueueSlotBudget, queueCapacityFor } from '../../tasks/model/scheduler/active-tasks.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { admitted } from '../../tasks/testing/admitted.ts';
-import { TestCluster } from '../../tasks/testing/cluster.ts';
 import { replicasOf } from '../model/replicas.ts';
 import type { ServiceRecord } from '../model/service.ts';
 import { Services } from './services.ts';

@@ -4,6 +4,9 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
+import { publicPortNames } from '../../domain/tasks/port-spec.ts';
+import { blobsOf } from '../../domain/tasks/storage-spec.ts';
+import { defaultTiming, type Moment } from '../../domain/tasks/timing.ts';
 import type { ServiceRoutes } from '../../gateway/model/routes.ts';
 import { toHex } from '../../lib/bytes.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -14,16 +17,13 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import type { QueueSlotBudget } from '../../scheduler/active-tasks.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type {
   ReconcileChanges,
   ReconcileResult,
   Reconciler,
 } from '../../tasks/controller/reconciler.ts';
-import { publicPortNames } from '../../tasks/model/port-spec.ts';
-import type { QueueSlotBudget } from '../../tasks/model/scheduler/active-tasks.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
-import { blobsOf } from '../../tasks/model/storage-spec.ts';
-import { defaultTiming, type Moment } from '../../tasks/model/timing.ts';
 import type { DependencyWait } from '../compose/model/coordination.ts';
 import type { ProjectRecord } from '../compose/model/project.ts';
 import { planRelocation } from '../compose/model/relocation.ts';

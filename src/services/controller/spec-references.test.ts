@@ -1,7 +1,7 @@
 /** Tests for finding the users of secrets and volumes. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { TaskRecord } from '../../tasks/model/records.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { type SpecUsersDeps, specUsers } from './spec-references.ts';
 
 const spec = { command: ['env'], secrets: { DB: 'DB' }, volumes: { DB: '/db' } };

@@ -1,11 +1,11 @@
 /** Finds the services, job arrays, schedules and tasks that reference a secret, volume or link. */
 
 import type { Access, GrantKind } from '../../accounts/model/grants.ts';
+import type { TaskSpec, VolumeMount } from '../../domain/tasks/spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { Owned } from '../../lib/principals.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { JobArrays } from '../../tasks/arrays/controller/arrays.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
-import type { TaskSpec, VolumeMount } from '../../tasks/model/spec.ts';
-import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
 import type { Schedules } from '../../tasks/schedules/controller.ts';
 import { usesLink, usesSecret, usesVolume } from '../model/service.ts';
 import type { Services } from './services.ts';

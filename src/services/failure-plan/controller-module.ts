@@ -1,13 +1,13 @@
 /** Controller module that predicts the effects of a node's failure on tasks and services. */
 
-import type { ControllersView } from '../../cluster/controllers/api.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+import type { ControllersView } from '../../controllers/api.ts';
+import { type TaskRecord, taskTitle } from '../../domain/tasks/records.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ControllerModule } from '../../platform/controller/module.ts';
-import { pinOf } from '../../tasks/model/placement/selector.ts';
-import { type TaskRecord, taskTitle } from '../../tasks/model/records.ts';
-import { tieToNode } from '../../tasks/model/scheduler/after-attempt.ts';
-import type { SchedulerNode } from '../../tasks/model/scheduler/scheduler-node.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
+import { tieToNode } from '../../scheduler/after-attempt.ts';
+import { pinOf } from '../../scheduler/placement/selector.ts';
+import type { SchedulerNode } from '../../scheduler/scheduler-node.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { Services } from '../controller/services.ts';
 import { type FailurePlanView, failurePlans } from './api.ts';
 import { predict, type Workload } from './model/plan.ts';

@@ -2,9 +2,9 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { newRecord, TestCluster } from '../../tasks/testing/cluster.ts';
+import { newRecord, TestCluster } from '../../scheduler/testing/cluster.ts';
 import { addReplica, serviceRecord } from '../testing/services.ts';
 import { chooseEvictions, evictableBy, planEvictions } from './gpu-eviction.ts';
 

@@ -1,11 +1,11 @@
 /** Selects the idle services to stop, so that a waiting replica gets a GPU. */
 
-import type { Candidate } from '../../tasks/model/placement/candidate.ts';
-import type { Demand } from '../../tasks/model/placement/demand.ts';
-import { fitsWithout } from '../../tasks/model/placement/fits-without.ts';
-import { rules } from '../../tasks/model/placement/rules.ts';
-import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
+import type { ActiveTask } from '../../scheduler/active-task.ts';
+import type { Candidate } from '../../scheduler/placement/candidate.ts';
+import type { Demand } from '../../scheduler/placement/demand.ts';
+import { fitsWithout } from '../../scheduler/placement/fits-without.ts';
+import { rules } from '../../scheduler/placement/rules.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import { isUnused } from './idle-timeout.ts';
 import { gatewaySettingsOf, type ServiceRecord } from './service.ts';
 

@@ -1,10 +1,11 @@
 /** The volumes that a service gets for the `VOLUME` paths of its image, like Docker's anonymous volumes. */
+
+import { derivedSpec } from '../../domain/tasks/admitted-spec.ts';
+import { TaskSpec } from '../../domain/tasks/spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../domain/tasks/storage-spec.ts';
 import { findViolation } from '../../lib/validate.ts';
-import { derivedSpec } from '../../tasks/model/admitted-spec.ts';
+import { isTrustedFor } from '../../scheduler/placement/trust.ts';
 import { checkSpec } from '../../tasks/model/check-spec.ts';
-import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
-import { TaskSpec } from '../../tasks/model/spec.ts';
-import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
 import type { ServiceRecord } from './service.ts';
 import { storageOf } from './storage-changes.ts';
 

@@ -2,12 +2,12 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
+import { admitted } from '../../domain/testing/admitted.ts';
 import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
-import type { TaskRecord } from '../../tasks/model/records.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
-import { admitted } from '../../tasks/testing/admitted.ts';
-import { newRecord } from '../../tasks/testing/cluster.ts';
+import { newRecord } from '../../scheduler/testing/cluster.ts';
 import type { Dependency, ProjectService } from '../compose/model/project.ts';
 import { serviceRecord } from '../testing/services.ts';
 import { emptyMemory, type PlannerInput, planService, type ServicePlan } from './plan.ts';

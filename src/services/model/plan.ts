@@ -8,13 +8,13 @@
  * Invariant: the plan's record, starts and stops are consistent only if they are stored in one commit.
  */
 
-import { type AdmittedSpec, derivedSpec } from '../../tasks/model/admitted-spec.ts';
-import { describeExit } from '../../tasks/model/outcome.ts';
-import { pinned } from '../../tasks/model/placement/selector.ts';
-import type { TaskRecord } from '../../tasks/model/records.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { hostMountsOf, writtenVolumesOf } from '../../tasks/model/storage-spec.ts';
-import type { Moment } from '../../tasks/model/timing.ts';
+import { type AdmittedSpec, derivedSpec } from '../../domain/tasks/admitted-spec.ts';
+import { describeExit } from '../../domain/tasks/outcome.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { hostMountsOf, writtenVolumesOf } from '../../domain/tasks/storage-spec.ts';
+import type { Moment } from '../../domain/tasks/timing.ts';
+import { pinned } from '../../scheduler/placement/selector.ts';
 import {
   coordinate,
   type DependencyWait,

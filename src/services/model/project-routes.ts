@@ -1,13 +1,10 @@
 /** Builds the part of the routing table that describes project networks. */
 
-import { driverLimits } from '../../drivers/limits.ts';
-import type {
-  ProjectRoute,
-  RoutedMember,
-} from '../../drivers/network/projects/model/project-network.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import type { ProjectRoute, RoutedMember } from '../../domain/runtimes/project-network.ts';
 import { serviceAddress } from '../../drivers/network/projects/model/topology.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import { serviceLimits } from '../limits.ts';
 import type { ServiceRecord } from './service.ts';
 

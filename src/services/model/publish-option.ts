@@ -1,8 +1,9 @@
 /** Parses the published ports of `--publish` and of the console's form. */
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
 
 type Ports = NonNullable<TaskSpec['ports']>;
 type Port = Ports[string];

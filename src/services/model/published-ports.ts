@@ -1,11 +1,11 @@
 /** The ports that services publish on the gateways, and the conflicts between them. */
 
+import { publicPortNames, publishAddressOf } from '../../domain/tasks/port-spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { type PublishedPort, portText } from '../../gateway/model/routes.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { canonicalAddress, isLoopback } from '../../lib/ip-address.ts';
-import { publicPortNames, publishAddressOf } from '../../tasks/model/port-spec.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
 
 /** The gateway ports that a spec publishes, each with the name of the task port that it forwards to. */
 export function publishedPortsOf({

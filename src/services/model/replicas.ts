@@ -1,16 +1,16 @@
 /** Reads the replicas of services, and the nodes that could run them, from the dispatcher's state. */
 
+import { describeExit } from '../../domain/tasks/outcome.ts';
+import { reportsReadiness } from '../../domain/tasks/port-spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import type { Moment } from '../../domain/tasks/timing.ts';
 import { refusedVolumePaths } from '../../drivers/images/model/declared-volumes.ts';
-import { describeExit } from '../../tasks/model/outcome.ts';
-import { chooseLevel, chooseNetwork } from '../../tasks/model/placement/node-policy.ts';
-import { place } from '../../tasks/model/placement/place.ts';
-import { pinOf } from '../../tasks/model/placement/selector.ts';
-import { reportsReadiness } from '../../tasks/model/port-spec.ts';
-import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
-import { mayRunElsewhere } from '../../tasks/model/scheduler/after-attempt.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import type { Moment } from '../../tasks/model/timing.ts';
+import type { ActiveTask } from '../../scheduler/active-task.ts';
+import { mayRunElsewhere } from '../../scheduler/after-attempt.ts';
+import { chooseLevel, chooseNetwork } from '../../scheduler/placement/node-policy.ts';
+import { place } from '../../scheduler/placement/place.ts';
+import { pinOf } from '../../scheduler/placement/selector.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { SpreadTargets } from './rebalancer.ts';
 import {
   lacksIsolation,

@@ -2,10 +2,10 @@
 
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { defaultGatewaySettings } from '../../gateway/model/settings.ts';
-import { defaultPolicy } from '../../tasks/model/placement/node-policy.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { registration, TestCluster } from '../../tasks/testing/cluster.ts';
+import { defaultPolicy } from '../../scheduler/placement/node-policy.ts';
+import { registration, TestCluster } from '../../scheduler/testing/cluster.ts';
 import { addReplica, serviceRecord } from '../testing/services.ts';
 import { buildRoutes } from './routes.ts';
 import type { ServiceRecord } from './service.ts';

@@ -1,5 +1,7 @@
 /** Builds the routing table that the controller sends to the gateways. */
 
+import { isPrivatePort, linkedPortName, publicPortNames } from '../../domain/tasks/port-spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { modelEndpointName } from '../../gateway/model/model-routing.ts';
 import { relayedGateway } from '../../gateway/model/relay.ts';
 import {
@@ -10,11 +12,9 @@ import {
   type ServiceRoutes,
 } from '../../gateway/model/routes.ts';
 import { addressText } from '../../lib/ip-address.ts';
-import { isTrustedFor } from '../../tasks/model/placement/trust.ts';
-import { isPrivatePort, linkedPortName, publicPortNames } from '../../tasks/model/port-spec.ts';
-import type { ActiveTask } from '../../tasks/model/scheduler/active-task.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
+import type { ActiveTask } from '../../scheduler/active-task.ts';
+import { isTrustedFor } from '../../scheduler/placement/trust.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import { serviceLimits } from '../limits.ts';
 import { projectRoutesOf, replicaEquivalents } from './project-routes.ts';
 import { isRoutedPort, publishedPortsOf } from './published-ports.ts';

@@ -3,8 +3,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../tests/support/properties.ts';
-import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
-import { admitted } from '../../tasks/testing/admitted.ts';
+import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
+import { admitted } from '../../domain/testing/admitted.ts';
 import {
   earlierVersions,
   type ReplicaState,

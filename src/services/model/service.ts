@@ -9,27 +9,27 @@
  * cannot be scheduled while the old replica runs.
  */
 
-import { gatewayLimits } from '../../gateway/limits.ts';
-import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
-import { backoffMs } from '../../lib/backoff.ts';
-import type { Owned } from '../../lib/principals.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import type { AdmittedSpec } from '../../tasks/model/admitted-spec.ts';
+import type { AdmittedSpec } from '../../domain/tasks/admitted-spec.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import {
   firstTcpPortName,
   hasRestrictedPort,
   reportsReadiness,
-} from '../../tasks/model/port-spec.ts';
-import type { TaskRecord } from '../../tasks/model/records.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import type { TaskState } from '../../tasks/model/states.ts';
+} from '../../domain/tasks/port-spec.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import type { TaskState } from '../../domain/tasks/states.ts';
 import {
   hostMountsOf,
   mountedVolumesOf,
   volumesOf,
   writesToShare,
   writtenVolumesOf,
-} from '../../tasks/model/storage-spec.ts';
+} from '../../domain/tasks/storage-spec.ts';
+import { gatewayLimits } from '../../gateway/limits.ts';
+import { defaultGatewaySettings, type GatewaySettings } from '../../gateway/model/settings.ts';
+import { backoffMs } from '../../lib/backoff.ts';
+import type { Owned } from '../../lib/principals.ts';
 import type { ComposeProject, ProjectService } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 

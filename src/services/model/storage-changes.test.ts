@@ -1,8 +1,8 @@
 /** Tests that changes to a service keep it with its data. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { admitted } from '../../tasks/testing/admitted.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { admitted } from '../../domain/testing/admitted.ts';
 import { addImageVolumes, inheritImageVolumes } from './image-volumes.ts';
 import type { ServiceRecord } from './service.ts';
 import { checkDataNotSplit, checkStorageKept } from './storage-changes.ts';

@@ -1,12 +1,13 @@
 /** Rejects changes after which a service would run without the data that it has written. */
-import { MusterError } from '../../lib/errors.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
+
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import {
   hostMountsOf,
   volumesOf,
   writesToShare,
   writtenVolumesOf,
-} from '../../tasks/model/storage-spec.ts';
+} from '../../domain/tasks/storage-spec.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { ServiceRecord } from './service.ts';
 
 interface Storage {

@@ -1,5 +1,6 @@
 /** API schema and endpoints for secrets. */
 
+import { SecretName } from '../../domain/tasks/spec.ts';
 import { Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,7 +9,6 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { SecretName } from '../../tasks/model/spec.ts';
 import { serviceLimits } from '../limits.ts';
 
 /** A secret's metadata. The value is delivered only to the tasks that use it. */

@@ -1,6 +1,6 @@
 /** Fetches the values of an attempt's secrets from the controller. */
 import type { LinkClient } from '../../platform/link/node.ts';
-import type { AttemptHook } from '../../tasks/node/attempt-hook.ts';
+import type { AttemptHook } from '../../worker/node/attempt-hook.ts';
 
 export function secretsHook({ link }: { readonly link: Pick<LinkClient, 'request'> }): AttemptHook {
   return {

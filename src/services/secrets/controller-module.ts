@@ -12,7 +12,7 @@ import type {
   ControllerModule,
 } from '../../platform/controller/module.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { TaskCreators } from '../controller/spec-references.ts';
 import { serviceLimits } from '../limits.ts';
 import { type SecretView, secrets as secretEndpoints } from './api.ts';

@@ -1,6 +1,7 @@
 /** Encrypted storage of secrets on the controller. */
 
 import type { SecretBox } from '../../cluster/identity/ports.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { AttemptKey } from '../../drivers/ports.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -12,8 +13,7 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import type { DispatcherView } from '../../tasks/model/scheduler/view.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import { listedUserIds, type SpecUsersDeps, specUsers } from '../controller/spec-references.ts';
 import { serviceLimits } from '../limits.ts';
 

@@ -1,7 +1,7 @@
 /** Fixtures for services, and for their replicas in a test dispatcher. */
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { admitted } from '../../tasks/testing/admitted.ts';
-import { newRecord, type TestCluster } from '../../tasks/testing/cluster.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { admitted } from '../../domain/testing/admitted.ts';
+import { newRecord, type TestCluster } from '../../scheduler/testing/cluster.ts';
 import type { ServiceRecord } from '../model/service.ts';
 
 /** By default, the stable service `web` with one replica. Its id is its name. */

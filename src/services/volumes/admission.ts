@@ -1,10 +1,10 @@
 /** The admission steps for the volumes that a spec mounts. */
 import { type Authoriser, disclosure } from '../../access/controller.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { VolumeMount } from '../../domain/tasks/spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../domain/tasks/storage-spec.ts';
 import { checkOwnerQuota } from '../../platform/store/controller/collection.ts';
 import { type CheckStep, type DefaultStep, ownerOf } from '../../tasks/admission/admission.ts';
-import { taskLimits } from '../../tasks/limits.ts';
-import type { VolumeMount } from '../../tasks/model/spec.ts';
-import { mountedVolumesOf, volumesOf } from '../../tasks/model/storage-spec.ts';
 import {
   type SpecUsersDeps,
   specUsers,

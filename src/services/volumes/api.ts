@@ -1,5 +1,6 @@
 /** API schema and endpoints for volumes and caches. */
 
+import { SecretName, VolumeName } from '../../domain/tasks/spec.ts';
 import { nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,7 +9,6 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { SecretName, VolumeName } from '../../tasks/model/spec.ts';
 import { backupStates } from './model/backup.ts';
 
 export const VolumeOperation = namedObject('VolumeOperation', {

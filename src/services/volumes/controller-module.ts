@@ -2,10 +2,10 @@
 
 import type { Authoriser } from '../../access/controller.ts';
 import type { Audit } from '../../accounts/controller/audit.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type {
   Call,
   ControllerContext,
@@ -14,12 +14,12 @@ import type {
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import { noSuch } from '../../platform/store/controller/collection.ts';
+import type { AccountOf } from '../../scheduler/active-tasks.ts';
+import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
 import type { Admission } from '../../tasks/admission/admission.ts';
 import type { Logs } from '../../tasks/controller/logs/logs.ts';
 import type { Queue } from '../../tasks/controller/queue.ts';
 import type { TaskOperations } from '../../tasks/controller/tasks.ts';
-import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
-import type { NodeStatus } from '../../tasks/model/scheduler/scheduler-node.ts';
 import type { Services } from '../controller/services.ts';
 import {
   listedUserIds,

@@ -3,8 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { demandOf } from '../../tasks/model/placement/demand.ts';
-import { newRecord } from '../../tasks/testing/cluster.ts';
+import { demandOf } from '../../scheduler/placement/demand.ts';
+import { newRecord } from '../../scheduler/testing/cluster.ts';
 import { Volumes } from './controller.ts';
 
 /** Places a task with the new volume `data` on node `a`, as the queue does. */

@@ -1,6 +1,8 @@
 /** The controller's records of volumes and caches. */
 
-import { driverLimits } from '../../drivers/limits.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Owned } from '../../lib/principals.ts';
 import {
@@ -10,10 +12,8 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import { VolumeLocations } from '../../tasks/model/placement/volume-locations.ts';
-import type { TaskRecord } from '../../tasks/model/records.ts';
-import type { AccountOf } from '../../tasks/model/scheduler/active-tasks.ts';
-import { mountedVolumesOf } from '../../tasks/model/storage-spec.ts';
+import type { AccountOf } from '../../scheduler/active-tasks.ts';
+import { VolumeLocations } from '../../scheduler/placement/volume-locations.ts';
 import { type ComposeProject, inProject } from '../compose/model/project.ts';
 import { serviceLimits } from '../limits.ts';
 

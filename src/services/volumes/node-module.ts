@@ -1,8 +1,7 @@
 /** Node module that runs the controller's jobs on this node's volumes. */
 
 import { Readable } from 'node:stream';
-import type { SharedDirectories } from '../../cluster/inventory/ports.ts';
-import type { Shares } from '../../cluster/lending/model/shares.ts';
+import type { Shares } from '../../domain/nodes/shares.ts';
 import type { VolumeJobs } from '../../drivers/ports.ts';
 import {
   encodeFailure,
@@ -10,10 +9,11 @@ import {
   withResolvedRepository,
 } from '../../drivers/volumes/model/jobs.ts';
 import { toMusterError } from '../../lib/errors.ts';
+import type { SharedDirectories } from '../../nodes/inventory/ports.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { ControllerClient } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import type { ControllerClient } from '../../tasks/ports/controller-client.ts';
 
 export interface VolumeAdapters {
   readonly volumeJobs: VolumeJobs;

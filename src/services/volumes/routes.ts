@@ -1,4 +1,6 @@
 /** The routes that stream the archive of a volume. */
+
+import { VolumeName } from '../../domain/tasks/spec.ts';
 import { Type } from '../../lib/schema.ts';
 import { requireNode } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
@@ -19,7 +21,6 @@ import {
   sendChunks,
   streamingRoutes,
 } from '../../platform/http/streams.ts';
-import { VolumeName } from '../../tasks/model/spec.ts';
 import { replaceOptions, VolumeOperation } from './api.ts';
 import type { volumeTransfersModule } from './controller-module.ts';
 

@@ -1,9 +1,9 @@
 /** Tests which nodes may sleep and which are woken, on the nodes of a real dispatcher. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { unrestrictedLending } from '../../cluster/lending/model/rules.ts';
-import type { TaskSpec } from '../../tasks/model/spec.ts';
-import { newRecord, registration, TestCluster } from '../../tasks/testing/cluster.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { newRecord, registration, TestCluster } from '../../scheduler/testing/cluster.ts';
 import { nodesToWake, sendersFor, sleepRefusal } from './decisions.ts';
 import { broadcastAddress, isNeighbour, magicPacket, wakeDestinations } from './wake-on-lan.ts';
 

@@ -1,7 +1,7 @@
 /** Decides whether a node may sleep, and which sleeping nodes to wake. */
-import type { Demand } from '../../tasks/model/placement/demand.ts';
-import { couldEverFit } from '../../tasks/model/placement/place.ts';
-import type { SchedulerNode } from '../../tasks/model/scheduler/scheduler-node.ts';
+import type { Demand } from '../../scheduler/placement/demand.ts';
+import { couldEverFit } from '../../scheduler/placement/place.ts';
+import type { SchedulerNode } from '../../scheduler/scheduler-node.ts';
 import type { WakeInterface } from './link-messages.ts';
 import { isNeighbour } from './wake-on-lan.ts';
 

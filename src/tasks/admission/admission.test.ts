@@ -1,7 +1,7 @@
 /** Tests for the order of admission steps, and for the type of their result. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { AdmittedSpec } from '../model/admitted-spec.ts';
+import type { AdmittedSpec } from '../../domain/tasks/admitted-spec.ts';
 import { Admission, type AdmissionRequest, type CheckStep } from './admission.ts';
 
 const request: AdmissionRequest = {

@@ -1,9 +1,10 @@
 /** Admission: the ordered steps that every spec passes before it is stored or queued. */
+
+import type { AdmittedSpec } from '../../domain/tasks/admitted-spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import type { Owned } from '../../lib/principals.ts';
 import { ownedBy } from '../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
-import type { AdmittedSpec } from '../model/admitted-spec.ts';
-import type { TaskSpec } from '../model/spec.ts';
 
 /** The fields of a spec that refer to resources by name. */
 export type ReferenceField = 'secrets' | 'volumes' | 'links';

@@ -1,15 +1,15 @@
 /** The admission steps for the fields that every task has. Other steps live with their features. */
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
-import { type ApiRole, hasRole } from '../../accounts/model/roles.ts';
-import { isSandboxed } from '../../drivers/model/isolation.ts';
+import { type ApiRole, hasRole } from '../../domain/roles.ts';
+import { isSandboxed } from '../../domain/runtimes/isolation.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { invalidField, MusterError } from '../../lib/errors.ts';
+import { placementRole } from '../../scheduler/placement/demand.ts';
+import { hostNetworkSuggestion } from '../../scheduler/placement/explanation.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import { checkSpec } from '../model/check-spec.ts';
-import { placementRole } from '../model/placement/demand.ts';
-import { hostNetworkSuggestion } from '../model/placement/explanation.ts';
-import type { DispatcherView } from '../model/scheduler/view.ts';
-import type { TaskSpec } from '../model/spec.ts';
-import { blobsOf } from '../model/storage-spec.ts';
 import { type AdmissionRequest, type CheckStep, type DefaultStep, ownerOf } from './admission.ts';
 
 interface StepDeps {

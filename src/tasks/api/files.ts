@@ -1,5 +1,7 @@
 /** API schemas and endpoints for retained task files and for pruning stored files. */
 
+import { CheckpointContent } from '../../domain/tasks/checkpoint.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { Count, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -8,8 +10,6 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { CheckpointContent } from '../checkpoints/model/checkpoint.ts';
-import { taskLimits } from '../limits.ts';
 
 export const Prunable = namedObject('Prunable', {
   files: Count,

@@ -1,5 +1,9 @@
 /** API schemas and endpoints for tasks and their attempts. */
 
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { attemptReasonCodes, Usage } from '../../domain/tasks/outcome.ts';
+import { OutputFile, TaskSpec } from '../../domain/tasks/spec.ts';
+import { type AttemptState, attemptTransitions, taskStates } from '../../domain/tasks/states.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -10,11 +14,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { taskLimits } from '../limits.ts';
-import { attemptReasonCodes, Usage } from '../model/outcome.ts';
-import { policyRuleKinds, policyRuleModes } from '../model/placement/task-policy.ts';
-import { OutputFile, TaskSpec } from '../model/spec.ts';
-import { type AttemptState, attemptTransitions, taskStates } from '../model/states.ts';
+import { policyRuleKinds, policyRuleModes } from '../../scheduler/placement/task-policy.ts';
 
 /** The state of a task. */
 export const State = Type.Enum(taskStates);

@@ -1,5 +1,7 @@
 /** API schemas and endpoints for job arrays. */
 
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { FileRef } from '../../domain/tasks/spec.ts';
 import { Count, nullable, optional, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   closed,
@@ -11,8 +13,6 @@ import {
   refTo,
 } from '../../platform/http/api/endpoint.ts';
 import { PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
-import { taskLimits } from '../limits.ts';
-import { FileRef } from '../model/spec.ts';
 
 export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
 

@@ -1,8 +1,8 @@
 /** Controller module for job arrays. */
 
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Blobs } from '../../storage/ports/blobs.ts';
 import type { Queue } from '../controller/queue.ts';
-import type { Blobs } from '../ports/blobs.ts';
 import { arrays as arrayEndpoints } from './api.ts';
 import type { EndNotifier } from './controller/arrays.ts';
 import { JobArrays } from './controller/arrays.ts';

@@ -1,8 +1,8 @@
 /** The admission step for a task that resumes from the checkpoint of another task. */
 import { type Authoriser, disclosure } from '../../access/controller.ts';
 import { MusterError } from '../../lib/errors.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { CheckStep } from '../admission/admission.ts';
-import type { DispatcherView } from '../model/scheduler/view.ts';
 import type { Checkpoints } from './controller.ts';
 
 interface ResumeDeps {

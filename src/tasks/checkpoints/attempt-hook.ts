@@ -1,14 +1,15 @@
 /** Restores an attempt's checkpoint before its launch, and saves it while it runs and after its exit. */
+
+import type { Assignment } from '../../domain/tasks/assignment.ts';
+import { directoriesOf } from '../../domain/tasks/checkpoint.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { FileRef } from '../../domain/tasks/spec.ts';
 import { KeyedSlots } from '../../lib/slots.ts';
 import type { LinkClient } from '../../platform/link/node.ts';
-import { taskLimits } from '../limits.ts';
-import type { Assignment } from '../model/assignment.ts';
-import type { FileRef } from '../model/spec.ts';
-import type { Attempt, AttemptHook } from '../node/attempt-hook.ts';
-import { withReason, withUnstoredFiles } from '../node/attempt-report.ts';
-import { placeFile } from '../node/hooks/inputs.ts';
-import { unlessAborted } from '../node/waiting.ts';
-import { directoriesOf } from './model/checkpoint.ts';
+import type { Attempt, AttemptHook } from '../../worker/node/attempt-hook.ts';
+import { withReason, withUnstoredFiles } from '../../worker/node/attempt-report.ts';
+import { placeFile } from '../../worker/node/hooks/inputs.ts';
+import { unlessAborted } from '../../worker/node/waiting.ts';
 import { CheckpointSaver, isEmpty, type SaverDeps } from './node.ts';
 
 interface Deps extends Pick<SaverDeps, 'directories' | 'files' | 'clock' | 'log'> {

@@ -2,11 +2,11 @@
 import { isDeepStrictEqual } from 'node:util';
 import { type Cli, commandName } from '../../cli/cli.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import type { FileRef } from '../../domain/tasks/spec.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
 import { printable } from '../../lib/printable.ts';
 import { printStatus } from '../cli/notices.ts';
 import { fetchHint, fetchOutputs } from '../cli/outputs.ts';
-import type { FileRef } from '../model/spec.ts';
 
 /** How often a download starts again because a save has replaced the checkpoint. */
 const restartsMax = 5;

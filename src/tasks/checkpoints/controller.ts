@@ -1,5 +1,8 @@
 /** Stores the latest checkpoint of each task, and releases the files of replaced checkpoints. */
 
+import { type CheckpointContent, contentProblem } from '../../domain/tasks/checkpoint.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { FairShare } from '../../lib/fair-share.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -8,14 +11,11 @@ import { isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import { Collection, commitWith, type Step } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import type { AttemptRef } from '../../scheduler/active-task.ts';
+import { isTrustedFor } from '../../scheduler/placement/trust.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { TaskView } from '../api/tasks.ts';
 import type { Uploads } from '../controller/uploads.ts';
-import { taskLimits } from '../limits.ts';
-import { isTrustedFor } from '../model/placement/trust.ts';
-import type { TaskRecord } from '../model/records.ts';
-import type { AttemptRef } from '../model/scheduler/active-task.ts';
-import type { DispatcherView } from '../model/scheduler/view.ts';
-import { type CheckpointContent, contentProblem } from './model/checkpoint.ts';
 
 /** The stored checkpoint of a task. It has the owner and the creation time of the task. */
 interface CheckpointRecord extends CheckpointContent, Owned {

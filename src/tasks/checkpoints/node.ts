@@ -7,6 +7,15 @@
 
 import { posix } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
+import type { Assignment } from '../../domain/tasks/assignment.ts';
+import {
+  type CheckpointContent,
+  contentProblem,
+  defaultIntervalMs,
+  findTornFile,
+  type Link,
+} from '../../domain/tasks/checkpoint.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { AttemptKey, DriverExit } from '../../drivers/ports.ts';
 import { backoffMs } from '../../lib/backoff.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
@@ -14,18 +23,9 @@ import { exactPattern } from '../../lib/glob.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { KeyedSlots } from '../../lib/slots.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
-import { taskLimits } from '../limits.ts';
-import type { Assignment } from '../model/assignment.ts';
-import { isUnreachableError, pauseBeforeRetry } from '../node/waiting.ts';
-import type { WorkerDeps } from '../node/worker-deps.ts';
-import type { Snapshot } from '../ports/attempt-directories.ts';
-import {
-  type CheckpointContent,
-  contentProblem,
-  defaultIntervalMs,
-  findTornFile,
-  type Link,
-} from './model/checkpoint.ts';
+import type { Snapshot } from '../../storage/ports/attempt-directories.ts';
+import { isUnreachableError, pauseBeforeRetry } from '../../worker/node/waiting.ts';
+import type { WorkerDeps } from '../../worker/node/worker-deps.ts';
 
 export interface SaverDeps extends Pick<WorkerDeps, 'directories' | 'files' | 'clock' | 'log'> {
   /** Both calls reject with NOT_FOUND unless the attempt is current, or with UNAVAILABLE. */

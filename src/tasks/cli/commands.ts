@@ -9,8 +9,8 @@ import {
   numberOption,
   type Run,
 } from '../../cli/command.ts';
-import { taskLimits } from '../limits.ts';
-import { taskStates } from '../model/states.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { taskStates } from '../../domain/tasks/states.ts';
 import { defineResultFlags } from './run-commands.ts';
 
 const signalNames = ['SIGTERM', 'SIGINT', 'SIGHUP', 'SIGKILL', 'SIGUSR1', 'SIGUSR2'];

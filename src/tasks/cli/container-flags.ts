@@ -1,6 +1,6 @@
 /** Converts the container flags, which are named as in `docker run`, to `spec.container`. */
 import { invalidFlagValue } from '../../cli/command.ts';
-import type { ContainerOptions } from '../../drivers/container/model/container-options.ts';
+import type { ContainerOptions } from '../../domain/runtimes/container-options.ts';
 import { parseSize } from '../../lib/size.ts';
 
 /** The parsed flags of `defineContainerFlags`. */

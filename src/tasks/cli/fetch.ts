@@ -3,14 +3,14 @@ import { type Cli, commandName } from '../../cli/cli.ts';
 import { resolveArrayId } from '../../cli/find-array.ts';
 import { localTime, viewOf } from '../../cli/render/column.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import type { OutputFile } from '../../domain/tasks/spec.ts';
+import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { exactPattern } from '../../lib/glob.ts';
 import { printable } from '../../lib/printable.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { checkpointText } from '../checkpoints/model/checkpoint-text.ts';
-import type { OutputFile } from '../model/spec.ts';
-import { isTerminal } from '../model/states.ts';
 import { waitFor } from './actions.ts';
 import {
   fetchHint,

@@ -8,10 +8,10 @@ import { OutputClosed } from '../../cli/output.ts';
 import { canPrompt, promptLine } from '../../cli/prompt.ts';
 import type { FollowedEvent } from '../../client/follow.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import type { TaskState } from '../../domain/tasks/states.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { TaskView } from '../api/tasks.ts';
-import type { TaskState } from '../model/states.ts';
 import { disconnectReporter, printStatus, requeueNotice } from './notices.ts';
 import type { RunOptions } from './spec.ts';
 

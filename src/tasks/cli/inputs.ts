@@ -7,11 +7,11 @@ import type { Cli } from '../../cli/cli.ts';
 import { showTransfer } from '../../cli/progress.ts';
 import { fileError } from '../../client/errors.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { FileRef } from '../../domain/tasks/spec.ts';
 import { textOfName } from '../../lib/byte-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isWindows } from '../../lib/operating-system.ts';
-import { taskLimits } from '../limits.ts';
-import type { FileRef } from '../model/spec.ts';
 
 /** A local file and its description as a task input. */
 export interface Input {

@@ -3,7 +3,7 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../cli/cli.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
-import type { LocalReplicaView } from '../api/local-replicas.ts';
+import type { LocalReplicaView } from '../../worker/api.ts';
 import type { OutputStreamName } from '../api/logs.ts';
 
 /** Poll interval while following a log. */

@@ -10,6 +10,7 @@ import { viewOf } from '../../cli/render/column.ts';
 import { renderJsonLine } from '../../cli/render/json.ts';
 import type { NodeLogQuery } from '../../client/follow.ts';
 import type { LogQuery } from '../../client/muster-client.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import {
   type LogLevel,
@@ -21,7 +22,6 @@ import {
 import { printable } from '../../lib/printable.ts';
 import type { RequestEntryView } from '../../observability/requests/api.ts';
 import type { OutputStreamName } from '../api/logs.ts';
-import { taskLimits } from '../limits.ts';
 import { copyLocalLog, readLocalChunk, replicasWithoutController } from './local-logs.ts';
 import { disconnectReporter } from './notices.ts';
 

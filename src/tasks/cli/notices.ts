@@ -2,12 +2,12 @@
 import { constants } from 'node:os';
 import { posix } from 'node:path';
 import { type Cli, commandName } from '../../cli/cli.ts';
+import type { TaskState } from '../../domain/tasks/states.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import type { MusterError } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import type { StateEventView } from '../api/logs.ts';
 import type { TaskView } from '../api/tasks.ts';
-import type { TaskState } from '../model/states.ts';
 
 /** Prints a status message to stderr, but only if it is a terminal. */
 export function printStatus(cli: Cli, text: string): void {

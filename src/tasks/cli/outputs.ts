@@ -7,10 +7,10 @@ import { type Cli, commandName } from '../../cli/cli.ts';
 import { withInterruptCleanup } from '../../cli/environment.ts';
 import { showTransfer } from '../../cli/progress.ts';
 import type { MusterClient } from '../../client/muster-client.ts';
+import type { OutputFile } from '../../domain/tasks/spec.ts';
 import { localPath } from '../../lib/byte-names.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { matchesPatterns } from '../../lib/glob.ts';
-import type { OutputFile } from '../model/spec.ts';
 
 /** Maximum number of file names in a message. */
 const namesShownMax = 5;

@@ -3,8 +3,8 @@ import { existsSync, statSync } from 'node:fs';
 import { posix } from 'node:path';
 import type { Cli } from '../../cli/cli.ts';
 import { readFileArgument } from '../../cli/prompt.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { TaskSpec } from '../model/spec.ts';
 import { collectInputs, splitInput, uploadInputs } from './inputs.ts';
 import { printStatus } from './notices.ts';
 import {

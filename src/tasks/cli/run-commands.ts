@@ -4,9 +4,9 @@
  */
 import { Option } from 'commander';
 import { invalidFlagValue, leaf, type MusterCommand, type Run } from '../../cli/command.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { TaskSpec, taskNotificationChannels } from '../../domain/tasks/spec.ts';
 import { parseArraySelection } from '../arrays/model/index-ranges.ts';
-import { taskLimits } from '../limits.ts';
-import { TaskSpec, taskNotificationChannels } from '../model/spec.ts';
 import { missedRuns, overlaps } from '../schedules/model/schedule.ts';
 
 /** Schemas that supply the choices of the flags. */

@@ -4,13 +4,18 @@ import { basename } from 'node:path';
 import { parseEnv } from 'node:util';
 import { invalidFlagValue } from '../../cli/command.ts';
 import type { Environment } from '../../cli/environment.ts';
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
+import { parseMount, parseVolume } from '../../domain/tasks/mount-options.ts';
+import type {
+  DependencyCondition,
+  FileRef,
+  PriorityName,
+  TaskSpec,
+} from '../../domain/tasks/spec.ts';
 import { imageVariableName } from '../../drivers/images/model/documents.ts';
-import type { IsolationLevel } from '../../drivers/model/isolation.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { parseHandle } from '../../memory/model/frames.ts';
 import type { ArraySelection } from '../arrays/model/index-ranges.ts';
-import { parseMount, parseVolume } from '../model/mount-options.ts';
-import type { DependencyCondition, FileRef, PriorityName, TaskSpec } from '../model/spec.ts';
 import type { ScheduleView } from '../schedules/api.ts';
 import { type ContainerFlags, containerOptionsOf } from './container-flags.ts';
 import { normalizeGlob } from './outputs.ts';

@@ -8,13 +8,13 @@ import type { Cli } from '../../cli/cli.ts';
 import { MusterCommand } from '../../cli/command.ts';
 import { showProgress } from '../../cli/progress.ts';
 import { canPrompt, readFileArgument, readStdin } from '../../cli/prompt.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { TaskSpec } from '../../domain/tasks/spec.ts';
 import { shellWords } from '../../lib/command-text.ts';
 import { MusterError, reworded, toMusterError } from '../../lib/errors.ts';
 import { jsonErrorLine } from '../../lib/json-syntax.ts';
 import { suggestionFor } from '../../lib/suggestions.ts';
-import { taskLimits } from '../limits.ts';
-import { topologicalOrder } from '../model/scheduler/dependencies.ts';
-import { TaskSpec } from '../model/spec.ts';
+import { topologicalOrder } from '../../scheduler/dependencies.ts';
 import { printPolicyWarnings } from './notices.ts';
 import { prepareSpec } from './prepare-spec.ts';
 import {

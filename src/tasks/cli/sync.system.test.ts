@@ -8,9 +8,9 @@ import { after, before, test } from 'node:test';
 import { missingPackages } from '../../../tests/setup/system-packages.js';
 import { until } from '../../../tests/support/until.ts';
 import { connect, syncDirectory, type TaskView } from '../../client/client.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { tarEnd, tarHeader } from '../../lib/tar.ts';
 import { specWithoutSecrets } from '../controller/task-views.ts';
-import type { TaskSpec } from '../model/spec.ts';
 import { syncNode, writeTree } from '../testing/sync-node.ts';
 
 const node = syncNode(71);

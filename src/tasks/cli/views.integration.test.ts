@@ -1,7 +1,7 @@
 /** Tests the task table. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { testTask } from '../../cluster/inventory/testing/top-data.ts';
+import { testTask } from '../../nodes/inventory/testing/top-data.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { taskListView } from './views.ts';
 

@@ -10,6 +10,7 @@ import {
   type View,
   viewOf,
 } from '../../cli/render/column.ts';
+import { progressOf, type TaskState } from '../../domain/tasks/states.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { elementId } from '../../lib/ids.ts';
@@ -17,7 +18,6 @@ import { formatSize } from '../../lib/size.ts';
 import type { AttemptView, TaskView } from '../api/tasks.ts';
 import { checkpointText } from '../checkpoints/model/checkpoint-text.ts';
 import { estimateText } from '../model/estimate-text.ts';
-import { progressOf, type TaskState } from '../model/states.ts';
 
 /** The fields shown for a task that has ended. */
 export type TaskEnd = Pick<TaskView, 'id' | 'state' | 'node' | 'exit_code' | 'signal' | 'reason'>;

@@ -1,7 +1,8 @@
 /** Decides whether a node may read the data of an attempt. */
+
+import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
-import { isTrustedFor } from '../model/placement/trust.ts';
-import type { TaskRecord } from '../model/records.ts';
+import { isTrustedFor } from '../../scheduler/placement/trust.ts';
 
 /**
  * Whether the attempt was assigned to the calling node, and that node is still trusted enough for it.

@@ -1,15 +1,15 @@
 /** Resolves the task references that users type, such as ids, id prefixes and names. */
 
 import type { Authoriser } from '../../access/controller.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import { activeStates, type TaskState } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf, isTaskId } from '../../lib/ids.ts';
 import { type AuthenticatedCaller, userOf } from '../../platform/http/api/caller.ts';
 import type { Store, TaskFilter } from '../../platform/store/ports.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import { newestNamed } from '../arrays/model/array.ts';
-import { taskLimits } from '../limits.ts';
-import type { TaskRecord } from '../model/records.ts';
-import { activeStates, type TaskState } from '../model/states.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import type { Queue } from './queue.ts';
 

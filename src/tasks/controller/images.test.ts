@@ -1,7 +1,7 @@
 /** Tests for choosing the node that supplies an image. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { newRecord } from '../testing/cluster.ts';
+import { newRecord } from '../../scheduler/testing/cluster.ts';
 import { Images } from './images.ts';
 
 test('an unresponsive node does not block fetching an image from another node', async () => {

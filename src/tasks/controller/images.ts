@@ -1,17 +1,17 @@
 /** Relays container images between nodes when no registry provides them. */
 
-import { hasRole } from '../../accounts/model/roles.ts';
-import type { NodeRecord } from '../../cluster/identity/model/node-record.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
-import { parseImageName } from '../../drivers/images/model/reference.ts';
+import type { NodeRecord } from '../../domain/nodes/node-record.ts';
+import { hasRole } from '../../domain/roles.ts';
+import { parseImageName } from '../../domain/runtimes/image-reference.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import { inputOfImage } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import { type Caller, requireNode } from '../../platform/http/api/caller.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
-import { taskLimits } from '../limits.ts';
-import type { TaskRecord } from '../model/records.ts';
-import type { NodeStatus } from '../model/scheduler/scheduler-node.ts';
-import { inputOfImage } from '../model/spec.ts';
+import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
 import { isAttemptOf } from './attempt-access.ts';
 import type { Logs } from './logs/logs.ts';
 import type { TaskOperations } from './tasks.ts';

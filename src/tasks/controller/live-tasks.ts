@@ -1,6 +1,8 @@
 /** Live feeds of the task list, which send a page and then its changes. */
+
+import { endedStates, type TaskState } from '../../domain/tasks/states.ts';
+import type { Events } from '../../events/controller.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
-import type { Events } from '../../observability/events/controller.ts';
 import {
   type FeedTable,
   feedTable,
@@ -10,7 +12,6 @@ import { SharedFeeds } from '../../platform/http/controller/shared-feeds.ts';
 import { LiveTable } from '../../platform/http/model/live-table.ts';
 import type { Page, Paged, TaskFilter } from '../../platform/store/ports.ts';
 import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
-import { endedStates, type TaskState } from '../model/states.ts';
 
 export interface LiveTaskOperationsDeps {
   readonly clock: Clock;

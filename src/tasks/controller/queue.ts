@@ -6,20 +6,27 @@
  * commit is undone in memory.
  */
 
-import type { AccountLimits } from '../../accounts/model/roles.ts';
-import type { NodeDirectory, NodeTracker } from '../../cluster/nodes/controller/directory.ts';
-import type { NodeInput } from '../../cluster/nodes/model/node-input.ts';
+import type { AccountLimits } from '../../domain/roles.ts';
+import type { AdmittedSpec } from '../../domain/tasks/admitted-spec.ts';
+import { originOf } from '../../domain/tasks/origin.ts';
+import {
+  type AttemptRecord,
+  completingAttempt,
+  newTask,
+  type TaskRecord,
+} from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { isTerminal, type TaskState } from '../../domain/tasks/states.ts';
+import { blobsOf } from '../../domain/tasks/storage-spec.ts';
+import type { Moment, Timing } from '../../domain/tasks/timing.ts';
+import { type ClusterEvent, nodeEvents, taskEvent } from '../../events/model/event-log.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { isArrayId, makeTaskId } from '../../lib/ids.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { RandomSource } from '../../lib/ports/random.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
-import {
-  type ClusterEvent,
-  nodeEvents,
-  taskEvent,
-} from '../../observability/events/model/event-log.ts';
+import type { NodeDirectory, NodeTracker } from '../../nodes/controller/directory.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { DataOf, LinkMessage } from '../../platform/link/model/messages.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
@@ -30,39 +37,32 @@ import {
   type Turn,
 } from '../../platform/store/controller/commit-loop.ts';
 import type { Paged, Store, TaskFilter, TaskPage, Write } from '../../platform/store/ports.ts';
-import type { AdmittedSpec } from '../model/admitted-spec.ts';
-import { originOf } from '../model/origin.ts';
-import { priorityOf } from '../model/placement/demand.ts';
-import type { ElasticCapacity } from '../model/placement/elastic-capacity.ts';
-import { type Explanation, impossibleTask, tooFewNodes } from '../model/placement/explanation.ts';
-import { explainExcluded } from '../model/placement/place.ts';
-import { type ClusterPolicy, PolicyRejection } from '../model/placement/task-policy.ts';
-import { trustNeedOf } from '../model/placement/trust.ts';
-import {
-  type AttemptRecord,
-  completingAttempt,
-  newTask,
-  type TaskRecord,
-} from '../model/records.ts';
-import type { OwnerOf } from '../model/scheduler/active-task.ts';
+import type { OwnerOf } from '../../scheduler/active-task.ts';
 import {
   checkQueueCapacity,
   type QueueCapacity,
   QueueSlotBudget,
   queueCapacityFor,
-} from '../model/scheduler/active-tasks.ts';
-import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
-import { Dispatcher, type DispatcherInput } from '../model/scheduler/dispatcher.ts';
-import type { Orphan } from '../model/scheduler/orphans.ts';
-import type { Batch, ImmediateEvent, Send, StoredEvent } from '../model/scheduler/outbox.ts';
-import type { SchedulerNode } from '../model/scheduler/scheduler-node.ts';
-import type { DispatcherView } from '../model/scheduler/view.ts';
-import type { TaskSpec } from '../model/spec.ts';
-import { isTerminal, type TaskState } from '../model/states.ts';
-import { blobsOf } from '../model/storage-spec.ts';
-import type { Moment, Timing } from '../model/timing.ts';
-import { openVotes, type Vote } from '../receipts/model/result.ts';
-import type { UsageRow } from '../usage/model/meter.ts';
+} from '../../scheduler/active-tasks.ts';
+import { resolveDependencyNames } from '../../scheduler/dependencies.ts';
+import { Dispatcher, type DispatcherInput } from '../../scheduler/dispatcher.ts';
+import type { NodeInput } from '../../scheduler/node-input.ts';
+import type { Orphan } from '../../scheduler/orphans.ts';
+import type { Batch, ImmediateEvent, Send, StoredEvent } from '../../scheduler/outbox.ts';
+import { priorityOf } from '../../scheduler/placement/demand.ts';
+import type { ElasticCapacity } from '../../scheduler/placement/elastic-capacity.ts';
+import {
+  type Explanation,
+  impossibleTask,
+  tooFewNodes,
+} from '../../scheduler/placement/explanation.ts';
+import { explainExcluded } from '../../scheduler/placement/place.ts';
+import { type ClusterPolicy, PolicyRejection } from '../../scheduler/placement/task-policy.ts';
+import { trustNeedOf } from '../../scheduler/placement/trust.ts';
+import type { SchedulerNode } from '../../scheduler/scheduler-node.ts';
+import type { UsageRow } from '../../scheduler/usage-meter.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
+import { openVotes, type Vote } from '../../scheduler/votes.ts';
 import { type NewGroupTask, noChangedGroups, type Reconciler } from './reconciler.ts';
 
 /**

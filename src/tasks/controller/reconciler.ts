@@ -1,14 +1,14 @@
 /** The interface between the queue and the reconcilers for services, job arrays and schedules. */
 
+import type { AdmittedSpec } from '../../domain/tasks/admitted-spec.ts';
+import type { GroupKind, TaskGroup } from '../../domain/tasks/records.ts';
+import type { TaskState } from '../../domain/tasks/states.ts';
+import type { Moment } from '../../domain/tasks/timing.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
-import type { AdmittedSpec } from '../model/admitted-spec.ts';
-import type { GroupKind, TaskGroup } from '../model/records.ts';
-import type { QueueSlotBudget } from '../model/scheduler/active-tasks.ts';
-import type { Batch } from '../model/scheduler/outbox.ts';
-import type { DispatcherView } from '../model/scheduler/view.ts';
-import type { TaskState } from '../model/states.ts';
-import type { Moment } from '../model/timing.ts';
+import type { QueueSlotBudget } from '../../scheduler/active-tasks.ts';
+import type { Batch } from '../../scheduler/outbox.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 
 /** A task that a reconciler creates. */
 export interface NewGroupTask {

@@ -10,7 +10,7 @@ import { until } from '../../../tests/support/until.ts';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
-import { FileBlobs } from '../files/blob-store.ts';
+import { FileBlobs } from '../../storage/blob-store.ts';
 import { type FileRetentionPolicy, Retention } from './retention.ts';
 
 const directories: string[] = [];

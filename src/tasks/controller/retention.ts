@@ -4,6 +4,9 @@
  */
 
 import { isDeepStrictEqual } from 'node:util';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { parseDuration } from '../../lib/duration.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -11,12 +14,9 @@ import type { Log } from '../../lib/ports/log.ts';
 import { parseSize } from '../../lib/size.ts';
 import { type Config, textOf } from '../../platform/config/model/config.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import type { BlobInfo, Blobs } from '../../storage/ports/blobs.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
-import { taskLimits } from '../limits.ts';
-import type { TaskRecord } from '../model/records.ts';
 import { mergeLimits, type RetentionLimits } from '../model/retention-limits.ts';
-import { blobsOf } from '../model/storage-spec.ts';
-import type { BlobInfo, Blobs } from '../ports/blobs.ts';
 import type { Uploads } from './uploads.ts';
 
 /** Interval between pruning rounds. */

@@ -15,14 +15,14 @@ import { type FileHandle, mkdir, open, readdir, rm, stat } from 'node:fs/promise
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { pipeline } from 'node:stream/promises';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { isTerminal } from '../../domain/tasks/states.ts';
 import { MusterError, succeeds, toMusterError } from '../../lib/errors.ts';
 import { isTaskId } from '../../lib/ids.ts';
 import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Store } from '../../platform/store/ports.ts';
-import { taskLimits } from '../limits.ts';
-import { isTerminal } from '../model/states.ts';
-import type { Blobs } from '../ports/blobs.ts';
+import type { Blobs } from '../../storage/ports/blobs.ts';
 import type { Queue } from './queue.ts';
 import type { Sender, Uploads } from './uploads.ts';
 

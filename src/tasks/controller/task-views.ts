@@ -1,10 +1,11 @@
 /** Converts task and attempt records to their API views. */
+
+import { attemptReasonCodes } from '../../domain/tasks/outcome.ts';
+import type { AttemptRecord, TaskRecord } from '../../domain/tasks/records.ts';
+import type { VolumeMount } from '../../domain/tasks/spec.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
+import type { Estimate } from '../../scheduler/placement/run-history.ts';
 import type { AttemptView, EstimateView, TaskView } from '../api/tasks.ts';
-import { attemptReasonCodes } from '../model/outcome.ts';
-import type { Estimate } from '../model/placement/run-history.ts';
-import type { AttemptRecord, TaskRecord } from '../model/records.ts';
-import type { VolumeMount } from '../model/spec.ts';
 
 const priorityNames = ['normal', 'low', 'normal', 'high', 'urgent'] as const;
 

@@ -5,15 +5,26 @@ import { isDeepStrictEqual } from 'node:util';
 import type { Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+import type { AdmittedSpec } from '../../domain/tasks/admitted-spec.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import {
+  activeStates,
+  endedStates,
+  isTerminal,
+  type TaskState,
+  taskStates,
+  taskTransitions,
+} from '../../domain/tasks/states.ts';
+import type { Events } from '../../events/controller.ts';
+import { taskEvent } from '../../events/model/event-log.ts';
 import { invalidField, MusterError, toMusterError } from '../../lib/errors.ts';
 import { derivedTaskIds, isArrayId } from '../../lib/ids.ts';
 import { sortRows } from '../../lib/list-query.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Owned } from '../../lib/principals.ts';
 import type { RequestContext } from '../../lib/request-context.ts';
-import type { Events } from '../../observability/events/controller.ts';
-import { taskEvent } from '../../observability/events/model/event-log.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { Call } from '../../platform/controller/module.ts';
 import {
   type AuthenticatedCaller,
@@ -22,6 +33,8 @@ import {
 import { type Operations, sliceOf } from '../../platform/http/api/endpoint.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { Paged, Store, TaskFilter, TaskPage } from '../../platform/store/ports.ts';
+import { resolveDependencyNames } from '../../scheduler/dependencies.ts';
+import { roleRefusal } from '../../scheduler/placement/node-policy.ts';
 import {
   type Admission,
   type AdmissionRequest,
@@ -33,19 +46,6 @@ import { checkFields, roleCapOf } from '../admission/steps.ts';
 import { type tasks as endpoints, type TaskView, waitMsMax } from '../api/tasks.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import type { Checkpoints } from '../checkpoints/controller.ts';
-import type { AdmittedSpec } from '../model/admitted-spec.ts';
-import { roleRefusal } from '../model/placement/node-policy.ts';
-import type { TaskRecord } from '../model/records.ts';
-import { resolveDependencyNames } from '../model/scheduler/dependencies.ts';
-import type { TaskSpec } from '../model/spec.ts';
-import {
-  activeStates,
-  endedStates,
-  isTerminal,
-  type TaskState,
-  taskStates,
-  taskTransitions,
-} from '../model/states.ts';
 import type { Schedules } from '../schedules/controller.ts';
 import { findTask } from './find-task.ts';
 import type { Queue } from './queue.ts';

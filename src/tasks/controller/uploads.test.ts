@@ -7,8 +7,8 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { after, test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
-import { FileBlobs } from '../files/blob-store.ts';
-import { taskLimits } from '../limits.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { FileBlobs } from '../../storage/blob-store.ts';
 import { Uploads } from './uploads.ts';
 
 const directories: string[] = [];

@@ -3,13 +3,13 @@
  * yet.
  */
 import type { Readable } from 'node:stream';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { blobsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { formatSize } from '../../lib/size.ts';
-import { taskLimits } from '../limits.ts';
-import type { TaskSpec } from '../model/spec.ts';
-import { blobsOf } from '../model/storage-spec.ts';
-import type { BlobStored, Blobs } from '../ports/blobs.ts';
+import type { BlobStored, Blobs } from '../../storage/ports/blobs.ts';
 
 /** Overhead charged per file, because even a small file occupies a disk block. */
 const blockBytes = 4096;

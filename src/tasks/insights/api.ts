@@ -1,4 +1,6 @@
 /** API schemas and endpoints for the resource usage and the dependency graph of a task. */
+
+import { taskStates } from '../../domain/tasks/states.ts';
 import { nullable, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -7,7 +9,6 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { taskStates } from '../model/states.ts';
 
 const UsageSample = namedObject('UsageSample', {
   attempt: Type.Integer({ minimum: 1 }),

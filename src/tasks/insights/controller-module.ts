@@ -1,12 +1,13 @@
 /** Controller module that serves the resource usage and the dependency graph of tasks. */
-import type { NodeMetrics } from '../../cluster/nodes/controller/metrics.ts';
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
+import type { NodeMetrics } from '../../nodes/controller/metrics.ts';
 import type { ControllerModule } from '../../platform/controller/module.ts';
 import { endStateOf, type JobArrays } from '../arrays/controller/arrays.ts';
 import type { ArrayRecord } from '../arrays/model/array.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
-import { taskLimits } from '../limits.ts';
-import type { TaskRecord } from '../model/records.ts';
 import { type GraphNodeView, taskInsights } from './api.ts';
 import { connectedGraph } from './controller.ts';
 

@@ -1,5 +1,5 @@
 /** Collects the tasks and job arrays that are connected by dependencies. */
-import { taskLimits } from '../limits.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { GraphNodeView, GraphView } from './api.ts';
 
 /**

@@ -3,9 +3,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { admitted } from '../../domain/testing/admitted.ts';
 import type { ExplanationView } from '../api/tasks.ts';
-import { taskLimits } from '../limits.ts';
-import { admitted } from '../testing/admitted.ts';
 import type { GraphView, UsageSampleView } from './api.ts';
 
 const { cluster, client } = await startCluster();

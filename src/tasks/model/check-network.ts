@@ -1,8 +1,8 @@
 /** Validates the project network and the port options of a task spec. */
-import { driverLimits } from '../../drivers/limits.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { firstTcpPortName } from '../../domain/tasks/port-spec.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { canonicalAddress } from '../../lib/ip-address.ts';
-import { firstTcpPortName } from './port-spec.ts';
-import type { TaskSpec } from './spec.ts';
 
 type Violation = { readonly field: string; readonly details: string } | undefined;
 

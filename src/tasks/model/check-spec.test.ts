@@ -1,10 +1,10 @@
 /** Tests of task spec validation. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { TaskSpec } from '../../domain/tasks/spec.ts';
 import { matches } from '../../lib/validate.ts';
-import { taskLimits } from '../limits.ts';
 import { checkSpec } from './check-spec.ts';
-import { TaskSpec } from './spec.ts';
 
 const input = (path: string) => ({ path, sha256: 'a'.repeat(64), size_bytes: 1 });
 

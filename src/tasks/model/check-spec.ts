@@ -1,23 +1,27 @@
 /** Validates the rules of a task spec that its JSON schema cannot express. */
 
-import { shareNameOf, shareNamePattern } from '../../cluster/lending/model/shares.ts';
+import { shareNameOf, shareNamePattern } from '../../domain/nodes/shares.ts';
+import { parseImageName } from '../../domain/runtimes/image-reference.ts';
+import { driverLimits } from '../../domain/runtimes/limits.ts';
+import { microvmContainerSettings } from '../../domain/runtimes/microvm.ts';
+import { isTemporaryName } from '../../domain/tasks/checkpoint.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import {
+  checkMountPoints,
+  syntaxProblem,
+  uploadsDirectory,
+} from '../../domain/tasks/mount-points.ts';
+import { checkMultiNode } from '../../domain/tasks/multi-node.ts';
+import { inputOfImage, progressFile, type TaskSpec } from '../../domain/tasks/spec.ts';
+import { hostMountsOf, volumesOf, writesToShare } from '../../domain/tasks/storage-spec.ts';
 import { checkContainerOptions } from '../../drivers/container/model/check-options.ts';
 import { privilegedReasons } from '../../drivers/container/model/privileges.ts';
 import { imageVariableName } from '../../drivers/images/model/documents.ts';
-import { parseImageName } from '../../drivers/images/model/reference.ts';
-import { driverLimits } from '../../drivers/limits.ts';
-import { microvmContainerSettings } from '../../drivers/microvm/model/microvm.ts';
 import { invalidField, MusterError } from '../../lib/errors.ts';
-import { isTemporaryName } from '../checkpoints/model/checkpoint.ts';
-import { taskLimits } from '../limits.ts';
+import { needsSandbox } from '../../scheduler/placement/demand.ts';
+import { parseNodeSelector } from '../../scheduler/placement/selector.ts';
 import { reuseObstacle } from '../receipts/model/reuse.ts';
 import { checkPortOptions, checkProjectNetwork } from './check-network.ts';
-import { checkMountPoints, syntaxProblem, uploadsDirectory } from './mount-points.ts';
-import { checkMultiNode } from './multi-node.ts';
-import { needsSandbox } from './placement/demand.ts';
-import { parseNodeSelector } from './placement/selector.ts';
-import { inputOfImage, progressFile, type TaskSpec } from './spec.ts';
-import { hostMountsOf, volumesOf, writesToShare } from './storage-spec.ts';
 
 /** Excludes `__proto__`, which is unsafe as an object key. */
 const environmentName = /^(?!__proto__$)[A-Za-z_][A-Za-z0-9_]*$/;

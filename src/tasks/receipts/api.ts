@@ -1,4 +1,7 @@
 /** API schemas and endpoints for receipts, and for running a task again to compare its result. */
+
+import { Usage } from '../../domain/tasks/outcome.ts';
+import { Sha256 } from '../../domain/tasks/spec.ts';
 import { nullable, Texts, Time, Type, type Wire } from '../../lib/schema.ts';
 import {
   defineEndpoints,
@@ -7,11 +10,9 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
+import { differenceKinds } from '../../scheduler/votes.ts';
 import { Task } from '../api/tasks.ts';
-import { Usage } from '../model/outcome.ts';
-import { Sha256 } from '../model/spec.ts';
 import { Envelope } from './model/envelope.ts';
-import { differenceKinds } from './model/result.ts';
 
 const Files = Type.Array(Type.Object({ path: Type.String(), sha256: Type.String() }));
 

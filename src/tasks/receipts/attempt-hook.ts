@@ -1,10 +1,10 @@
 /** Signs the receipt of an attempt on the node that ran it. */
 import { createHash, createHmac, randomBytes } from 'node:crypto';
-import type { NodeIdentity } from '../../cluster/identity/model/credentials.ts';
-import type { AttemptOutcome, ReceiptFacts } from '../model/outcome.ts';
-import { inputOfImage } from '../model/spec.ts';
-import type { AttemptHook, ExitedAttempt } from '../node/attempt-hook.ts';
-import type { AttemptDirectories } from '../ports/attempt-directories.ts';
+import type { NodeIdentity } from '../../domain/cluster/credentials.ts';
+import type { AttemptOutcome, ReceiptFacts } from '../../domain/tasks/outcome.ts';
+import { inputOfImage } from '../../domain/tasks/spec.ts';
+import type { AttemptDirectories } from '../../storage/ports/attempt-directories.ts';
+import type { AttemptHook, ExitedAttempt } from '../../worker/node/attempt-hook.ts';
 import { signedBytes } from './model/envelope.ts';
 import { statementText, wantsReceipt } from './model/statement.ts';
 

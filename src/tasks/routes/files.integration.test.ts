@@ -9,13 +9,13 @@ import { connect } from 'node:tls';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { isTerminal } from '../../domain/tasks/states.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { createMemoryStore } from '../../platform/store/testing/memory-store.ts';
+import { FileBlobs } from '../../storage/blob-store.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { type StdinDeps, StdinSpool } from '../controller/stdin-spool.ts';
-import { FileBlobs } from '../files/blob-store.ts';
-import { taskLimits } from '../limits.ts';
-import { isTerminal } from '../model/states.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');

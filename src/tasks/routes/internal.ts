@@ -1,6 +1,6 @@
 /** Internal routes that nodes call to deliver task output and to fetch images and standard input. */
 
-import { imageHeaders } from '../../drivers/images/model/reference.ts';
+import { imageHeaders } from '../../domain/runtimes/image-reference.ts';
 import { Type } from '../../lib/schema.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
 import type { App } from '../../platform/http/app-types.ts';

@@ -5,8 +5,8 @@ import { readSse } from '../../client/sse.ts';
 import { TableMirror } from '../../client/table-mirror.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
-import { taskLimits } from '../limits.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');

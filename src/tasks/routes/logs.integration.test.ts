@@ -6,11 +6,11 @@ import { afterEach, beforeEach, test } from 'node:test';
 import { readSse, type SseEvent } from '../../client/sse.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import type { LogEventView, StateEventView } from '../api/logs.ts';
 import type { TaskView } from '../api/tasks.ts';
 import { Logs } from '../controller/logs/logs.ts';
-import { taskLimits } from '../limits.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');

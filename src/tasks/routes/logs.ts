@@ -1,6 +1,8 @@
 /** HTTP routes that read and follow task output. */
 import { isUtf8 } from 'node:buffer';
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
@@ -30,8 +32,6 @@ import {
   type OutputStream,
 } from '../controller/logs/log-reader.ts';
 import type { LogOperations } from '../controller/logs/logs.ts';
-import { taskLimits } from '../limits.ts';
-import type { TaskRecord } from '../model/records.ts';
 
 const LogQuery = Type.Object(
   {

@@ -1,5 +1,7 @@
 /** HTTP routes for task files: outputs, retained files and content-addressed blobs. */
 
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { Sha256 } from '../../domain/tasks/spec.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
@@ -19,8 +21,6 @@ import {
   streamingRoutes,
 } from '../../platform/http/streams.ts';
 import type { FileOperations } from '../controller/files.ts';
-import { taskLimits } from '../limits.ts';
-import { Sha256 } from '../model/spec.ts';
 
 const OutputParams = Type.Object({
   id: Type.String({ minLength: 1, maxLength: 128 }),

@@ -10,9 +10,9 @@ import { extremeValue } from '../../../tests/fuzz/extreme-value.ts';
 import { until } from '../../../tests/support/until.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { RetainedFileList } from '../../domain/tasks/outcome.ts';
 import { Random } from '../../lib/testing/random.ts';
 import type { TaskView } from '../api/tasks.ts';
-import { RetainedFileList } from '../model/outcome.ts';
 
 const { cluster, client } = await startCluster();
 const ownerKey = await cluster.key('submitter');

@@ -1,12 +1,12 @@
 /** Tests of submitting, finding, cancelling, retrying and listing tasks through the HTTP API. */
 import assert from 'node:assert/strict';
 import { after, test } from 'node:test';
-import type { StatusView } from '../../cluster/api.ts';
-import type { NodeView } from '../../cluster/nodes/api.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import { admitted } from '../../domain/testing/admitted.ts';
+import type { NodeView } from '../../nodes/api.ts';
+import type { StatusView } from '../../observability/status/api.ts';
 import type { ExplanationView, PlanView, TaskView } from '../api/tasks.ts';
-import { admitted } from '../testing/admitted.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('admin');

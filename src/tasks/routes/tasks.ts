@@ -1,5 +1,6 @@
 /** HTTP routes that submit tasks, stream the task list and receive standard input. */
 
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { Count, Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed, refTo } from '../../platform/http/api/endpoint.ts';
@@ -20,7 +21,6 @@ import type { FileOperations } from '../controller/files.ts';
 import type { LiveTaskOperations } from '../controller/live-tasks.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import { taskFilterOf } from '../controller/tasks.ts';
-import { taskLimits } from '../limits.ts';
 
 const Batch = Type.Object(
   { tasks: Type.Array(refTo(Spec), { minItems: 1, maxItems: taskLimits.batchTasksMax }) },

@@ -6,8 +6,8 @@ import { test } from 'node:test';
 import { readSse } from '../../client/sse.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
 import { outputTail, TestWorker } from '../../daemon/testing/worker.ts';
+import { features } from '../../scheduler/placement/demand.ts';
 import type { TaskView } from '../api/tasks.ts';
-import { features } from '../model/placement/demand.ts';
 
 const { cluster, client } = await startCluster();
 const key = await cluster.key('operator');

@@ -2,11 +2,11 @@
 import { Cron } from 'croner';
 import { type Cli, listing } from '../../cli/cli.ts';
 import { viewOf } from '../../cli/render/column.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { commandText, shellWords } from '../../lib/command-text.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { printPolicyWarnings, printStatus } from '../cli/notices.ts';
 import type { RunOptions } from '../cli/spec.ts';
-import type { TaskSpec } from '../model/spec.ts';
 import type { ScheduleView } from './api.ts';
 
 type Arguments = readonly string[];

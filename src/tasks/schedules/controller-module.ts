@@ -1,6 +1,8 @@
 /** Controller module for schedules. */
 
 import type { Authoriser } from '../../access/controller.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ownedBy } from '../../lib/principals.ts';
@@ -17,8 +19,6 @@ import type { Admission } from '../admission/admission.ts';
 import type { Queue } from '../controller/queue.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
 import type { Uploads } from '../controller/uploads.ts';
-import { taskLimits } from '../limits.ts';
-import type { TaskSpec } from '../model/spec.ts';
 import { type ScheduleView, schedules as scheduleEndpoints } from './api.ts';
 import { Schedules } from './controller.ts';
 import { nextRun, type ScheduleProgress, type ScheduleRecord } from './model/schedule.ts';

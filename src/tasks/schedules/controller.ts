@@ -1,5 +1,8 @@
 /** The schedule reconciler, which starts recurring tasks. */
 
+import { isTerminal } from '../../domain/tasks/states.ts';
+import { blobsOf } from '../../domain/tasks/storage-spec.ts';
+import type { Moment } from '../../domain/tasks/timing.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import {
@@ -8,12 +11,9 @@ import {
   type Step,
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
+import type { Batch } from '../../scheduler/outbox.ts';
+import type { DispatcherView } from '../../scheduler/view.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../controller/reconciler.ts';
-import type { Batch } from '../model/scheduler/outbox.ts';
-import type { DispatcherView } from '../model/scheduler/view.ts';
-import { isTerminal } from '../model/states.ts';
-import { blobsOf } from '../model/storage-spec.ts';
-import type { Moment } from '../model/timing.ts';
 import { dueRun, neverRun, type ScheduleProgress, type ScheduleRecord } from './model/schedule.ts';
 
 /** Key of the only document in `schedule-numbers`, which holds the last schedule number issued. */

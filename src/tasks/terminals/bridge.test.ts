@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { Channel, ChannelMessage } from '../../lib/ports/network.ts';
-import { taskLimits } from '../limits.ts';
 import { bridge } from './controller.ts';
 
 /** One end of a channel, controlled by the test. */

@@ -1,7 +1,7 @@
 /** Controller module for terminals and forwarded TCP connections. */
 
 import type { Audit } from '../../accounts/controller/audit.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
 import type { Links } from '../../platform/link/controller/links.ts';
 import type { TaskOperations } from '../controller/tasks.ts';

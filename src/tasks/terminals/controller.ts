@@ -4,12 +4,14 @@
  */
 
 import type { Audit } from '../../accounts/controller/audit.ts';
-import type { ApiRole } from '../../accounts/model/roles.ts';
-import type { NodeDirectory } from '../../cluster/nodes/controller/directory.ts';
+import type { ApiRole } from '../../domain/roles.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { isTerminal } from '../../domain/tasks/states.ts';
 import { formatDuration } from '../../lib/duration.ts';
 import { errorText, MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Channel } from '../../lib/ports/network.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import {
   type AuthenticatedCaller,
   type Caller,
@@ -21,8 +23,6 @@ import { CallerQuota } from '../../platform/http/controller/caller-quota.ts';
 import type { Links, NodeCallbacks } from '../../platform/link/controller/links.ts';
 import type { DataOf } from '../../platform/link/model/messages.ts';
 import type { TaskOperations } from '../controller/tasks.ts';
-import { taskLimits } from '../limits.ts';
-import { isTerminal } from '../model/states.ts';
 import { errorControl, parseControl, type TerminalEnd } from './model/control.ts';
 
 export type TerminalRequestData = Omit<DataOf<'terminal_request'>, 'terminal_id'>;

@@ -3,11 +3,11 @@
 import type { Terminals, WorkerDriver } from '../../drivers/ports.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import type { LocalPorts } from '../../lib/ports/network.ts';
+import type { ControllerClient } from '../../platform/link/ports.ts';
 import type { NodeContext } from '../../platform/node/context.ts';
 import type { NodeModule } from '../../platform/node/module.ts';
-import { connectToPort } from '../node/hooks/host-ports.ts';
-import type { Worker } from '../node/worker.ts';
-import type { ControllerClient } from '../ports/controller-client.ts';
+import { connectToPort } from '../../worker/node/hooks/host-ports.ts';
+import type { Worker } from '../../worker/node/worker.ts';
 import { serveConnection } from './node/port-forwarding.ts';
 import { NodeTerminals } from './node/terminals.ts';
 

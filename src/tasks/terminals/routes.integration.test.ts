@@ -12,6 +12,7 @@ import {
   testForwardingServer,
 } from '../../daemon/testing/cluster.ts';
 import { TestWorker } from '../../daemon/testing/worker.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { HelperPtys } from '../../drivers/pty/helper-pty.ts';
 import { HostTerminals } from '../../drivers/pty/host-terminals.ts';
 import { MusterError } from '../../lib/errors.ts';
@@ -19,7 +20,6 @@ import { createSystemClock } from '../../lib/system/clock.ts';
 import type { ApiServer } from '../../platform/http/server.ts';
 import { TestClient } from '../../platform/http/testing/client.ts';
 import { dialWebSocket } from '../../platform/link/websocket-channel.ts';
-import { taskLimits } from '../limits.ts';
 import { NodeTerminals } from './node/terminals.ts';
 
 const clock = createSystemClock();

@@ -1,6 +1,7 @@
 /** WebSocket routes for terminals and for connections to the ports of tasks. */
 
 import type { FastifyRequest } from 'fastify';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { ChannelAcceptor } from '../../lib/ports/network.ts';
 import { optional, type Static, Type } from '../../lib/schema.ts';
@@ -10,7 +11,6 @@ import { requireSameOriginForAnyMethod } from '../../platform/http/browser-secur
 import type { RouteContext } from '../../platform/http/route-context.ts';
 import { IdParams, routeMetadata, switchesProtocols } from '../../platform/http/route-schema.ts';
 import { acceptChannel } from '../../platform/http/upgrade.ts';
-import { taskLimits } from '../limits.ts';
 import type {
   ConnectionOperations,
   OpenTerminalOptions,

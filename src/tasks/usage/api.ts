@@ -1,7 +1,8 @@
 /** API schema and endpoint for usage reports. */
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { nullable, optional, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
-import { taskLimits } from '../limits.ts';
 
 export const groupings = ['account', 'node', 'day'] as const;
 

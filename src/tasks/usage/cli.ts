@@ -3,7 +3,7 @@ import type { InputOf } from '../../api.ts';
 import type { Cli } from '../../cli/cli.ts';
 import { leaf, type MusterCommand, type Run } from '../../cli/command.ts';
 import { viewOf } from '../../cli/render/column.ts';
-import { taskLimits } from '../limits.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { groupings, type UsageReportView } from './api.ts';
 
 /** Defines `usage`. */

@@ -1,11 +1,11 @@
 /** Stores the dispatcher's usage as one document per day, and builds reports from those documents. */
+
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { toMusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { ControllerContext } from '../../platform/controller/module.ts';
 import type { Write } from '../../platform/store/ports.ts';
-import { taskLimits } from '../limits.ts';
-import type { UsageReportView } from './api.ts';
 import {
   type Amounts,
   addAmounts,
@@ -13,7 +13,8 @@ import {
   UsageMeter,
   type UsageRow,
   unassigned,
-} from './model/meter.ts';
+} from '../../scheduler/usage-meter.ts';
+import type { UsageReportView } from './api.ts';
 
 const collection = 'usage';
 const dayMs = 24 * 3_600_000;

@@ -2,6 +2,7 @@
  * The `/command` route, which runs CLI commands for the console's terminal and other HTTP clients.
  */
 
+import { taskLimits } from '../../domain/tasks/limits.ts';
 import { Type } from '../../lib/schema.ts';
 import { authenticatedCaller } from '../../platform/http/api/caller.ts';
 import { closed } from '../../platform/http/api/endpoint.ts';
@@ -10,7 +11,6 @@ import { inProcessConnector } from '../../platform/http/authenticate.ts';
 import { success } from '../../platform/http/envelope.ts';
 import { jsonResponses, routeMetadata } from '../../platform/http/route-schema.ts';
 import { clientClosedSignal, disableIdleTimeout, SseStream } from '../../platform/http/streams.ts';
-import { taskLimits } from '../../tasks/limits.ts';
 import type { CommandOperations } from '../controller/commands.ts';
 import { webLimits } from '../limits.ts';
 

@@ -1,7 +1,7 @@
 /** Task specs for the chaos test, each with a result that shows whether the task ran correctly. */
 import { createHash } from 'node:crypto';
-import type { TaskSpec } from '../../../src/tasks/model/spec.ts';
-import type { TaskState } from '../../../src/tasks/model/states.ts';
+import type { TaskSpec } from '../../../src/domain/tasks/spec.ts';
+import type { TaskState } from '../../../src/domain/tasks/states.ts';
 
 /** A task spec and its expected result. */
 interface WorkloadTask {

@@ -1,5 +1,5 @@
 /** Helpers for end-to-end tests of clusters with several controllers. */
-import type { ControllersView } from '../../../src/cluster/controllers/api.ts';
+import type { ControllersView } from '../../../src/controllers/api.ts';
 import { until } from '../../support/until.ts';
 import type { MusterNode } from './muster-node.ts';
 

@@ -1,8 +1,10 @@
 /** Builds and signs outgoing beacon messages. */
+
+import type { BeaconTiming } from '../../../domain/cluster/beacon-timing.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import type { Address } from '../../../lib/ip-address.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { clusterLimits } from '../../limits.ts';
 import type { JsonObject } from './canonical-json.ts';
 import { type BeaconSigner, encodeBeacon } from './codec.ts';
 import { noDescriptor, type PackedDescriptor, packDescriptor } from './descriptor.ts';
@@ -13,7 +15,6 @@ import {
   type BeaconSender,
   bootTimeMs,
 } from './messages.ts';
-import type { BeaconTiming } from './timing.ts';
 
 /** The local node. Methods return current values, because keys and addresses change at run time. */
 export interface BeaconSelf {

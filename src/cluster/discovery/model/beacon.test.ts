@@ -1,7 +1,8 @@
 /** Tests the beacon protocol on a simulated LAN: presence, replay protection and rate limits. */
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
-import { clusterLimits } from '../../limits.ts';
+import { beaconTimings } from '../../../domain/cluster/beacon-timing.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import {
   clusterKey,
   homeCluster,
@@ -19,7 +20,6 @@ import { parseJson } from './canonical-json.ts';
 import { encodeBeacon } from './codec.ts';
 import type { BeaconMessage } from './messages.ts';
 import { channelOf, presenceOf } from './neighbours.ts';
-import { beaconTimings } from './timing.ts';
 
 const neighbourIds = (node: TestNode, now: number) =>
   node.beacon.neighbours(now).map(({ id }) => id);

@@ -11,10 +11,17 @@
  * - A digest response is accepted only if its nonce matches a pending request.
  * - A node with `isSilent` set only listens, and sends nothing.
  */
+
+import {
+  type BeaconTiming,
+  beaconTimings,
+  heartbeatFloorMs,
+  jittered,
+} from '../../../domain/cluster/beacon-timing.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import type { Address } from '../../../lib/ip-address.ts';
 import { SourceRates, TokenBucket } from '../../../lib/rate-limit.ts';
-import { clusterLimits } from '../../limits.ts';
 import { Announcer, type BeaconSelf, type Outgoing } from './announcer.ts';
 import { openBeacon, type SenderStatus } from './codec.ts';
 import {
@@ -31,7 +38,6 @@ import {
   Neighbours,
   type ReceivedRecord,
 } from './neighbours.ts';
-import { type BeaconTiming, beaconTimings, heartbeatFloorMs, jittered } from './timing.ts';
 import { type UnknownPeer, type UnknownPeerKind, UnknownPeers } from './unknown-peers.ts';
 
 /**

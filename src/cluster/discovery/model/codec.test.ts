@@ -2,14 +2,14 @@
 import assert from 'node:assert/strict';
 import { describe, test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { clusterLimits } from '../../limits.ts';
+import { jittered, presenceAfter } from '../../../domain/cluster/beacon-timing.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { clusterKey, homeCluster, testCrypto, testKey, testSigner } from '../testing/beacons.ts';
 import { beaconTimestamp } from './announcer.ts';
 import { canonicalJson, isObject, type Json, parseJson } from './canonical-json.ts';
 import { decodeBeacon, encodeBeacon, openBeacon } from './codec.ts';
 import { DescriptorAssembly, packDescriptor } from './descriptor.ts';
 import { type BeaconMessage, makeBoot } from './messages.ts';
-import { jittered, presenceAfter } from './timing.ts';
 
 const hex = (bytes: number) =>
   fc

@@ -1,8 +1,10 @@
 /** Encodes, signs, decodes and verifies beacon datagrams. */
+
+import { announcedMsMax, announcedMsMin } from '../../../domain/cluster/beacon-timing.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { nodeIdOfKey } from '../../../domain/nodes/node-id.ts';
 import { concatBytes, equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
 import { ipToBytes } from '../../../lib/ip-address.ts';
-import { nodeIdOfKey } from '../../identity/model/node-id.ts';
-import { clusterLimits } from '../../limits.ts';
 import {
   canonicalJson,
   hexField,
@@ -31,7 +33,6 @@ import {
   proofBytes,
   signatureBytes,
 } from './messages.ts';
-import { announcedMsMax, announcedMsMin } from './timing.ts';
 
 /** Cryptographic primitives, injected by the caller. */
 export interface BeaconCrypto {

@@ -2,9 +2,10 @@
  * The node descriptor (`card` on the wire): a node's hardware profile, which peers fetch in parts
  * by unicast. This file builds, splits, reassembles and validates descriptors.
  */
+
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import type { Gpu, MachineProfile, SystemMetrics } from '../../../domain/nodes/inventory.ts';
 import { toHex } from '../../../lib/bytes.ts';
-import type { Gpu, MachineProfile, SystemMetrics } from '../../inventory/model/schemas.ts';
-import { clusterLimits } from '../../limits.ts';
 import {
   canonicalJson,
   integerField,

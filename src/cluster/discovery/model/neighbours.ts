@@ -1,11 +1,11 @@
 /** The table of cluster members seen through beacons, with replay protection. */
 
+import { type Presence, presenceAfter } from '../../../domain/cluster/beacon-timing.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import type { Address } from '../../../lib/ip-address.ts';
-import { clusterLimits } from '../../limits.ts';
 import type { JsonObject } from './canonical-json.ts';
 import { DescriptorAssembly } from './descriptor.ts';
 import type { BeaconRecord, BeaconSender, DescriptorPart } from './messages.ts';
-import { type Presence, presenceAfter } from './timing.ts';
 
 /** How a member's beacons arrive. */
 export type Channel = 'multicast' | 'unicast';

@@ -1,12 +1,13 @@
 /**
  * Tracks nodes on the LAN that are not cluster members, and lists the clusters that they belong to.
  */
+
+import { presenceAfter } from '../../../domain/cluster/beacon-timing.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { addressGroup, FairShare } from '../../../lib/fair-share.ts';
 import { addressText } from '../../../lib/ip-address.ts';
-import { clusterLimits } from '../../limits.ts';
 import type { SenderStatus } from './codec.ts';
 import type { BeaconGpu, BeaconPorts, BeaconRecord, BeaconSender } from './messages.ts';
-import { presenceAfter } from './timing.ts';
 
 /**
  * The heartbeat interval assumed for peers that send unsigned heartbeats in the format of the

@@ -3,11 +3,11 @@
  * what it has found to the API.
  */
 
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { type Address, addressText } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Lan, LanInterface } from '../../../lib/ports/network.ts';
-import { clusterLimits } from '../../limits.ts';
 import type {
   DiscoveredNodeView,
   NetworkInterfaceView,

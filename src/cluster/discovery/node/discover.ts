@@ -4,17 +4,17 @@
  */
 
 import { generateKeyPairSync, sign } from 'node:crypto';
+import { beaconTimings } from '../../../domain/cluster/beacon-timing.ts';
+import type { NodeIdentity } from '../../../domain/cluster/credentials.ts';
+import type { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { nodeIdOfKey } from '../../../domain/nodes/node-id.ts';
 import { version } from '../../../lib/version.ts';
 import { beaconsAreOn, gossipKeys } from '../../../platform/config/model/config.ts';
-import type { JoinAnswer } from '../../enrolment/model/join-messages.ts';
-import type { NodeIdentity } from '../../identity/model/credentials.ts';
-import { nodeIdOfKey } from '../../identity/model/node-id.ts';
-import { clusterLimits } from '../../limits.ts';
 import type { ClusterDeps } from '../../node/context.ts';
 import type { DiscoveryView, NetworkView } from '../api.ts';
 import type { BeaconOptions } from '../model/beacon.ts';
 import { bootRandomBytes, makeBoot } from '../model/messages.ts';
-import { beaconTimings } from '../model/timing.ts';
 import { type DiscoveredClusterView, discoveredClusters } from '../model/unknown-peers.ts';
 import {
   advertisedAddresses,

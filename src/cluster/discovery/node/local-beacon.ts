@@ -3,6 +3,7 @@
  * and configuration.
  */
 
+import type { ControllerAddress } from '../../../domain/cluster/join-messages.ts';
 import { type Address, addressText, splitHostPort } from '../../../lib/ip-address.ts';
 import { version } from '../../../lib/version.ts';
 import {
@@ -13,7 +14,6 @@ import {
   textOf,
   timingOf,
 } from '../../../platform/config/model/config.ts';
-import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import type { BeaconReception } from '../../gossip/model/doctor-query.ts';
 import type { ClusterContext } from '../../node/context.ts';
 import type { NetworkView } from '../api.ts';

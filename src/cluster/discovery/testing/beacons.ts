@@ -7,16 +7,16 @@ import {
   sign,
   verify,
 } from 'node:crypto';
+import { beaconTimings } from '../../../domain/cluster/beacon-timing.ts';
+import { nodeIdOfKey } from '../../../domain/nodes/node-id.ts';
 import { fromHex, toHex } from '../../../lib/bytes.ts';
 import type { Address } from '../../../lib/ip-address.ts';
 import { Random } from '../../../lib/testing/random.ts';
-import { nodeIdOfKey } from '../../identity/model/node-id.ts';
 import type { BeaconSelf } from '../model/announcer.ts';
 import { Beacon, type BeaconOptions } from '../model/beacon.ts';
 import type { JsonObject } from '../model/canonical-json.ts';
 import { type BeaconCrypto, type BeaconSigner, proofKey } from '../model/codec.ts';
 import { type BeaconFacts, type BeaconGpu, makeBoot } from '../model/messages.ts';
-import { beaconTimings } from '../model/timing.ts';
 
 const sha256 = (data: Uint8Array): Uint8Array => createHash('sha256').update(data).digest();
 

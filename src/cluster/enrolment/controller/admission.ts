@@ -4,7 +4,25 @@
  */
 
 import { createHash, createPublicKey, type KeyObject, verify } from 'node:crypto';
-import type { Creator } from '../../../accounts/model/roles.ts';
+import { lanNames } from '../../../domain/cluster/certificates.ts';
+import type { PoolWorkerGrant } from '../../../domain/cluster/join-code.ts';
+import {
+  type ClusterFacts,
+  factsFor,
+  type JoinAnswer,
+  type JoinApplication,
+  type JoinRequestState,
+} from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import {
+  cleanNodeName,
+  nodeIdOfKey,
+  publicKeyBytes,
+  uniqueNodeName,
+} from '../../../domain/nodes/node-id.ts';
+import type { ClusterRecord, NodeRecord } from '../../../domain/nodes/node-record.ts';
+import type { LocalRole, NodeRole } from '../../../domain/nodes/node-roles.ts';
+import type { Creator } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { canonicalAddress } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -14,26 +32,8 @@ import { dialBackPlan, type OutboundCause, outboundCauseTexts } from '../../../l
 import type { DataOf } from '../../../platform/link/model/messages.ts';
 import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import {
-  cleanNodeName,
-  nodeIdOfKey,
-  publicKeyBytes,
-  uniqueNodeName,
-} from '../../identity/model/node-id.ts';
-import type { ClusterRecord, NodeRecord } from '../../identity/model/node-record.ts';
-import type { LocalRole, NodeRole } from '../../identity/model/node-roles.ts';
 import type { Authority } from '../../identity/ports.ts';
-import { clusterLimits } from '../../limits.ts';
-import { lanNames } from '../../pki/model/certificates.ts';
 import { joinStatement, renewalStatement } from '../model/approval.ts';
-import type { PoolWorkerGrant } from '../model/join-code.ts';
-import {
-  type ClusterFacts,
-  factsFor,
-  type JoinAnswer,
-  type JoinApplication,
-  type JoinRequestState,
-} from '../model/join-messages.ts';
 import type { NodeRegistry } from './node-registry.ts';
 
 /** A pending join request, as shown to operators. Times are wall-clock ms. */

@@ -1,4 +1,12 @@
 /** Creates a new cluster: its CA, its cluster record and its first node. */
+
+import { lanNames } from '../../../domain/cluster/certificates.ts';
+import type { MakeCertificateRequest, NodeIdentity } from '../../../domain/cluster/credentials.ts';
+import type { ControllerAddress, JoinAnswer } from '../../../domain/cluster/join-messages.ts';
+import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
+import type { ClusterRecord, NodeRecord } from '../../../domain/nodes/node-record.ts';
+import { nodeRoles } from '../../../domain/nodes/node-roles.ts';
+import type { AuditRecord } from '../../../domain/tasks/records.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { addressText } from '../../../lib/ip-address.ts';
@@ -7,14 +15,7 @@ import type { LocalAddresses } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { type Config, textOf } from '../../../platform/config/model/config.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import type { AuditRecord } from '../../../tasks/model/records.ts';
-import type { MakeCertificateRequest, NodeIdentity } from '../../identity/model/credentials.ts';
-import { cleanNodeName } from '../../identity/model/node-id.ts';
-import type { ClusterRecord, NodeRecord } from '../../identity/model/node-record.ts';
-import { nodeRoles } from '../../identity/model/node-roles.ts';
 import type { Authority } from '../../identity/ports.ts';
-import { lanNames } from '../../pki/model/certificates.ts';
-import type { ControllerAddress, JoinAnswer } from '../model/join-messages.ts';
 import { unclaimedAddresses } from './admission.ts';
 
 export const defaultDomain = 'muster.internal';

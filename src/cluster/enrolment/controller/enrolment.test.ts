@@ -2,16 +2,16 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import test from 'node:test';
+import { readPeerCertificate, renewalDue } from '../../../domain/cluster/certificates.ts';
+import { decodeJoinCode } from '../../../domain/cluster/join-code.ts';
+import type { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { canonicalAddress } from '../../../lib/ip-address.ts';
 import { Mutex } from '../../../lib/mutex.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
 import { validityOf } from '../../identity/node/membership.ts';
-import { clusterLimits } from '../../limits.ts';
-import { readPeerCertificate, renewalDue } from '../../pki/model/certificates.ts';
 import { renewalStatement } from '../model/approval.ts';
-import { decodeJoinCode } from '../model/join-code.ts';
-import type { JoinAnswer } from '../model/join-messages.ts';
 import { type Applicant, joinByCode } from '../node.ts';
 import {
   audit,

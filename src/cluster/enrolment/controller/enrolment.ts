@@ -1,21 +1,12 @@
 /** The controller's entry point for enrolling, renewing, renaming and removing nodes. */
 
-import { fromHex, toHex } from '../../../lib/bytes.ts';
-import { MusterError } from '../../../lib/errors.ts';
-import { Mutex } from '../../../lib/mutex.ts';
-import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
-import type { Write } from '../../../platform/store/ports.ts';
-import { cleanNodeName } from '../../identity/model/node-id.ts';
-import { defaultRoles, type NodeRecord } from '../../identity/model/node-record.ts';
-import { checkTrustAllows, defaultLocalRoleFor } from '../../identity/model/trust.ts';
-import { clusterLimits } from '../../limits.ts';
 import {
   type PeerCertificate,
   type PeerIdentity,
   type RevocationList,
   readPeerCertificate,
-} from '../../pki/model/certificates.ts';
-import type { JoinCodeRecord } from '../model/join-code.ts';
+} from '../../../domain/cluster/certificates.ts';
+import type { JoinCodeRecord } from '../../../domain/cluster/join-code.ts';
 import {
   type JoinAnswer,
   type JoinByApproval,
@@ -27,7 +18,16 @@ import {
   joinRequestMs,
   type NodeRenewal,
   type NodeRenewed,
-} from '../model/join-messages.ts';
+} from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { cleanNodeName } from '../../../domain/nodes/node-id.ts';
+import { defaultRoles, type NodeRecord } from '../../../domain/nodes/node-record.ts';
+import { fromHex, toHex } from '../../../lib/bytes.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { Mutex } from '../../../lib/mutex.ts';
+import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
+import type { Write } from '../../../platform/store/ports.ts';
+import { checkTrustAllows, defaultLocalRoleFor } from '../../identity/model/trust.ts';
 import {
   Admission,
   type CertificateAltNames,

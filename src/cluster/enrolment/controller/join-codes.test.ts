@@ -2,10 +2,10 @@
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import test from 'node:test';
+import { decodeJoinCode, type JoinCode } from '../../../domain/cluster/join-code.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
-import { clusterLimits } from '../../limits.ts';
-import { decodeJoinCode, type JoinCode } from '../model/join-code.ts';
 import { joinByCode } from '../node.ts';
 import {
   audit,

@@ -1,17 +1,5 @@
 /** Creates, revokes and redeems single-use join codes. */
 
-import type { Creator } from '../../../accounts/model/roles.ts';
-import { fromHex, toHex } from '../../../lib/bytes.ts';
-import { type ErrorCode, MusterError } from '../../../lib/errors.ts';
-import { isServerAddress } from '../../../lib/ip-address.ts';
-import type { OutboundCause } from '../../../lib/reach.ts';
-import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
-import type { Write } from '../../../platform/store/ports.ts';
-import type { AuditRecord } from '../../../tasks/model/records.ts';
-import { nodeIdOfKey } from '../../identity/model/node-id.ts';
-import { defaultRoles } from '../../identity/model/node-record.ts';
-import { checkTrustAllows, defaultLocalRoleFor } from '../../identity/model/trust.ts';
-import { clusterLimits } from '../../limits.ts';
 import {
   caFingerprintBytes,
   codeAddressesMax,
@@ -22,8 +10,20 @@ import {
   type JoinCodeVerdict,
   joinCodeMsDefault,
   joinCodeVerdict,
-} from '../model/join-code.ts';
-import type { JoinAnswer, JoinByCode } from '../model/join-messages.ts';
+} from '../../../domain/cluster/join-code.ts';
+import type { JoinAnswer, JoinByCode } from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { nodeIdOfKey } from '../../../domain/nodes/node-id.ts';
+import { defaultRoles } from '../../../domain/nodes/node-record.ts';
+import type { Creator } from '../../../domain/roles.ts';
+import type { AuditRecord } from '../../../domain/tasks/records.ts';
+import { fromHex, toHex } from '../../../lib/bytes.ts';
+import { type ErrorCode, MusterError } from '../../../lib/errors.ts';
+import { isServerAddress } from '../../../lib/ip-address.ts';
+import type { OutboundCause } from '../../../lib/reach.ts';
+import { type AuditedCommit, commitWith } from '../../../platform/store/controller/collection.ts';
+import type { Write } from '../../../platform/store/ports.ts';
+import { checkTrustAllows, defaultLocalRoleFor } from '../../identity/model/trust.ts';
 import { type Admission, type EnrolmentDeps, type Grant, sha256 } from './admission.ts';
 import type { NodeRegistry } from './node-registry.ts';
 

@@ -1,12 +1,16 @@
 /** Tests joining a cluster by approval, including man-in-the-middle attacks and rate limits. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
+import {
+  type JoinAnswer,
+  type JoinByApproval,
+  joinSilenceMs,
+} from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { toHex } from '../../../lib/bytes.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import type { JoinClient } from '../../../tasks/ports/controller-client.ts';
-import { clusterLimits } from '../../limits.ts';
+import type { JoinClient } from '../../../platform/link/ports.ts';
 import { commitmentTo } from '../model/approval.ts';
-import { type JoinAnswer, type JoinByApproval, joinSilenceMs } from '../model/join-messages.ts';
 import { type Applicant, joinByApproval } from '../node.ts';
 import {
   audit,

@@ -4,11 +4,7 @@
  * A request moves from `opened` to `revealed` and then to `approved`. Before approval it can become
  * `denied` or `expired`. The last three states are final (see `joinRequestTransitions`).
  */
-import { equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
-import { MusterError } from '../../../lib/errors.ts';
-import { addressGroup, FairShare, networkOf } from '../../../lib/fair-share.ts';
-import { clusterLimits } from '../../limits.ts';
-import { approvalDigits, commitmentTo, nonceBytes } from '../model/approval.ts';
+
 import {
   type JoinAnswer,
   type JoinPoll,
@@ -18,7 +14,12 @@ import {
   joinRequestMs,
   joinRequestTransitions,
   joinSilenceMs,
-} from '../model/join-messages.ts';
+} from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { equalBytes, fromHex, toHex } from '../../../lib/bytes.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { addressGroup, FairShare, networkOf } from '../../../lib/fair-share.ts';
+import { approvalDigits, commitmentTo, nonceBytes } from '../model/approval.ts';
 import {
   type CheckedApplication,
   type EnrolmentDeps,

@@ -1,10 +1,11 @@
 /** Stores node records and certificate revocations. */
+
+import { RevocationList, type RevocationRecord } from '../../../domain/cluster/certificates.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
 import type { AuditedCommit } from '../../../platform/store/controller/collection.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
 import { keyRotationDue } from '../../gossip/controller/key-rotation.ts';
-import type { NodeRecord } from '../../identity/model/node-record.ts';
-import { clusterLimits } from '../../limits.ts';
-import { RevocationList, type RevocationRecord } from '../../pki/model/certificates.ts';
 
 /**
  * How long a removed node is retained after its last certificate expires, to allow for clock

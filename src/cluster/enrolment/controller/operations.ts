@@ -3,6 +3,19 @@
  * nodes.
  */
 import { createHash } from 'node:crypto';
+import { codeAddressesMax, type JoinCodeRecord } from '../../../domain/cluster/join-code.ts';
+import type {
+  ControllerAddress,
+  JoinAnswer,
+  JoinByApproval,
+  JoinByCode,
+  JoinOffer,
+  JoinPoll,
+  JoinProgress,
+  JoinReveal,
+  NodeRenewal,
+  NodeRenewed,
+} from '../../../domain/cluster/join-messages.ts';
 import {
   buildInstallCommand,
   buildPowerShellCommand,
@@ -17,19 +30,6 @@ import { type Caller, creatorOfCaller } from '../../../platform/http/api/caller.
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import { defaultLocalRoleFor } from '../../identity/model/trust.ts';
 import type { ActiveJoinCodeView, joining as endpoints, JoinRequestView } from '../api.ts';
-import { codeAddressesMax, type JoinCodeRecord } from '../model/join-code.ts';
-import type {
-  ControllerAddress,
-  JoinAnswer,
-  JoinByApproval,
-  JoinByCode,
-  JoinOffer,
-  JoinPoll,
-  JoinProgress,
-  JoinReveal,
-  NodeRenewal,
-  NodeRenewed,
-} from '../model/join-messages.ts';
 import type { JoinRequestInfo } from './admission.ts';
 import type { Enrolment } from './enrolment.ts';
 

@@ -1,9 +1,9 @@
 /** Tests the rules for redeeming a stored join code. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
+import { type JoinCodeRecord, joinCodeVerdict } from '../../../domain/cluster/join-code.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { fromHex } from '../../../lib/bytes.ts';
-import { clusterLimits } from '../../limits.ts';
-import { type JoinCodeRecord, joinCodeVerdict } from './join-code.ts';
 
 const rightHash = fromHex('ab'.repeat(32)) ?? assert.fail();
 const wrongHash = fromHex('cd'.repeat(32)) ?? assert.fail();

@@ -4,19 +4,26 @@
  */
 
 import { generateKeyPairSync, randomBytes } from 'node:crypto';
+import type { NodeIdentity } from '../../../domain/cluster/credentials.ts';
+import {
+  type JoinAnswer,
+  JoinByApproval,
+  JoinByCode,
+  JoinPoll,
+  JoinReveal,
+} from '../../../domain/cluster/join-messages.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { LanProbe } from '../../../lib/ports/network.ts';
 import type { RandomSource } from '../../../lib/ports/random.ts';
 import { matches } from '../../../lib/validate.ts';
+import type { JoinClient } from '../../../platform/link/ports.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import {
   createMemoryStore,
   type MemoryStore,
 } from '../../../platform/store/testing/memory-store.ts';
-import type { JoinClient } from '../../../tasks/ports/controller-client.ts';
 import { loadIdentity } from '../../identity/identity-directory.ts';
-import type { NodeIdentity } from '../../identity/model/credentials.ts';
 import type { Authority, AuthorityFiles, SigningAuthority } from '../../identity/ports.ts';
 import { p256KeyPem } from '../../pki/testing/certificates.ts';
 import { createAuthority, openAuthority } from '../../pki/x509/authority.ts';
@@ -24,13 +31,6 @@ import { createCertificateRequest } from '../../pki/x509/certificate-request.ts'
 import type { DialBack } from '../controller/admission.ts';
 import { createCluster, readCluster } from '../controller/create-cluster.ts';
 import { Enrolment } from '../controller/enrolment.ts';
-import {
-  type JoinAnswer,
-  JoinByApproval,
-  JoinByCode,
-  JoinPoll,
-  JoinReveal,
-} from '../model/join-messages.ts';
 import type { Applicant } from '../node.ts';
 
 /** A clock that advances only when the test calls `advance`. */

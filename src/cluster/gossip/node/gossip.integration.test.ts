@@ -1,6 +1,7 @@
 /** Tests joining, address changes, restarts and leaving with real Serf nodes on loopback. */
 import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
+import { profiles } from '../../../domain/cluster/gossip-profile.ts';
 import { freePort } from '../../../drivers/network/free-port.ts';
 import type { Address } from '../../../lib/ip-address.ts';
 import { TcpStreams } from '../../../lib/net/tcp-streams.ts';
@@ -8,7 +9,6 @@ import { UdpSocket } from '../../../lib/net/udp-socket.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
 import { createNonceSource } from '../cipher.ts';
-import { profiles } from '../model/swim/profile.ts';
 import { GossipSupervisor } from './gossip.ts';
 import { SerfNode } from './serf-node.ts';
 

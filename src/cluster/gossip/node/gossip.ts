@@ -7,6 +7,7 @@
  * Serf node at a time, and runs its background tasks sequentially.
  */
 
+import type { ControllerAddress } from '../../../domain/cluster/join-messages.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { type Address, addressText, splitHostPort } from '../../../lib/ip-address.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -20,10 +21,8 @@ import {
   textOf,
   timingOf,
 } from '../../../platform/config/model/config.ts';
-import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import { joinAddressOf } from '../../identity/node/membership.ts';
 import type { ClusterContext } from '../../node/context.ts';
-import { decodeNodeTags, encodeNodeTags, nodeTagNames } from '../../nodes/model/node-tags.ts';
 import type { MemberView } from '../api.ts';
 import {
   type BeaconReception,
@@ -31,6 +30,7 @@ import {
   encodeDoctorResponse,
   parseDoctorQuery,
 } from '../model/doctor-query.ts';
+import { decodeNodeTags, encodeNodeTags, nodeTagNames } from '../model/node-tags.ts';
 import type { IncomingQuery, Member, MemberChange, Tags } from '../model/serf/serf-types.ts';
 import { type KeyRing, keyTexts, replaceKeys } from '../model/wire/key-ring.ts';
 import { type SerfHandlers, SerfNode } from './serf-node.ts';

@@ -1,5 +1,6 @@
 /** A Serf node without a daemon, for tests and benchmarks that need many gossip members. */
 
+import { type ProfileName, profiles } from '../../../domain/cluster/gossip-profile.ts';
 import { advertisedHost, resolveEndpoints } from '../../../lib/net/resolve-endpoint.ts';
 import { TcpStreams } from '../../../lib/net/tcp-streams.ts';
 import { UdpSocket } from '../../../lib/net/udp-socket.ts';
@@ -10,7 +11,6 @@ import { createKeyRing, createNonceSource } from '../cipher.ts';
 import type { KeyResult } from '../model/serf/internal-queries.ts';
 import type { QueryRequest } from '../model/serf/queries.ts';
 import type { IncomingQuery, Member, MemberChange } from '../model/serf/serf-types.ts';
-import { type ProfileName, profiles } from '../model/swim/profile.ts';
 import { type KeyRing, keyBytes, keyTexts } from '../model/wire/key-ring.ts';
 import { serfLimits } from '../model/wire/limits.ts';
 import { type QueryResult, SerfNode, type SerfNodeDeps } from '../node/serf-node.ts';

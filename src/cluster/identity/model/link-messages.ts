@@ -1,9 +1,9 @@
 /** Control link messages that keep a node informed about its cluster. */
 
+import { ClusterFacts } from '../../../domain/cluster/join-messages.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { Type } from '../../../lib/schema.ts';
 import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
-import { ClusterFacts } from '../../enrolment/model/join-messages.ts';
-import { clusterLimits } from '../../limits.ts';
 import { RestrictedNodesChange } from './restricted-nodes.ts';
 
 /** The messages by type. */

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import test from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { cleanNodeName, uniqueNodeName } from './node-id.ts';
+import { cleanNodeName, uniqueNodeName } from '../../../domain/nodes/node-id.ts';
 
 test('a node name is the first label of the host name', () => {
   const names: Record<string, string> = {

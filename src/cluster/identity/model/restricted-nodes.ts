@@ -2,9 +2,10 @@
  * The lists of removed and untrusted nodes, which every node keeps. They can hold thousands of ids, so the
  * controller sends only their changes to a node whose copy is current.
  */
+
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
 import { text } from '../../../platform/link/model/define-messages.ts';
-import { clusterLimits } from '../../limits.ts';
 
 export interface RestrictedNodes {
   readonly removed_nodes?: readonly string[];

@@ -1,8 +1,9 @@
 /** The roles that an untrusted node may have, and what a change of trust means for a cluster. */
-import type { UserRecord } from '../../../accounts/model/roles.ts';
+
+import { defaultLocalRole, type NodeRecord } from '../../../domain/nodes/node-record.ts';
+import type { LocalRole, NodeRole } from '../../../domain/nodes/node-roles.ts';
+import type { UserRecord } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { defaultLocalRole, type NodeRecord } from './node-record.ts';
-import type { LocalRole, NodeRole } from './node-roles.ts';
 
 /** The roles that give a node the cluster's state or the keys of its services. */
 const trustedRoles: readonly NodeRole[] = ['controller', 'gateway'];

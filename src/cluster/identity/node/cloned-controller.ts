@@ -2,10 +2,10 @@
  * Detects a second controller that runs with this node's identity, and stops the newer of the two.
  */
 
+import type { ControllerAddress } from '../../../domain/cluster/join-messages.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type Address, addressText } from '../../../lib/ip-address.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
-import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
 import type { LocalControllerHandle } from '../ports.ts';
 import { saveControllerAddress } from './membership.ts';
 

@@ -1,7 +1,7 @@
 /** Tests the order in which controller addresses are tried. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ControllerAddress } from '../../enrolment/model/join-messages.ts';
+import type { ControllerAddress } from '../../../domain/cluster/join-messages.ts';
 import { controllerCandidates } from './membership.ts';
 
 const at = (node_id: string, host: string): ControllerAddress => ({

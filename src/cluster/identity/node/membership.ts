@@ -5,16 +5,16 @@
 
 import { X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
+import { trustedCas } from '../../../domain/cluster/ca-rotation.ts';
+import type { Validity } from '../../../domain/cluster/certificates.ts';
+import type { NodeIdentity, TlsCredentials } from '../../../domain/cluster/credentials.ts';
+import { codeAddressesMax } from '../../../domain/cluster/join-code.ts';
+import type { ControllerAddress, JoinAnswer } from '../../../domain/cluster/join-messages.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import { addressText, withDefaultPort } from '../../../lib/ip-address.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import { listOf } from '../../../platform/config/model/config.ts';
 import type { NodeContext } from '../../../platform/node/context.ts';
-import { codeAddressesMax } from '../../enrolment/model/join-code.ts';
-import type { ControllerAddress, JoinAnswer } from '../../enrolment/model/join-messages.ts';
-import { trustedCas } from '../../pki/model/ca-rotation.ts';
-import type { Validity } from '../../pki/model/certificates.ts';
-import type { NodeIdentity, TlsCredentials } from '../model/credentials.ts';
 
 /**
  * Holds the current membership and persists changes to it.

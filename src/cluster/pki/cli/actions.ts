@@ -3,12 +3,12 @@ import { text } from 'node:stream/consumers';
 import type { Cli } from '../../../cli/cli.ts';
 import { readFileArgument, requireConfirmation } from '../../../cli/prompt.ts';
 import { columnsOf, fromNow, localTime, type View } from '../../../cli/render/column.ts';
+import { caOverlapMsDefault } from '../../../domain/cluster/ca-rotation.ts';
 import type { Removal } from '../../../install/cli/system-service.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { CaView } from '../api.ts';
-import { caOverlapMsDefault } from '../model/ca-rotation.ts';
 import {
   type AuthorityCertificate,
   findBrowserStores,

@@ -1,6 +1,6 @@
 /** Command definitions for the cluster's certificate authority. */
 import { durationOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
-import { caOverlapMsMax, caOverlapMsMin } from '../model/ca-rotation.ts';
+import { caOverlapMsMax, caOverlapMsMin } from '../../../domain/cluster/ca-rotation.ts';
 
 const fileFlag = '--file <file>';
 const fileDescription = 'use this PEM file instead of the cluster’s CA; - reads stdin';

@@ -1,8 +1,8 @@
 /** Control link messages for node certificates. */
 
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
 import { Type } from '../../../lib/schema.ts';
 import { defineMessages, text } from '../../../platform/link/model/define-messages.ts';
-import { clusterLimits } from '../../limits.ts';
 
 /** The messages by type. */
 export const pkiMessages = defineMessages({

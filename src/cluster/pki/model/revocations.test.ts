@@ -1,7 +1,7 @@
 /** Tests the revocation list. */
 import assert from 'node:assert/strict';
 import test from 'node:test';
-import { RevocationList } from './certificates.ts';
+import { RevocationList } from '../../../domain/cluster/certificates.ts';
 
 const record = { nodeId: 'ab'.repeat(16), serial: '1F', revokedAt: 1, notAfter: 2 };
 

@@ -1,12 +1,12 @@
 /** Loads, creates and deletes the CA files in the data directory. */
 import { createHash, X509Certificate } from 'node:crypto';
+import type { ClusterRecord } from '../../../domain/nodes/node-record.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import {
   readAuthorityFiles,
   removeAuthorityFiles,
   writeAuthorityFiles,
 } from '../../identity/authority-files.ts';
-import type { ClusterRecord } from '../../identity/model/node-record.ts';
 import type { AuthorityFiles, AuthorityKeys, SigningAuthority } from '../../identity/ports.ts';
 import { createAuthority, openAuthority } from './authority.ts';
 

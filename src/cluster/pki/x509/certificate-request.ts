@@ -1,5 +1,5 @@
 /** Creates and validates PKCS#10 certificate signing requests. */
-import type { CertificateRequest } from '../../identity/model/credentials.ts';
+import type { CertificateRequest } from '../../../domain/cluster/credentials.ts';
 import { inHelper } from './helper-client.ts';
 
 /**

@@ -4,8 +4,12 @@ import { once } from 'node:events';
 import type { AddressInfo } from 'node:net';
 import test from 'node:test';
 import { type ConnectionOptions, connect, createServer, type TLSSocket } from 'node:tls';
+import {
+  checkNodeIdentity,
+  RevocationList,
+  readPeerCertificate,
+} from '../../../domain/cluster/certificates.ts';
 import { tlsError } from '../../../lib/tls-errors.ts';
-import { checkNodeIdentity, RevocationList, readPeerCertificate } from '../model/certificates.ts';
 import { type TestNode, testAuthority, testNode } from '../testing/certificates.ts';
 
 const hourMs = 3_600_000;

@@ -1,14 +1,19 @@
 /**
  * Entry point of the certificate helper process, which does all work that needs the X.509 library.
  */
+
+import {
+  backdateMs,
+  caPermitsName,
+  nodeCertificateMs,
+} from '../../../domain/cluster/certificates.ts';
+import { nodeUri } from '../../../domain/nodes/node-id.ts';
 import { type ProtocolOf, serveParent } from '../../../lib/rpc/subprocess.ts';
-import { nodeUri } from '../../identity/model/node-id.ts';
 import type {
   AuthorityFiles,
   CertificateSubject,
   IssuedCertificate,
 } from '../../identity/ports.ts';
-import { backdateMs, caPermitsName, nodeCertificateMs } from '../model/certificates.ts';
 import { importKeyPair, newSerial, signatureAlgorithm, x509Library } from './library.ts';
 import { makeAuthority } from './make-authority.ts';
 import { isPermittedAddress } from './name-constraints.ts';

@@ -1,7 +1,7 @@
 /** Generates a CA key and its self-signed certificate. Runs in the certificate helper process. */
 import { generateKeyPairSync } from 'node:crypto';
+import { backdateMs, caCertificateMs } from '../../../domain/cluster/certificates.ts';
 import type { AuthorityFiles } from '../../identity/ports.ts';
-import { backdateMs, caCertificateMs } from '../model/certificates.ts';
 import { importKeyPair, newSerial, signatureAlgorithm, x509Library } from './library.ts';
 import { nameConstraints } from './name-constraints.ts';
 

@@ -1,7 +1,7 @@
 /** Creates and verifies PKCS #10 certificate requests. Runs in the certificate helper process. */
 import { createHash, createPublicKey } from 'node:crypto';
+import type { CertificateRequest } from '../../../domain/cluster/credentials.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import type { CertificateRequest } from '../../identity/model/credentials.ts';
 import { importKeyPair, signatureAlgorithm, x509Library } from './library.ts';
 
 /** Maximum accepted length. A request from Muster is about 350 bytes. */

@@ -1,6 +1,7 @@
 /** Converts between Hypercore's port mappings and the ports of a service. */
+
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import type { TaskSpec } from '../../../tasks/model/spec.ts';
 
 export type Ports = NonNullable<TaskSpec['ports']>;
 /** Container ports by host port. */

@@ -1,9 +1,9 @@
 /** Maps a node's observations and signed state to Hypercore's beacon and proof messages. */
 
 import { createHash } from 'node:crypto';
-import type { NodeDetailView } from '../../../cluster/nodes/api.ts';
-import type { SignedState, StateStatement } from '../../../cluster/nodes/model/signed-state.ts';
-import { levelOfNumber } from '../../../drivers/model/isolation.ts';
+import { levelOfNumber } from '../../../domain/runtimes/isolation.ts';
+import type { NodeDetailView } from '../../../nodes/api.ts';
+import type { SignedState, StateStatement } from '../../../scheduler/signed-state.ts';
 
 /** Both JSON and protobuf.js take the value of a `bytes` field in base64. */
 type Signed = SignedState & { readonly publicKey: string };

@@ -5,12 +5,14 @@
 
 import { randomBytes } from 'node:crypto';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { SignedStates } from '../../../cluster/nodes/controller/signed-states.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { Gateways } from '../../../gateway/controller/reports.ts';
 import { portText } from '../../../gateway/model/routes.ts';
 import { errorMeanings, MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
+import type { SignedStates } from '../../../nodes/controller/signed-states.ts';
 import { closed, type RoleRequirement } from '../../../platform/http/api/endpoint.ts';
 import type { App } from '../../../platform/http/app-types.ts';
 import { requireSameOriginForAnyMethod } from '../../../platform/http/browser-security.ts';
@@ -24,8 +26,6 @@ import {
 import type { Policies, PolicyStatus } from '../../../policy/controller/policies.ts';
 import type { ServiceView } from '../../../services/api.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
-import { TaskSpec } from '../../../tasks/model/spec.ts';
 import { type CompatContext, compatContext, unpaged } from '../../routes/compat-context.ts';
 import { assertBody } from '../../routes/request-body.ts';
 import { mappingsOf, type Ports, portsOf } from '../model/ports.ts';

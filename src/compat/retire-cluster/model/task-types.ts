@@ -1,7 +1,8 @@
 /** Translates Retire-Cluster's task types into task specs, and their output into its result format. */
+
+import { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { optional, type Static, type TSchema, Type } from '../../../lib/schema.ts';
-import { TaskSpec } from '../../../tasks/model/spec.ts';
 
 const closed = { additionalProperties: false } as const;
 const Seconds = Type.Number({ exclusiveMinimum: 0, maximum: 86_400 });

@@ -1,6 +1,6 @@
 /** Registers all routes for clients of Retire-Cluster. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { EventOperations } from '../../../observability/events/controller.ts';
+import type { EventOperations } from '../../../events/controller.ts';
 import type { MetricsRoutesDeps } from '../../../observability/metrics/routes.ts';
 import type { RouteContext } from '../../../platform/http/route-context.ts';
 import type { CommandOperations } from '../../../web/controller/commands.ts';

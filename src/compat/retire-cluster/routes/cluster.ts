@@ -1,18 +1,18 @@
 /** Retire-Cluster's JSON routes and streams for the cluster status, the devices and the log. */
 import type { FastifyReply } from 'fastify';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { EventView } from '../../../events/api.ts';
+import type { EventOperations } from '../../../events/controller.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { Type } from '../../../lib/schema.ts';
 import { pause } from '../../../lib/system/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import type { EventView } from '../../../observability/events/api.ts';
-import type { EventOperations } from '../../../observability/events/controller.ts';
 import { closed } from '../../../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import { success } from '../../../platform/http/envelope.ts';
 import { lastIdOf, liveFields } from '../../../platform/http/live-stream.ts';
 import type { RouteContext } from '../../../platform/http/route-context.ts';
 import { disableIdleTimeout, SseStream } from '../../../platform/http/streams.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
 import { type CompatContext, compatContext } from '../../routes/compat-context.ts';
 import { DeviceQuery, deviceOf, listNodes, logEntryOf, readStatusFigures } from './views.ts';
 

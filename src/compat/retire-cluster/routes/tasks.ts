@@ -1,5 +1,8 @@
 /** Retire-Cluster's task routes: submission by task type, status, result and statistics. */
 import type { FastifyReply, FastifyRequest } from 'fastify';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { isTerminal, type TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { authenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { success } from '../../../platform/http/envelope.ts';
@@ -9,9 +12,6 @@ import type { OutputStreamName } from '../../../tasks/api/logs.ts';
 import type { TaskView } from '../../../tasks/api/tasks.ts';
 import type { LogOperations } from '../../../tasks/controller/logs/logs.ts';
 import type { TaskOperations } from '../../../tasks/controller/tasks.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
-import { TaskSpec } from '../../../tasks/model/spec.ts';
-import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
 import { SubmitHeaders } from '../../../tasks/routes/tasks.ts';
 import { type CompatContext, compatContext } from '../../routes/compat-context.ts';
 import { assertBody } from '../../routes/request-body.ts';

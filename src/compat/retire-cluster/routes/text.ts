@@ -5,13 +5,13 @@
 
 import { stringify } from 'csv-stringify/sync';
 import type { FastifyReply, FastifyRequest } from 'fastify';
-import type { GpuView } from '../../../cluster/nodes/api.ts';
+import type { EventView } from '../../../events/api.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import type { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { Type } from '../../../lib/schema.ts';
+import type { GpuView } from '../../../nodes/api.ts';
 import type { AlertView } from '../../../observability/alerts/model/alert.ts';
-import type { EventView } from '../../../observability/events/api.ts';
 import { type MetricsRoutesDeps, metricsText } from '../../../observability/metrics/routes.ts';
 import { closed } from '../../../platform/http/api/endpoint.ts';
 import type { App } from '../../../platform/http/app-types.ts';

@@ -1,9 +1,10 @@
 /** The cluster status, nodes and events in Retire-Cluster's terms, for both text and JSON. */
-import type { NodeView } from '../../../cluster/nodes/api.ts';
-import { nodeStates } from '../../../cluster/nodes/model/liveness.ts';
+
+import { nodeStates } from '../../../domain/nodes/liveness.ts';
+import type { EventView } from '../../../events/api.ts';
 import { formatDuration } from '../../../lib/duration.ts';
 import { type Static, Type } from '../../../lib/schema.ts';
-import type { EventView } from '../../../observability/events/api.ts';
+import type { NodeView } from '../../../nodes/api.ts';
 import { closed } from '../../../platform/http/api/endpoint.ts';
 import { type CompatContext, unpaged } from '../../routes/compat-context.ts';
 import { deviceRoleOf } from '../model/task-types.ts';

@@ -2,9 +2,10 @@
  * Validates the values of container settings. The controller checks them when work is submitted, and
  * each driver checks them again, because they become arguments and files of privileged programs.
  */
+
+import type { ContainerOptions } from '../../../domain/runtimes/container-options.ts';
 import { parseStopSignal } from '../../images/model/documents.ts';
 import { normalise } from '../../images/model/image-paths.ts';
-import type { ContainerOptions } from './container-options.ts';
 import { allCapabilities, capabilityName } from './privileges.ts';
 
 /** The address in `extra_hosts` that stands for the node. */

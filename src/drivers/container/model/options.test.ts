@@ -1,8 +1,8 @@
 /** Tests the validation of container settings, and the capabilities and privileges that they give. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { ContainerOptions } from '../../../domain/runtimes/container-options.ts';
 import { checkContainerOptions } from './check-options.ts';
-import type { ContainerOptions } from './container-options.ts';
 import { capabilitiesOf, privilegedReasons } from './privileges.ts';
 
 const invalidField = (options: ContainerOptions, isHostNetwork = false) =>

@@ -1,5 +1,5 @@
 /** A container's capabilities, and the settings that give a workload power over its host. */
-import type { ContainerOptions } from './container-options.ts';
+import type { ContainerOptions } from '../../../domain/runtimes/container-options.ts';
 
 /** The capabilities of Linux, in the order of their numbers in linux/capability.h. */
 export const allCapabilities: readonly string[] =

@@ -1,7 +1,7 @@
 /** Verifies images from other nodes and from registries against their digests. */
 import { createHash } from 'node:crypto';
 import type { Readable } from 'node:stream';
-import { driverLimits } from '../../limits.ts';
+import { driverLimits } from '../../../domain/runtimes/limits.ts';
 import {
   findManifest,
   ImageLayers,

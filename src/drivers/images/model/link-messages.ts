@@ -1,7 +1,8 @@
 /** Control link messages for copying images between nodes. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { Count, Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
 
 /** The messages by type. */
 export const imageMessages = defineMessages({

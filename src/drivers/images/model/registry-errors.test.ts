@@ -1,7 +1,7 @@
 /** Tests for classifying the pull errors of Docker and Podman. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { parseImageName } from './reference.ts';
+import { parseImageName } from '../../../domain/runtimes/image-reference.ts';
 import { parsePullError } from './registry-errors.ts';
 
 test('engine pull errors are converted to Muster errors', () => {

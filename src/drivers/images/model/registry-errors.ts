@@ -1,8 +1,13 @@
 /**
  * Errors for failed image pulls, worded the same for Muster's registry client, Docker and Podman.
  */
+
+import {
+  canonicalImageName,
+  type ImageReference,
+  registryName,
+} from '../../../domain/runtimes/image-reference.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { canonicalImageName, type ImageReference, registryName } from './reference.ts';
 
 export function noSuchImage(reference: ImageReference, details: string): MusterError {
   // Most registries do not distinguish a missing image from a private one for anonymous clients.

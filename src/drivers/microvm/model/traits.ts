@@ -1,7 +1,7 @@
 /** The declaration of the runtime that uses QEMU. */
-import { driverLimits } from '../../limits.ts';
+import { driverLimits } from '../../../domain/runtimes/limits.ts';
+import { withMicrovmOverhead } from '../../../domain/runtimes/microvm.ts';
 import type { RuntimeTraits } from '../../model/runtime-traits.ts';
-import { withMicrovmOverhead } from './microvm.ts';
 
 /** See `RuntimeTraits`. */
 export const microvmTraits: RuntimeTraits = {

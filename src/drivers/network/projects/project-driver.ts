@@ -1,9 +1,10 @@
 /** Adds project networks to a driver. */
 
+import { isSandboxed } from '../../../domain/runtimes/isolation.ts';
+import type { ProjectNetwork } from '../../../domain/runtimes/project-network.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import { readBootId } from '../../../lib/system/process-table.ts';
 import { isContainerImage } from '../../images/image-store.ts';
-import { isSandboxed } from '../../model/isolation.ts';
 import { runtimeFor } from '../../model/runtimes.ts';
 import type {
   AttemptKey,
@@ -16,7 +17,6 @@ import type {
 import { findPrograms } from '../../process/programs.ts';
 import { makeEmptyNetwork } from '../isolated-network.ts';
 import { withResolver } from './model/container-network.ts';
-import type { ProjectNetwork } from './model/project-network.ts';
 import { renderRules } from './model/router-rules.ts';
 import { configure, loadRules, type NamespaceHost } from './namespaces.ts';
 import { ProjectNetworks, type ProjectNetworksDeps } from './project-networks.ts';

@@ -4,6 +4,8 @@
  * The records on disk are the only state that a later driver needs. A router exists exactly while its
  * project has a member on this node. Changes to one project run one at a time.
  */
+
+import type { ProjectNetwork } from '../../../domain/runtimes/project-network.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { Directory } from '../../../lib/linux/directory.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -13,7 +15,6 @@ import type { AttemptKey, JoinedNetwork, Launch } from '../../ports.ts';
 import { attemptName } from '../../process/attempt.ts';
 import { egressResolver } from '../isolated-network.ts';
 import { socketsAt } from '../listening-sockets.ts';
-import type { ProjectNetwork } from './model/project-network.ts';
 import { memberDevice, memberRules, renderRules, tunnelDevice } from './model/router-rules.ts';
 import { memberAddress, type NodeRoutes, resolverPort, servicesOf } from './model/topology.ts';
 import {

@@ -1,5 +1,5 @@
 /** Applies container settings to /etc/hosts and /etc/resolv.conf. */
-import type { ContainerOptions } from '../../container/model/container-options.ts';
+import type { ContainerOptions } from '../../../domain/runtimes/container-options.ts';
 
 /** Each of `dns`, `dns_search` and `dns_options` replaces the corresponding lines, as in Docker. */
 export function resolverText(

@@ -1,5 +1,5 @@
 /** Appoints the watcher, the one worker that reports when the controller is unreachable. */
-import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
+import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
 import type { ControllerModule } from '../../../platform/controller/module.ts';

@@ -10,7 +10,7 @@
  * firing.
  */
 
-import type { Moment } from '../../../tasks/model/timing.ts';
+import type { Moment } from '../../../domain/tasks/timing.ts';
 import { observabilityLimits } from '../../limits.ts';
 import type { Acknowledgement, AlertRecord, PendingAlert } from './alert.ts';
 import type { Reading } from './readings.ts';

@@ -1,9 +1,9 @@
 /** Converts the cluster's state into the readings that alert rules evaluate. */
-import { type BackupState, needsAttention } from '../../../cluster/backups/model/status.ts';
-import type { Gpu } from '../../../cluster/inventory/model/schemas.ts';
+import { type BackupState, needsAttention } from '../../../controllers/backups/model/status.ts';
+import type { Gpu } from '../../../domain/nodes/inventory.ts';
 import { printable } from '../../../lib/printable.ts';
+import type { NodeStatus } from '../../../scheduler/scheduler-node.ts';
 import type { ServiceCount } from '../../../services/model/service.ts';
-import type { NodeStatus } from '../../../tasks/model/scheduler/scheduler-node.ts';
 import type { AlertRuleName } from './rules.ts';
 
 /** The current value of one subject that a rule monitors. */

@@ -1,5 +1,5 @@
 /** The built-in alert rules and the overrides that users can apply to them. */
-import { taskLimits } from '../../../tasks/limits.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 
 /** The names of all alert rules. */
 export const alertRuleNames = [

@@ -1,8 +1,8 @@
 /** Tests the spans of tasks in unusual states. The usual case is in tracing.system.test.ts. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { originOf, traceOfAttempt } from '../../../domain/tasks/origin.ts';
 import { newAttempt, newTask } from '../../../platform/store/testing/records.ts';
-import { originOf, traceOfAttempt } from '../../../tasks/model/origin.ts';
 import { taskSpans } from './task-spans.ts';
 
 const ones = (count: number) => new Uint8Array(count).fill(0x11);

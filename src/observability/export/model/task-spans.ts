@@ -1,7 +1,8 @@
 /** Builds the spans of a finished task from its records. */
+
+import { type AttemptSpan, attemptSpanId } from '../../../domain/tasks/origin.ts';
+import { type AttemptRecord, causeOf, type TaskRecord } from '../../../domain/tasks/records.ts';
 import type { Span } from '../../../lib/telemetry.ts';
-import { type AttemptSpan, attemptSpanId } from '../../../tasks/model/origin.ts';
-import { type AttemptRecord, causeOf, type TaskRecord } from '../../../tasks/model/records.ts';
 
 /**
  * Returns the `task` span and its descendants, or nothing if the task is not traced. All times are from

@@ -1,10 +1,10 @@
 /** The messages with which the controller requests a node's daemon log. */
 
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { logLevels } from '../../../lib/log-line.ts';
 import { RequestId } from '../../../lib/request-context.ts';
 import { Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, SafeCount } from '../../../platform/link/model/define-messages.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
 
 /** The messages by type. */
 export const nodeLogMessages = defineMessages({

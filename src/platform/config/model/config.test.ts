@@ -1,8 +1,8 @@
 /** Tests the merging and validation of settings. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { beaconTimings } from '../../../cluster/discovery/model/timing.ts';
-import { profiles } from '../../../cluster/gossip/model/swim/profile.ts';
+import { beaconTimings } from '../../../domain/cluster/beacon-timing.ts';
+import { profiles } from '../../../domain/cluster/gossip-profile.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { type ConfigSources, listOf, loadConfig, textOf, timingOf } from './config.ts';
 

@@ -1,12 +1,13 @@
 /** Merges and validates a node's settings from flags, environment variables and `muster.toml`. */
 
 import { parse, TomlError } from 'smol-toml';
-import { type BeaconTiming, beaconTimings } from '../../../cluster/discovery/model/timing.ts';
-import type { JoinAnswer } from '../../../cluster/enrolment/model/join-messages.ts';
-import { isGossipKey } from '../../../cluster/gossip/model/gossip-key.ts';
-import { type Profile, profiles } from '../../../cluster/gossip/model/swim/profile.ts';
-import { lendable } from '../../../cluster/lending/model/rules.ts';
-import { isPrivateDomain } from '../../../cluster/pki/model/certificates.ts';
+import { type BeaconTiming, beaconTimings } from '../../../domain/cluster/beacon-timing.ts';
+import { isPrivateDomain } from '../../../domain/cluster/certificates.ts';
+import { isGossipKey } from '../../../domain/cluster/gossip-key.ts';
+import { type Profile, profiles } from '../../../domain/cluster/gossip-profile.ts';
+import type { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
+import { lendable } from '../../../domain/nodes/lending-rules.ts';
+import { defaultTiming } from '../../../domain/tasks/timing.ts';
 import { isDomainName } from '../../../lib/domain-name.ts';
 import { parseDuration } from '../../../lib/duration.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -15,7 +16,6 @@ import type { OutboundCause } from '../../../lib/reach.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
 import { transferBytesPerSecondMin } from '../../../lib/transfer-cap.ts';
-import { defaultTiming } from '../../../tasks/model/timing.ts';
 import { platformLimits } from '../../limits.ts';
 import { isPostgresUrl, parsePostgresUrl } from '../../store/model/postgres-url.ts';
 import { type Setting, type SettingKey, settings } from './settings.ts';

@@ -1,8 +1,8 @@
 /** Tests for the role, node and local-socket checks. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ApiRole } from '../../../accounts/model/roles.ts';
-import { hasRole, lesserRole } from '../../../accounts/model/roles.ts';
+import type { ApiRole } from '../../../domain/roles.ts';
+import { hasRole, lesserRole } from '../../../domain/roles.ts';
 import { type Caller, requireLocal, requireNode, requireRole } from './caller.ts';
 
 const roles: readonly ApiRole[] = ['viewer', 'operator', 'admin'];

@@ -7,7 +7,7 @@ import {
   lesserRole,
   type Scope,
   scopesAllow,
-} from '../../../accounts/model/roles.ts';
+} from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
 

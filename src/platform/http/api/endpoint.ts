@@ -1,8 +1,8 @@
 /** Types and helpers for declaring REST endpoints and their named schemas. */
 
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { filterLengthMax } from '../../../lib/list-query.ts';
 import { type Static, type TSchema, Type, target, type Wire } from '../../../lib/schema.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
 
 type Fields = Readonly<Record<string, TSchema>>;
 // oxlint-disable-next-line typescript/no-generated-empty-object-type -- some endpoints have no input

@@ -1,6 +1,7 @@
 /** The registry of endpoint handlers, and the role checks that run before them. */
-import type { ApiRole } from '../../../accounts/model/roles.ts';
+
 import type { InputOf, OutputOf, Route } from '../../../api.ts';
+import type { ApiRole } from '../../../domain/roles.ts';
 import {
   type AuthenticatedCaller,
   type Caller,

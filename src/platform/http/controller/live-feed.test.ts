@@ -1,7 +1,7 @@
 /** Tests of `LiveFeed`: snapshots, updates, resumption and slow followers. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { taskLimits } from '../../../tasks/limits.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { Frame } from '../model/live-table.ts';
 import { LiveTable } from '../model/live-table.ts';
 import { feedTable, LiveFeed } from './live-feed.ts';

@@ -2,10 +2,11 @@
  * Publishes lists that change, such as the node list, to many streaming clients (followers). Each
  * follower receives a snapshot and then incremental updates.
  */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
 import type {
   Frame,
   FrameFollower,

@@ -1,6 +1,7 @@
 /** A bounded set of live feeds, in which clients that send the same query share one feed. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
 import type { AuthenticatedCaller } from '../api/caller.ts';
 import type { FrameFollower } from '../model/live-table.ts';
 import { CallerQuota } from './caller-quota.ts';

@@ -3,7 +3,7 @@ import { Agent as HttpAgent, request as httpRequest, type IncomingMessage } from
 import { Agent, request } from 'node:https';
 import { Readable } from 'node:stream';
 import { arrayBuffer, text } from 'node:stream/consumers';
-import type { TlsCredentials } from '../../../cluster/identity/model/credentials.ts';
+import type { TlsCredentials } from '../../../domain/cluster/credentials.ts';
 import type { ApiServer } from '../server.ts';
 
 export interface TestCall {

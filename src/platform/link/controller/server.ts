@@ -3,10 +3,10 @@
  * nodes.
  */
 
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { LineConnection, LineHandlers, LineListener } from '../../../lib/ports/network.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
 import { platformLimits } from '../../limits.ts';
 import { errorResponse, handle, isLinkRequest, type LinkHandlers } from '../api.ts';
 import { type Decoded, decodeLine, type LinkEnvelope } from '../model/line-codec.ts';

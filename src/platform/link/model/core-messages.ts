@@ -1,12 +1,12 @@
 /** The control link's own messages: registration, heartbeats, acknowledgements and errors. */
 
-import { Gpus, MachineProfile, Measurement } from '../../../cluster/inventory/model/schemas.ts';
-import { LendingState } from '../../../cluster/lending/model/rules.ts';
-import { clusterLimits } from '../../../cluster/limits.ts';
-import { NodePolicy } from '../../../cluster/nodes/model/policy.ts';
+import { clusterLimits } from '../../../domain/cluster/limits.ts';
+import { Gpus, MachineProfile, Measurement } from '../../../domain/nodes/inventory.ts';
+import { LendingState } from '../../../domain/nodes/lending-rules.ts';
+import { NodePolicy } from '../../../domain/nodes/policy.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { Readiness } from '../../../domain/tasks/outcome.ts';
 import { Type } from '../../../lib/schema.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
-import { Readiness } from '../../../tasks/model/outcome.ts';
 import { AttemptRef, defineMessages, SafeCount, text } from './define-messages.ts';
 
 const NodeInfo = Type.Object({

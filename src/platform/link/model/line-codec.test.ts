@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { decodeLine, encodeLine, LineSplitter } from './line-codec.ts';
 import { type LinkMessage, linkMessages } from './messages.ts';
 

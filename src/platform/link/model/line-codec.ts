@@ -1,9 +1,10 @@
 /** The control link's wire format: one JSON message per line. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { isTooDeep } from '../../../lib/json-depth.ts';
 import { findViolation } from '../../../lib/validate.ts';
 import { describeViolation } from '../../../lib/validation-message.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import { taskLimits } from '../../../tasks/limits.ts';
 import {
   type LinkMessage,
   linkMessages,

@@ -2,8 +2,8 @@
 
 import { once } from 'node:events';
 import { type ConnectionOptions, connect, type TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../../cluster/identity/model/credentials.ts';
-import { checkNodeIdentity, readPeerCertificate } from '../../../cluster/pki/model/certificates.ts';
+import { checkNodeIdentity, readPeerCertificate } from '../../../domain/cluster/certificates.ts';
+import type { TlsCredentials } from '../../../domain/cluster/credentials.ts';
 import { MusterError, reworded, toMusterError } from '../../../lib/errors.ts';
 import { addressText } from '../../../lib/ip-address.ts';
 import { dialTls } from '../../../lib/net/dial-tls.ts';

@@ -5,8 +5,8 @@
 import type { X509Certificate } from 'node:crypto';
 import { once } from 'node:events';
 import type { Server, TLSSocket } from 'node:tls';
-import type { TlsCredentials } from '../../../cluster/identity/model/credentials.ts';
-import { type PeerIdentity, readPeerCertificate } from '../../../cluster/pki/model/certificates.ts';
+import { type PeerIdentity, readPeerCertificate } from '../../../domain/cluster/certificates.ts';
+import type { TlsCredentials } from '../../../domain/cluster/credentials.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import { FairShare } from '../../../lib/fair-share.ts';
 import { createTlsServer, tlsServerOptions } from '../../../lib/net/listeners.ts';

@@ -2,10 +2,11 @@
  * In-memory collections of stored documents, audited commits, and errors shared by resource
  * endpoints.
  */
+
+import type { AuditRecord } from '../../../domain/tasks/records.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
-import type { AuditRecord } from '../../../tasks/model/records.ts';
 import type { Store, Write } from '../ports.ts';
 
 /** An in-memory copy of one document collection. It must be the collection's only writer. */

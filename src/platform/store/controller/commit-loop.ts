@@ -2,9 +2,10 @@
  * The controller's main loop: process pending input, commit the result, and only then send the
  * resulting responses and messages.
  */
+
+import { defaultTiming } from '../../../domain/tasks/timing.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import { defaultTiming } from '../../../tasks/model/timing.ts';
 import type { Store, Write } from '../ports.ts';
 
 /** The delay before a failed commit is retried, unless new input triggers a turn sooner. */

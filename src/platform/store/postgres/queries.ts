@@ -1,5 +1,5 @@
 /** The PostgreSQL store's reads. Each is one statement, so it sees one consistent state. */
-import type { TaskState } from '../../../tasks/model/states.ts';
+import type { TaskState } from '../../../domain/tasks/states.ts';
 import type { AuditPage, ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
 import {
   attemptColumns,

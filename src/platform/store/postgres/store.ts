@@ -1,8 +1,9 @@
 /** The PostgreSQL implementation of the store, which several controllers can share. */
+
+import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
-import type { TaskState } from '../../../tasks/model/states.ts';
 import { describeAddress, type PostgresAddress } from '../model/postgres-url.ts';
 import type {
   AuditPage,

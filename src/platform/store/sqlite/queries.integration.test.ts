@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { DatabaseSync } from 'node:sqlite';
 import { test } from 'node:test';
-import { taskStates } from '../../../tasks/model/states.ts';
+import { taskStates } from '../../../domain/tasks/states.ts';
 import type { TaskFilter } from '../ports.ts';
 import { createMemoryStore } from '../testing/memory-store.ts';
 import { insert, newTask, taskId } from '../testing/records.ts';

@@ -1,6 +1,6 @@
 /** The SQLite store's read queries. */
 import type { DatabaseSync, SQLInputValue, StatementSync } from 'node:sqlite';
-import { isTerminal, type TaskState } from '../../../tasks/model/states.ts';
+import { isTerminal, type TaskState } from '../../../domain/tasks/states.ts';
 import type { AuditPage, ElementsQuery, Page, TaskFilter, TaskPage } from '../ports.ts';
 import { attemptColumns, auditColumns, outputMarker, type Row, taskColumns } from '../rows.ts';
 

@@ -1,7 +1,8 @@
 /** The SQLite implementation of the store: a client of the database thread, with group commit. */
+
+import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskState } from '../../../domain/tasks/states.ts';
 import { fromErrorData, MusterError } from '../../../lib/errors.ts';
-import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
-import type { TaskState } from '../../../tasks/model/states.ts';
 import { type Call, type CommitGroup, type FailedCall, GroupCommit } from '../group-commit.ts';
 import type {
   AuditPage,

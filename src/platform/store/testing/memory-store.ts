@@ -1,8 +1,9 @@
 /** An in-memory store for tests and simulations, with injectable latency, faults and crashes. */
+
+import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { AttemptRecord, AuditRecord, TaskRecord } from '../../../tasks/model/records.ts';
-import type { TaskState } from '../../../tasks/model/states.ts';
 import { platformLimits } from '../../limits.ts';
 import type {
   AuditPage,

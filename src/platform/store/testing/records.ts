@@ -1,12 +1,12 @@
 /** Builders of complete, distinct records for store tests. */
 
-import { makeTaskId } from '../../../lib/ids.ts';
 import {
   type AttemptRecord,
   type AuditRecord,
   newTask as submitted,
   type TaskRecord,
-} from '../../../tasks/model/records.ts';
+} from '../../../domain/tasks/records.ts';
+import { makeTaskId } from '../../../lib/ids.ts';
 import type { Write } from '../ports.ts';
 
 const firstDayMs = Date.UTC(2026, 0, 1);

@@ -1,7 +1,7 @@
 /** Checks that keep a deploy from taking over the resources of another Compose project. */
 
+import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
 import type { Services } from '../../controller/services.ts';
 import {
   type ServiceRecord,

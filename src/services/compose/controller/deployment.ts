@@ -3,7 +3,9 @@
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
-import { type ApiRole } from '../../../accounts/model/roles.ts';
+import { type ApiRole } from '../../../domain/roles.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { mountedVolumesOf, volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
 import { gatewayLimits } from '../../../gateway/limits.ts';
 import { defaultGatewaySettings } from '../../../gateway/model/settings.ts';
@@ -15,10 +17,8 @@ import {
   type AuditedCommit,
   checkOwnerQuota,
 } from '../../../platform/store/controller/collection.ts';
-import { parseNodeSelector } from '../../../tasks/model/placement/selector.ts';
-import { PolicyRejection } from '../../../tasks/model/placement/task-policy.ts';
-import type { TaskSpec } from '../../../tasks/model/spec.ts';
-import { mountedVolumesOf, volumesOf, writesToShare } from '../../../tasks/model/storage-spec.ts';
+import { parseNodeSelector } from '../../../scheduler/placement/selector.ts';
+import { PolicyRejection } from '../../../scheduler/placement/task-policy.ts';
 import type { ProjectBatch } from '../../controller/operations.ts';
 import { serviceLimits } from '../../limits.ts';
 import { inheritImageVolumes } from '../../model/image-volumes.ts';

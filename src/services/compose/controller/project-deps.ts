@@ -2,9 +2,9 @@
 
 import type { Authoriser } from '../../../access/controller.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
+import type { DispatcherView } from '../../../scheduler/view.ts';
 import type { Admission } from '../../../tasks/admission/admission.ts';
 import type { FileOperations } from '../../../tasks/controller/files.ts';
-import type { DispatcherView } from '../../../tasks/model/scheduler/view.ts';
 import type { ServiceOperations } from '../../controller/operations.ts';
 import type { Services } from '../../controller/services.ts';
 import type { Secrets } from '../../secrets/controller.ts';

@@ -1,5 +1,6 @@
 /** Handlers for the project endpoints. */
 
+import { mountedVolumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { compareNames } from '../../../lib/compare-names.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
@@ -7,7 +8,6 @@ import type { Call } from '../../../platform/controller/module.ts';
 import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import { type Operations, pageOf } from '../../../platform/http/api/endpoint.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
-import { mountedVolumesOf } from '../../../tasks/model/storage-spec.ts';
 import { type ServiceRecord, type ServiceState, withNewVersion } from '../../model/service.ts';
 import type { projects as endpoints, ProjectView } from '../api.ts';
 import { isBindVolume } from '../model/bind-volumes.ts';

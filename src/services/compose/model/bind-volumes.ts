@@ -2,8 +2,8 @@
  * Protects bind volumes, which hold the data of a bind mount such as `./data` when the node does not share
  * that directory. Like the directory under Docker, a bind volume outlives its services and its project.
  */
-import type { TaskSpec } from '../../../tasks/model/spec.ts';
-import { mountedVolumesOf, volumesOf } from '../../../tasks/model/storage-spec.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { mountedVolumesOf, volumesOf } from '../../../domain/tasks/storage-spec.ts';
 import { storageChangeError, storageOf } from '../../model/storage-changes.ts';
 import { directoryOf } from './loader/paths.ts';
 import type { Completed } from './specs.ts';

@@ -1,7 +1,7 @@
 /** Tests the order in which the services of a project start, stop and roll back. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { admitted } from '../../../tasks/testing/admitted.ts';
+import { admitted } from '../../../domain/testing/admitted.ts';
 import type { ReplicaState, ServiceRecord } from '../../model/service.ts';
 import { coordinate, mayRollBack, unmetDependency } from './coordination.ts';
 import type { Dependency } from './project.ts';

@@ -1,10 +1,10 @@
 /** Orders the starts and stops of the services of a project. */
-import type { TaskSpec } from '../../../tasks/model/spec.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import {
   hostMountsOf,
   writesToShare,
   writtenVolumesOf,
-} from '../../../tasks/model/storage-spec.ts';
+} from '../../../domain/tasks/storage-spec.ts';
 import type { ReplicaState, ServiceRecord } from '../../model/service.ts';
 import type { Dependency } from './project.ts';
 

@@ -1,13 +1,13 @@
 /** Chooses the node of a project, and finds the permissions that its services lack there. */
-import { hostPathOf, isInside, missingShare } from '../../../cluster/lending/model/shares.ts';
+import { hostPathOf, isInside, missingShare } from '../../../domain/nodes/shares.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../../domain/tasks/storage-spec.ts';
 import { consentCommand } from '../../../drivers/container/model/privileges.ts';
 import { shellWords } from '../../../lib/command-text.ts';
 import { suggestionFor } from '../../../lib/suggestions.ts';
-import type { Candidate } from '../../../tasks/model/placement/candidate.ts';
-import type { Demand } from '../../../tasks/model/placement/demand.ts';
-import { freeMemory, rules } from '../../../tasks/model/placement/rules.ts';
-import type { TaskSpec } from '../../../tasks/model/spec.ts';
-import { hostMountsOf } from '../../../tasks/model/storage-spec.ts';
+import type { Candidate } from '../../../scheduler/placement/candidate.ts';
+import type { Demand } from '../../../scheduler/placement/demand.ts';
+import { freeMemory, rules } from '../../../scheduler/placement/rules.ts';
 import { directoryOf } from './loader/paths.ts';
 import { type Completed, completeSpec, type Surroundings } from './specs.ts';
 import type { Draft, Scope } from './translate/draft.ts';

@@ -1,8 +1,8 @@
 /** Tests of when a project moves to another node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { TaskSpec } from '../../../tasks/model/spec.ts';
-import { TestCluster } from '../../../tasks/testing/cluster.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { TestCluster } from '../../../scheduler/testing/cluster.ts';
 import { serviceRecord } from '../../testing/services.ts';
 import { planRelocation } from './relocation.ts';
 

@@ -1,6 +1,6 @@
 /** Decides when the colocated services of a project move to another node. */
-import { freeMemory } from '../../../tasks/model/placement/rules.ts';
-import type { DispatcherView } from '../../../tasks/model/scheduler/view.ts';
+import { freeMemory } from '../../../scheduler/placement/rules.ts';
+import type { DispatcherView } from '../../../scheduler/view.ts';
 import { openNodesFor } from '../../model/replicas.ts';
 import type { ServiceRecord } from '../../model/service.ts';
 import { isTiedToNode } from './coordination.ts';

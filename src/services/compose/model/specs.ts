@@ -1,15 +1,16 @@
 /** Completes the specs of a translated project for one node, whose shares decide how binds are mounted. */
-import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
-import { findViolation } from '../../../lib/validate.ts';
-import { checkSpec } from '../../../tasks/model/check-spec.ts';
-import { publicPortNames } from '../../../tasks/model/port-spec.ts';
+
+import { publicPortNames } from '../../../domain/tasks/port-spec.ts';
 import {
   type FileMount,
   type FileRef,
   type HostMount,
   TaskSpec,
   type VolumeMount,
-} from '../../../tasks/model/spec.ts';
+} from '../../../domain/tasks/spec.ts';
+import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
+import { findViolation } from '../../../lib/validate.ts';
+import { checkSpec } from '../../../tasks/model/check-spec.ts';
 import { pathWithin } from './loader/paths.ts';
 import { contextInput } from './translate/deploy.ts';
 import type { Bind, Draft, Scope, ServiceOptions } from './translate/draft.ts';

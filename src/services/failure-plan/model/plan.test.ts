@@ -1,8 +1,8 @@
 /** Tests of the prediction for a failed node. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { demandOf } from '../../../tasks/model/placement/demand.ts';
-import { TestCluster } from '../../../tasks/testing/cluster.ts';
+import { demandOf } from '../../../scheduler/placement/demand.ts';
+import { TestCluster } from '../../../scheduler/testing/cluster.ts';
 import { predict, type Workload } from './plan.ts';
 
 const cluster = new TestCluster();

@@ -1,18 +1,19 @@
 /** Predicts what would happen to a node's workloads if the node failed now. */
+
+import type { GpuDemand, Resources } from '../../../domain/nodes/resources.ts';
 import {
   addResources,
   type Candidate,
   noResources,
-} from '../../../tasks/model/placement/candidate.ts';
-import type { Demand } from '../../../tasks/model/placement/demand.ts';
+} from '../../../scheduler/placement/candidate.ts';
+import type { Demand } from '../../../scheduler/placement/demand.ts';
 import {
   compareRanks,
   explain,
   firstFailedRule,
   nodesFor,
   setRank,
-} from '../../../tasks/model/placement/place.ts';
-import type { GpuDemand, Resources } from '../../../tasks/model/placement/resources.ts';
+} from '../../../scheduler/placement/place.ts';
 
 export const effects = ['moves', 'waits', 'stops'] as const;
 

@@ -1,6 +1,6 @@
 /** Backs up volumes with restic, on request and on their schedules, and restores them. */
 import { createHash } from 'node:crypto';
-import { missingShare } from '../../../cluster/lending/model/shares.ts';
+import { missingShare } from '../../../domain/nodes/shares.ts';
 import { type Repository, snapshotPaths } from '../../../drivers/volumes/model/jobs.ts';
 import { errorText, MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';

@@ -5,10 +5,10 @@
  * the deletion. It would expose the old files, and a late deletion would destroy it.
  */
 
-import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { type Repeater, repeat } from '../../../lib/repeat.ts';
+import type { NodeDirectory } from '../../../nodes/controller/directory.ts';
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { Queue } from '../../../tasks/controller/queue.ts';
 import type { StaleCopy, Volumes } from '../controller.ts';

@@ -1,8 +1,9 @@
 /** Control link messages for volumes and caches. */
+
+import { VolumeName } from '../../../domain/tasks/spec.ts';
 import { VolumeJob } from '../../../drivers/volumes/model/jobs.ts';
 import { Type } from '../../../lib/schema.ts';
 import { defineMessages, Id, text } from '../../../platform/link/model/define-messages.ts';
-import { VolumeName } from '../../../tasks/model/spec.ts';
 
 /** The messages by type. */
 export const volumeMessages = defineMessages({

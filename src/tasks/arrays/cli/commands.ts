@@ -1,6 +1,7 @@
 /** Command definitions for job arrays and schedules. */
 import { Option } from 'commander';
 import { choiceOption, group, leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { defineSubmit } from '../../cli/commands.ts';
 import {
   arrayOption,
@@ -10,7 +11,6 @@ import {
   definePlacementFlags,
   defineResources,
 } from '../../cli/run-commands.ts';
-import { taskLimits } from '../../limits.ts';
 import { shells } from '../model/placeholders.ts';
 
 function defineSchedules(program: MusterCommand, run: Run): void {

@@ -3,11 +3,11 @@ import { setTimeout as delay } from 'node:timers/promises';
 import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
 import { retryWhileUnavailable } from '../../../client/reconnecting.ts';
+import { isTerminal } from '../../../domain/tasks/states.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { OutputStreamName } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
 import { disconnectReporter } from '../../cli/notices.ts';
-import { isTerminal } from '../../model/states.ts';
 import type { JobArrayView } from '../api.ts';
 
 /** If the job has not started within this time, the CLI prints why it is waiting. */

@@ -2,8 +2,8 @@
 import type { Cli } from '../../../cli/cli.ts';
 import { invalidFlagValue } from '../../../cli/command.ts';
 import { canPrompt, readFileArgument, readStdin } from '../../../cli/prompt.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { taskLimits } from '../../limits.ts';
 
 type Words = readonly string[];
 

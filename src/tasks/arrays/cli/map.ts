@@ -1,12 +1,12 @@
 /** The handler of `muster map`, which implements a subset of GNU parallel and rejects the rest. */
 import { basename } from 'node:path';
 import type { Cli } from '../../../cli/cli.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { FileRef } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { collectInputs, type Input, uploadInputs } from '../../cli/inputs.ts';
 import { prepareSpec } from '../../cli/prepare-spec.ts';
 import type { RunOptions } from '../../cli/spec.ts';
-import { taskLimits } from '../../limits.ts';
-import type { FileRef } from '../../model/spec.ts';
 import {
   type Element,
   fillArgument,

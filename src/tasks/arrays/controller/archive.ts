@@ -1,15 +1,15 @@
 /** Streams the stdout, stderr and output files of a job array's tasks as a ZIP archive. */
 import { Readable } from 'node:stream';
 import { crc32, deflateRawSync, inflateRawSync } from 'node:zlib';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { OutputTail } from '../../../domain/tasks/outcome.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { isTerminal } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import { PortableNames, type ZipFile, zipEnd, zipEntry, zipHeader } from '../../../lib/zip.ts';
 import type { Store } from '../../../platform/store/ports.ts';
-import { taskLimits } from '../../limits.ts';
-import type { OutputTail } from '../../model/outcome.ts';
-import type { TaskRecord } from '../../model/records.ts';
-import { isTerminal } from '../../model/states.ts';
-import type { Blobs } from '../../ports/blobs.ts';
+import type { Blobs } from '../../../storage/ports/blobs.ts';
 import { resultsMax } from '../api.ts';
 import { type ArrayProgress, type ArrayRecord, indexOf, positionOfIndex } from '../model/array.ts';
 

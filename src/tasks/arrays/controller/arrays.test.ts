@@ -6,26 +6,26 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { until } from '../../../../tests/support/until.ts';
-import type { NodeDirectory } from '../../../cluster/nodes/controller/directory.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import { newTask, type TaskRecord } from '../../../domain/tasks/records.ts';
+import { admitted } from '../../../domain/testing/admitted.ts';
 import { createSystemClock } from '../../../lib/system/clock.ts';
 import { createSystemRandom } from '../../../lib/system/random.ts';
+import type { NodeDirectory } from '../../../nodes/controller/directory.ts';
 import type { DataOf, OutgoingMessage } from '../../../platform/link/model/messages.ts';
 import { commitWith } from '../../../platform/store/controller/collection.ts';
 import {
   createMemoryStore,
   type MemoryStore,
 } from '../../../platform/store/testing/memory-store.ts';
+import { QueueSlotBudget, queueCapacityFor } from '../../../scheduler/active-tasks.ts';
+import { Dispatcher } from '../../../scheduler/dispatcher.ts';
+import { registration as testRegistration } from '../../../scheduler/testing/cluster.ts';
+import { createScheduler } from '../../../scheduler/testing/scheduler.ts';
 import { Services } from '../../../services/controller/services.ts';
 import type { Queue } from '../../controller/queue.ts';
 import { noChangedGroups } from '../../controller/reconciler.ts';
-import { taskLimits } from '../../limits.ts';
-import { newTask, type TaskRecord } from '../../model/records.ts';
-import { QueueSlotBudget, queueCapacityFor } from '../../model/scheduler/active-tasks.ts';
-import { Dispatcher } from '../../model/scheduler/dispatcher.ts';
 import { Schedules } from '../../schedules/controller.ts';
-import { admitted } from '../../testing/admitted.ts';
-import { registration as testRegistration } from '../../testing/cluster.ts';
-import { createScheduler } from '../../testing/scheduler.ts';
 import type { ArrayRecord } from '../model/array.ts';
 import { JobArrays } from './arrays.ts';
 

@@ -1,5 +1,11 @@
 /** The job array reconciler: stores arrays, creates their tasks and counts the results. */
 
+import { derivedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { isTerminal } from '../../../domain/tasks/states.ts';
+import { blobsOf } from '../../../domain/tasks/storage-spec.ts';
+import type { Moment } from '../../../domain/tasks/timing.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isArrayId } from '../../../lib/ids.ts';
 import {
@@ -8,16 +14,10 @@ import {
   type Step,
 } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import type { QueueSlotBudget } from '../../../scheduler/active-tasks.ts';
+import type { Batch } from '../../../scheduler/outbox.ts';
+import type { DispatcherView } from '../../../scheduler/view.ts';
 import type { ReconcileChanges, ReconcileResult, Reconciler } from '../../controller/reconciler.ts';
-import { taskLimits } from '../../limits.ts';
-import { derivedSpec } from '../../model/admitted-spec.ts';
-import type { QueueSlotBudget } from '../../model/scheduler/active-tasks.ts';
-import type { Batch } from '../../model/scheduler/outbox.ts';
-import type { DispatcherView } from '../../model/scheduler/view.ts';
-import type { TaskSpec } from '../../model/spec.ts';
-import { isTerminal } from '../../model/states.ts';
-import { blobsOf } from '../../model/storage-spec.ts';
-import type { Moment } from '../../model/timing.ts';
 import {
   type ArrayProgress,
   type ArrayRecord,

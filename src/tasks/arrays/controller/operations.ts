@@ -4,6 +4,9 @@
  */
 
 import type { Authoriser } from '../../../access/controller.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isArrayId } from '../../../lib/ids.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
@@ -16,16 +19,13 @@ import { type Input, type Operations, pageOf } from '../../../platform/http/api/
 import { CallerQuota } from '../../../platform/http/controller/caller-quota.ts';
 import { noSuch } from '../../../platform/store/controller/collection.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import type { DispatcherView } from '../../../scheduler/view.ts';
+import type { Blobs } from '../../../storage/ports/blobs.ts';
 import { type Admission, placementStages } from '../../admission/admission.ts';
 import { waitMsMax } from '../../api/tasks.ts';
 import type { Queue } from '../../controller/queue.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
 import type { Uploads } from '../../controller/uploads.ts';
-import { taskLimits } from '../../limits.ts';
-import type { TaskRecord } from '../../model/records.ts';
-import type { DispatcherView } from '../../model/scheduler/view.ts';
-import type { TaskSpec } from '../../model/spec.ts';
-import type { Blobs } from '../../ports/blobs.ts';
 import {
   type arrays as endpoints,
   type JobArrayResultView,

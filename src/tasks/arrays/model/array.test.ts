@@ -2,8 +2,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import * as fc from '../../../../tests/support/properties.ts';
-import type { TaskState } from '../../model/states.ts';
-import { admitted } from '../../testing/admitted.ts';
+import type { TaskState } from '../../../domain/tasks/states.ts';
+import { admitted } from '../../../domain/testing/admitted.ts';
 import {
   type ArrayProgress,
   type ArrayRecord,

@@ -8,11 +8,11 @@
  * done + failed + cancelled + live`.
  */
 
+import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import type { Owned } from '../../../lib/principals.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
-import type { AdmittedSpec } from '../../model/admitted-spec.ts';
-import type { TaskRecord } from '../../model/records.ts';
-import type { TaskSpec } from '../../model/spec.ts';
 import { type ArrayItem, specOf } from './template.ts';
 
 /**

@@ -1,6 +1,7 @@
 /** The index ranges of a job array, in the syntax of Slurm's `--array`. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import { taskLimits } from '../../limits.ts';
 import type { ArrayRecord } from './array.ts';
 
 /** Both ends are inclusive. */

@@ -1,6 +1,7 @@
 /** Builds the task spec of a job array's element from the template and the element's item. */
-import { pinned } from '../../model/placement/selector.ts';
-import type { FileRef, TaskSpec } from '../../model/spec.ts';
+
+import type { FileRef, TaskSpec } from '../../../domain/tasks/spec.ts';
+import { pinned } from '../../../scheduler/placement/selector.ts';
 import {
   type Element,
   fillArgument,

@@ -1,8 +1,8 @@
 /** Reads the standard output of a task with `verify` from one node, which may try to alter it. */
 import { createHash, hash } from 'node:crypto';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { isTerminal } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import type { TaskRecord } from '../../model/records.ts';
-import { isTerminal } from '../../model/states.ts';
 
 /** The standard output on which the nodes have agreed. */
 export interface AgreedOutput {

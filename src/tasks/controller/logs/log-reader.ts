@@ -3,10 +3,11 @@
  * output. The bytes come from that tail if it covers the request, and otherwise from the node that
  * ran the attempt.
  */
+
+import type { OutputTail } from '../../../domain/tasks/outcome.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
+import { isTerminal } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
-import type { OutputTail } from '../../model/outcome.ts';
-import type { TaskRecord } from '../../model/records.ts';
-import { isTerminal } from '../../model/states.ts';
 import {
   type AgreedOutput,
   agreedOutputOf,

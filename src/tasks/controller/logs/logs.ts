@@ -1,4 +1,7 @@
 /** Entry points for reading task logs on the controller, with limits on concurrent readers. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import {
@@ -10,8 +13,6 @@ import type { CallerQuota } from '../../../platform/http/controller/caller-quota
 import type { Links } from '../../../platform/link/controller/links.ts';
 import type { StateEventView } from '../../api/logs.ts';
 import type { TaskView } from '../../api/tasks.ts';
-import { taskLimits } from '../../limits.ts';
-import type { TaskRecord } from '../../model/records.ts';
 import type { Queue } from '../queue.ts';
 import type { TaskOperations } from '../tasks.ts';
 import { type Emit, type LogReadOptions, readExistingOutput, readFollowing } from './log-reader.ts';

@@ -1,9 +1,10 @@
 /** Tracks the state of one task for a log reader. */
+
+import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
+import { isAdoptable, type TaskRecord } from '../../../domain/tasks/records.ts';
+import { isTerminal } from '../../../domain/tasks/states.ts';
 import { Notifier } from '../../../lib/notifier.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
-import type { AttemptOutcome } from '../../model/outcome.ts';
-import { isAdoptable, type TaskRecord } from '../../model/records.ts';
-import { isTerminal } from '../../model/states.ts';
 import type { Queue } from '../queue.ts';
 
 /** The end of an attempt. `outcome` is null if the attempt was lost or rejected. */

@@ -2,21 +2,21 @@
 
 import type { Authoriser } from '../../../access/controller.ts';
 import type { Enrolment } from '../../../cluster/enrolment/controller/enrolment.ts';
-import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
+import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
+import type { AttemptOutcome } from '../../../domain/tasks/outcome.ts';
+import { assignedSpec, type TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { endedStates, isTerminal } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
 import type { Call } from '../../../platform/controller/module.ts';
 import type { Operations } from '../../../platform/http/api/endpoint.ts';
 import type { Store } from '../../../platform/store/ports.ts';
+import { elsewhere } from '../../../scheduler/placement/selector.ts';
+import { differences } from '../../../scheduler/votes.ts';
 import type { TaskOperations } from '../../controller/tasks.ts';
-import type { AttemptOutcome } from '../../model/outcome.ts';
-import { elsewhere } from '../../model/placement/selector.ts';
-import { assignedSpec, type TaskRecord } from '../../model/records.ts';
-import type { TaskSpec } from '../../model/spec.ts';
-import { endedStates, isTerminal } from '../../model/states.ts';
 import type { receipts as endpoints, ReceiptView } from '../api.ts';
-import { differences } from '../model/result.ts';
 import { verifiedEnvelope } from './signature.ts';
 
 /** A search for a file considers this many of the newest tasks that produced it. */

@@ -5,13 +5,13 @@
  * entry is only a hint: the task, its receipt and its files are checked before a result is reused.
  */
 import { createHash } from 'node:crypto';
-import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
+import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { toMusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Store, Write } from '../../../platform/store/ports.ts';
-import { isTrustedFor } from '../../model/placement/trust.ts';
-import type { TaskRecord } from '../../model/records.ts';
+import { isTrustedFor } from '../../../scheduler/placement/trust.ts';
 import { reuseIdentity, reuseObstacle } from '../model/reuse.ts';
 import { verifiedEnvelope } from './signature.ts';
 

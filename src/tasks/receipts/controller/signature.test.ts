@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
-import type { TaskRecord } from '../../model/records.ts';
+import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import { statementText } from '../model/statement.ts';
 import { signedTask, signingNode } from '../testing/signed-task.ts';
 import { verifiedEnvelope } from './signature.ts';

@@ -1,8 +1,8 @@
 /** Rebuilds the envelope of a stored receipt and verifies it. */
 import { createHmac, verify } from 'node:crypto';
 import { identityKeyOf } from '../../../cluster/identity/controller.ts';
-import type { NodeRecord } from '../../../cluster/identity/model/node-record.ts';
-import { assignedSpec, type TaskRecord } from '../../model/records.ts';
+import type { NodeRecord } from '../../../domain/nodes/node-record.ts';
+import { assignedSpec, type TaskRecord } from '../../../domain/tasks/records.ts';
 import { type Envelope, payloadType, signedBytes } from '../model/envelope.ts';
 import { statementText } from '../model/statement.ts';
 

@@ -1,9 +1,9 @@
 /** Tests of the rules for reusing results. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { specOf } from '../../arrays/model/template.ts';
 import { checkSpec } from '../../model/check-spec.ts';
-import type { TaskSpec } from '../../model/spec.ts';
 import { reuseIdentity } from './reuse.ts';
 
 const base: TaskSpec = { command: ['train', '{}'], reuse: true };

@@ -1,7 +1,7 @@
 /** The rules for reusing the result of an earlier task. */
-import { parseImageName } from '../../../drivers/images/model/reference.ts';
+import { parseImageName } from '../../../domain/runtimes/image-reference.ts';
+import { inputOfImage, type TaskSpec } from '../../../domain/tasks/spec.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
-import { inputOfImage, type TaskSpec } from '../../model/spec.ts';
 
 /** The fields that give a task an input that Muster cannot compare, or a side effect. */
 const unrepeatable = {

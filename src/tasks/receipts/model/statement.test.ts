@@ -1,7 +1,7 @@
 /** Tests of what a receipt discloses. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { ReceiptFacts } from '../../model/outcome.ts';
+import type { ReceiptFacts } from '../../../domain/tasks/outcome.ts';
 import { statementText } from './statement.ts';
 
 test('a receipt shows a checkpoint, which can replace the inputs that the receipt lists', () => {

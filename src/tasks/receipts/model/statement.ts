@@ -5,13 +5,13 @@
  * Any change to the output of `statementText` therefore invalidates all stored receipts.
  */
 
-import { nodeUri } from '../../../cluster/identity/model/node-id.ts';
-import { levelNumber } from '../../../drivers/model/isolation.ts';
+import { nodeUri } from '../../../domain/nodes/node-id.ts';
+import { levelNumber } from '../../../domain/runtimes/isolation.ts';
+import type { AttemptOutcome, ReceiptFacts } from '../../../domain/tasks/outcome.ts';
+import { stdoutName } from '../../../domain/tasks/outcome.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { canonicalJson } from '../../../lib/canonical-json.ts';
 import { isoTime } from '../../../lib/wall-time.ts';
-import type { AttemptOutcome, ReceiptFacts } from '../../model/outcome.ts';
-import { stdoutName } from '../../model/outcome.ts';
-import type { TaskSpec } from '../../model/spec.ts';
 
 export const statementType = 'https://in-toto.io/Statement/v1';
 export const predicateType = 'https://slsa.dev/provenance/v1';

@@ -1,9 +1,9 @@
 /** Builds signed tasks for tests and benchmarks. */
 import { generateKeyPairSync, sign } from 'node:crypto';
-import { assignedSpec, type TaskRecord } from '../../model/records.ts';
-import type { TaskSpec } from '../../model/spec.ts';
-import type { AttemptDirectories } from '../../ports/attempt-directories.ts';
-import { newRecord, success } from '../../testing/cluster.ts';
+import { assignedSpec, type TaskRecord } from '../../../domain/tasks/records.ts';
+import type { TaskSpec } from '../../../domain/tasks/spec.ts';
+import { newRecord, success } from '../../../scheduler/testing/cluster.ts';
+import type { AttemptDirectories } from '../../../storage/ports/attempt-directories.ts';
 import { withReceipt } from '../attempt-hook.ts';
 
 const { privateKey, publicKey } = generateKeyPairSync('ed25519');

@@ -1,7 +1,7 @@
 /** Tests of schedule due times, missed runs and overlap policies. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { admitted } from '../../testing/admitted.ts';
+import { admitted } from '../../../domain/testing/admitted.ts';
 import { dueRun, neverRun, nextRun, type ScheduleRecord } from './schedule.ts';
 
 const berlin = { cron: '30 2 * * *', zone: 'Europe/Berlin' };

@@ -3,10 +3,10 @@
  * another.
  */
 import { Cron } from 'croner';
+import type { AdmittedSpec } from '../../../domain/tasks/admitted-spec.ts';
+import type { TaskState } from '../../../domain/tasks/states.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Owned } from '../../../lib/principals.ts';
-import type { AdmittedSpec } from '../../model/admitted-spec.ts';
-import type { TaskState } from '../../model/states.ts';
 
 /**
  * What to do if a run is due while the previous one is active: skip it, run both, or cancel the old

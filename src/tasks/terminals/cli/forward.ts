@@ -3,9 +3,9 @@ import { once } from 'node:events';
 import { createServer, type Socket } from 'node:net';
 import type { Cli } from '../../../cli/cli.ts';
 import type { MusterClient } from '../../../client/muster-client.ts';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { errorText, MusterError, toMusterError } from '../../../lib/errors.ts';
 import { signalExitCode } from '../../cli/notices.ts';
-import { taskLimits } from '../../limits.ts';
 
 const host = '127.0.0.1';
 

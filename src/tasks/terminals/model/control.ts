@@ -1,6 +1,7 @@
 /** The control messages of the terminal protocol. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { type ErrorCode, errorMeanings, MusterError } from '../../../lib/errors.ts';
-import { taskLimits } from '../../limits.ts';
 
 /**
  * A control message, sent as JSON in a text frame. Binary frames carry the terminal's input and

@@ -1,4 +1,6 @@
 /** Control link messages for terminals and port forwarding. */
+
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { Type } from '../../../lib/schema.ts';
 import {
   AttemptRef,
@@ -7,7 +9,6 @@ import {
   Id,
   text,
 } from '../../../platform/link/model/define-messages.ts';
-import { taskLimits } from '../../limits.ts';
 
 /** The messages by type. */
 export const terminalMessages = defineMessages({

@@ -1,12 +1,12 @@
 /** The node's side of terminals: opens a PTY on request and connects it to a channel to the controller. */
 import { constants } from 'node:os';
+import { taskLimits } from '../../../domain/tasks/limits.ts';
 import type { AttemptKey, Driver, TerminalRequest, Terminals } from '../../../drivers/ports.ts';
 import type { Pty, PtyExit, TerminalSize } from '../../../drivers/pty/ports.ts';
 import { MusterError, toMusterError } from '../../../lib/errors.ts';
 import type { Log } from '../../../lib/ports/log.ts';
 import type { Channel } from '../../../lib/ports/network.ts';
 import type { DataOf } from '../../../platform/link/model/messages.ts';
-import { taskLimits } from '../../limits.ts';
 import { errorControl, parseControl, type TerminalControl } from '../model/control.ts';
 
 /** A shell's exit status for a command that cannot be executed. */

@@ -1,9 +1,10 @@
 /** Serf queries: requests that are broadcast by gossip and receive direct responses. */
+
+import type { Profile } from '../../../../domain/cluster/gossip-profile.ts';
 import { concatBytes, copyOf } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { type Address, ipToBytes, ipToText } from '../../../../lib/ip-address.ts';
 import type { BroadcastQueue } from '../swim/broadcast-queue.ts';
-import type { Profile } from '../swim/profile.ts';
 import { pickRandom, type SwimRandom } from '../swim/random.ts';
 import type { Swim } from '../swim/swim.ts';
 import type { Timers } from '../swim/timers.ts';

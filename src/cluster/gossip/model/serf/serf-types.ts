@@ -1,7 +1,8 @@
 /** Types, default timings and tag encoding for the Serf layer. */
+
+import type { Profile } from '../../../../domain/cluster/gossip-profile.ts';
 import type { Address } from '../../../../lib/ip-address.ts';
 import type { SwimMember, Versions } from '../swim/member.ts';
-import type { Profile } from '../swim/profile.ts';
 import type { SwimRandom } from '../swim/random.ts';
 import type { SwimOutput } from '../swim/swim-types.ts';
 import type { WireSettings } from '../wire/settings.ts';

@@ -1,7 +1,7 @@
 /** Tests the timers of the Serf state machine. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { profiles } from '../swim/profile.ts';
+import { profiles } from '../../../../domain/cluster/gossip-profile.ts';
 import { Serf } from './serf.ts';
 import { serfTiming } from './serf-types.ts';
 import { Snapshot } from './snapshot.ts';

@@ -13,11 +13,12 @@
  * Invariants: the node never returns to `alive`, and only an `alive` node broadcasts join intents
  * or reconnects to failed members.
  */
+
+import { retransmitLimit } from '../../../../domain/cluster/gossip-profile.ts';
 import { copyOf } from '../../../../lib/bytes.ts';
 import { MusterError } from '../../../../lib/errors.ts';
 import { type Address, ipToBytes, ipToText } from '../../../../lib/ip-address.ts';
 import { BroadcastQueue } from '../swim/broadcast-queue.ts';
-import { retransmitLimit } from '../swim/profile.ts';
 import { type JoinResult, Swim } from '../swim/swim.ts';
 import type { SwimDelegate, SwimInput } from '../swim/swim-types.ts';
 import { serfLimits, swimLimits } from '../wire/limits.ts';

@@ -14,6 +14,8 @@
  * - Messages with an older incarnation are ignored, unless a new address reclaims a free name.
  * - The local node refutes suspect and dead messages about itself unless it has left.
  */
+
+import { suspicionMinMs } from '../../../../domain/cluster/gossip-profile.ts';
 import { copyOf, equalBytes } from '../../../../lib/bytes.ts';
 import { ipToText } from '../../../../lib/ip-address.ts';
 import { TokenBucket } from '../../../../lib/rate-limit.ts';
@@ -36,7 +38,6 @@ import {
   versionBytes,
   versionsOf,
 } from './member.ts';
-import { suspicionMinMs } from './profile.ts';
 import type { SwimContext } from './swim-types.ts';
 import type { Timer, Timers } from './timers.ts';
 

@@ -1,9 +1,9 @@
 /** Inputs, outputs and shared context of the SWIM state machine. */
 
+import type { Profile } from '../../../../domain/cluster/gossip-profile.ts';
 import type { Address } from '../../../../lib/ip-address.ts';
 import type { StreamMessage } from '../wire/stream.ts';
 import type { MemberList, SwimMember } from './member.ts';
-import type { Profile } from './profile.ts';
 import type { SwimRandom } from './random.ts';
 import type { Timers } from './timers.ts';
 

@@ -6,6 +6,12 @@
  * runs only while broadcasts are queued. rumours.ts describes the member states and their
  * invariants.
  */
+
+import {
+  type Profile,
+  pushPullIntervalMs,
+  retransmitLimit,
+} from '../../../../domain/cluster/gossip-profile.ts';
 import { concatBytes } from '../../../../lib/bytes.ts';
 import { type Address, addressText } from '../../../../lib/ip-address.ts';
 import { encryptionOverheadBytes } from '../wire/key-ring.ts';
@@ -45,7 +51,6 @@ import {
   type Versions,
 } from './member.ts';
 import { Prober } from './prober.ts';
-import { type Profile, pushPullIntervalMs, retransmitLimit } from './profile.ts';
 import { randomFraction, type SwimRandom } from './random.ts';
 import { Rumours } from './rumours.ts';
 import {

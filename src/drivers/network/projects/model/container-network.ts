@@ -1,5 +1,5 @@
 /** Adapts the container settings of a project's member to its network namespace. */
-import type { ContainerOptions } from '../../../container/model/container-options.ts';
+import type { ContainerOptions } from '../../../../domain/runtimes/container-options.ts';
 import { projectResolver } from './topology.ts';
 
 /** Selects the project's resolver, and resolves the container's host name to the member's address. */

@@ -4,7 +4,11 @@
  * Addresses are hashes, so every node derives the same ones without coordination, and they survive
  * restarts. Only the addresses in use are routed, so the rest of 10.0.0.0/8 stays reachable.
  */
-import type { ProjectNetwork, ProjectRoute, RoutedMember } from './project-network.ts';
+import type {
+  ProjectNetwork,
+  ProjectRoute,
+  RoutedMember,
+} from '../../../../domain/runtimes/project-network.ts';
 
 /** The address of the DNS resolver in every member's network namespace, as in Docker. */
 export const projectResolver = '127.0.0.11';

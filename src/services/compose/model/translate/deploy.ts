@@ -1,10 +1,10 @@
 /** Translates `deploy`, restart policies, resource limits, health checks and `build`. */
 
-import type { BuildOptions } from '../../../../drivers/container/model/build-options.ts';
+import type { BuildOptions } from '../../../../domain/runtimes/build-options.ts';
+import { dockerCheckDefaults } from '../../../../domain/tasks/health.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import { gatewayLimits } from '../../../../gateway/limits.ts';
-import { taskLimits } from '../../../../tasks/limits.ts';
-import { dockerCheckDefaults } from '../../../../tasks/model/health.ts';
-import type { TaskSpec } from '../../../../tasks/model/spec.ts';
 import { pathWithin, resolvePath } from '../loader/paths.ts';
 import type { Value } from '../loader/value.ts';
 import { assign, type Draft, type KeyReader, textEntries } from './draft.ts';

@@ -1,6 +1,7 @@
 /** A Compose service while it is translated, before a node is chosen for it. */
+
+import type { FileRef, TaskSpec, VolumeMount } from '../../../../domain/tasks/spec.ts';
 import type { GatewaySettings } from '../../../../gateway/model/settings.ts';
-import type { FileRef, TaskSpec, VolumeMount } from '../../../../tasks/model/spec.ts';
 import type { LoadedProject, Workspace } from '../loader/load.ts';
 import type { Value } from '../loader/value.ts';
 import type { Dependency } from '../project.ts';

@@ -1,7 +1,7 @@
 /** Tests the gateway settings of Compose projects. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { publicPortNames } from '../../../../tasks/model/port-spec.ts';
+import { publicPortNames } from '../../../../domain/tasks/port-spec.ts';
 import { publishedPortsOf } from '../../../model/published-ports.ts';
 import { translated } from '../../testing/workspace.ts';
 

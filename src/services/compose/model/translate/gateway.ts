@@ -1,5 +1,6 @@
 /** Translates the gateway settings of a project: those in `x-muster`, and those of the deployment. */
-import { apiRoles } from '../../../../accounts/model/roles.ts';
+import { apiRoles } from '../../../../domain/roles.ts';
+import { publicPortNames } from '../../../../domain/tasks/port-spec.ts';
 import { gatewayLimits } from '../../../../gateway/limits.ts';
 import { AccessRule } from '../../../../gateway/model/access.ts';
 import { idleMsMax, idleMsMin } from '../../../../gateway/model/idle.ts';
@@ -7,7 +8,6 @@ import { ModelName } from '../../../../gateway/model/model-routing.ts';
 import { defaultGatewaySettings } from '../../../../gateway/model/settings.ts';
 import { isDomainName } from '../../../../lib/domain-name.ts';
 import { findViolation } from '../../../../lib/validate.ts';
-import { publicPortNames } from '../../../../tasks/model/port-spec.ts';
 import type { Value } from '../loader/value.ts';
 import { assign, type Draft, type Scope, type ServiceOptions } from './draft.ts';
 import { isOtherProtocol } from './network.ts';

@@ -1,7 +1,7 @@
 /** Tests that a hostile Compose file cannot stall the controller, which translates it synchronously. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { volumesOf } from '../../../../tasks/model/storage-spec.ts';
+import { volumesOf } from '../../../../domain/tasks/storage-spec.ts';
 import { translated } from '../../testing/workspace.ts';
 
 const repeated = (count: number, line: (index: number) => string) =>

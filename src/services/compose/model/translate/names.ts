@@ -1,6 +1,7 @@
 /** The names that the services, volumes and secrets of a project have in the cluster. */
+
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import { platformLimits } from '../../../../platform/limits.ts';
-import { taskLimits } from '../../../../tasks/limits.ts';
 import { pathWithin } from '../loader/paths.ts';
 
 /** FNV-1a. A collision only makes a deployment fail with a conflict. */

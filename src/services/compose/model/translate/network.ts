@@ -1,5 +1,5 @@
 /** Translates ports, networks and host names. */
-import type { TaskSpec } from '../../../../tasks/model/spec.ts';
+import type { TaskSpec } from '../../../../domain/tasks/spec.ts';
 import { portRange } from '../loader/normalise.ts';
 import type { Value } from '../loader/value.ts';
 import type { Draft, KeyReader, Scope } from './draft.ts';

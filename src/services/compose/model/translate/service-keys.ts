@@ -1,5 +1,5 @@
 /** The keys of a Compose service: what each one means in Muster, and how it is translated. */
-import { taskLimits } from '../../../../tasks/limits.ts';
+import { taskLimits } from '../../../../domain/tasks/limits.ts';
 import type { Value } from '../loader/value.ts';
 import {
   readBuild,

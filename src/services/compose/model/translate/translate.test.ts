@@ -1,7 +1,7 @@
 /** Tests the translation of Compose files into service specs. `tests/peers` checks the loader. */
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { hostMountsOf, volumesOf } from '../../../../tasks/model/storage-spec.ts';
+import { hostMountsOf, volumesOf } from '../../../../domain/tasks/storage-spec.ts';
 import { samples } from '../../testing/samples.ts';
 import { directory, translated } from '../../testing/workspace.ts';
 import { serviceKeys } from './service-keys.ts';

@@ -1,0 +1,173 @@
+/** The text format of join codes, their stored record, and the rules for redeeming them. */
+// A default import, because the client library loads this file on Node 18, which lacks `crc32`.
+
+import zlib from 'node:zlib';
+import {
+  concatBytes,
+  copyOf,
+  decodeBase32,
+  encodeBase32,
+  equalBytes,
+  fromHex,
+  uint32Bytes,
+} from '../../lib/bytes.ts';
+import { type Parsed, parseFailure } from '../../lib/errors.ts';
+import { isServerAddress } from '../../lib/ip-address.ts';
+import type { LocalRole, NodeRole } from '../nodes/node-roles.ts';
+import type { Creator } from '../roles.ts';
+import { clusterLimits } from './limits.ts';
+
+/**
+ * A decoded join code. Its text form is `muster1-` followed by groups of base32 that encode (in bytes):
+ *
+ *     fingerprint 16 | code id 5 | secret 12 | comma-separated ASCII addresses | CRC-32 of the rest 4
+ *
+ * An address is `host:port`, with the default port omitted and IPv6 addresses in brackets.
+ */
+export interface JoinCode {
+  /** First 16 bytes of the SHA-256 of the cluster CA's certificate (DER). */
+  readonly caFingerprint: Uint8Array;
+  /** Identifies the code. 5 bytes. */
+  readonly codeId: Uint8Array;
+  /** Single-use proof of the invitation. 12 random bytes. */
+  readonly secret: Uint8Array;
+  /** One to eight controller HTTPS addresses, as `host:port`. */
+  readonly addresses: readonly string[];
+}
+
+/**
+ * Length of the truncated CA fingerprint: long enough to resist forgery, and short enough to type.
+ */
+export const caFingerprintBytes = 16;
+/** Length of the random code id. */
+export const codeIdBytes = 5;
+/** Length of the random secret. 96 bits cannot be guessed in the five allowed attempts. */
+export const codeSecretBytes = 12;
+/** Maximum number of addresses in a code. Each one makes the code longer. */
+export const codeAddressesMax = 8;
+/** Default HTTPS port, which is omitted from the code. */
+export const defaultHttpsPort = 7443;
+
+const codePrefix = 'muster1';
+const groups = /.{1,8}/g;
+const checksumBytes = 4;
+const headerBytes = caFingerprintBytes + codeIdBytes + codeSecretBytes;
+/** Maximum input length: eight 253-character host names in base32, with dashes. */
+const textLengthMax = 4096;
+const defaultSuffix = `:${defaultHttpsPort}`;
+
+/**
+ * Encodes a join code. The caller must ensure the field sizes, and `isServerAddress` for each
+ * address.
+ */
+export function encodeJoinCode(code: JoinCode): string {
+  const addresses = code.addresses.map((address) =>
+    address.endsWith(defaultSuffix) ? address.slice(0, -defaultSuffix.length) : address,
+  );
+  const ascii = Uint8Array.from(addresses.join(','), (letter) => letter.charCodeAt(0));
+  const body = concatBytes(code.caFingerprint, code.codeId, code.secret, ascii);
+  const text = encodeBase32(concatBytes(body, checksumOf(body)));
+  return [codePrefix, ...(text.match(groups) ?? [])].join('-');
+}
+
+/** Decodes a join code, ignoring case, dashes and white space. Never throws. */
+export function decodeJoinCode(text: string): Parsed<JoinCode> {
+  if (text.length > textLengthMax) return parseFailure('the join code is too long');
+  const compact = text.replace(/[\s-]+/g, '').toLowerCase();
+  if (!compact.startsWith(codePrefix)) {
+    return parseFailure(`this is not a join code: it must begin with ${codePrefix}-`);
+  }
+  const bytes = decodeBase32(compact.slice(codePrefix.length));
+  if (bytes === undefined) {
+    return parseFailure('the join code has a typing mistake: a character is missing or invalid');
+  }
+  if (bytes.length < headerBytes + checksumBytes + 1)
+    return parseFailure('the join code is incomplete');
+  const body = bytes.subarray(0, -checksumBytes);
+  if (!equalBytes(checksumOf(body), bytes.subarray(-checksumBytes))) {
+    return parseFailure('the join code has a typing mistake: its checksum does not match');
+  }
+  return decodeBody(body);
+}
+
+function decodeBody(body: Uint8Array): Parsed<JoinCode> {
+  const addresses = String.fromCharCode(...body.subarray(headerBytes))
+    .split(',')
+    .map((address) => (isServerAddress(address) ? address : address + defaultSuffix));
+  if (addresses.length > codeAddressesMax || !addresses.every(isServerAddress)) {
+    return parseFailure('the join code contains no valid address');
+  }
+  const secretAt = caFingerprintBytes + codeIdBytes;
+  return {
+    ok: true,
+    value: {
+      caFingerprint: copyOf(body, 0, caFingerprintBytes),
+      codeId: copyOf(body, caFingerprintBytes, secretAt),
+      secret: copyOf(body, secretAt, headerBytes),
+      addresses,
+    },
+  };
+}
+
+/** Returns a CRC-32 checksum, which detects typing mistakes but provides no security. */
+function checksumOf(bytes: Uint8Array): Uint8Array {
+  return uint32Bytes(zlib.crc32(bytes));
+}
+
+/** Default lifetime of a join code. */
+export const joinCodeMsDefault = 10 * 60 * 1000;
+
+/** The pool worker that a join code is for. */
+export interface PoolWorkerGrant {
+  readonly pool: string;
+  readonly id: string;
+}
+
+/** A stored join code (collection `join_codes`, keyed by id). Times are wall-clock ms. */
+export interface JoinCodeRecord {
+  /** The code id in hex. */
+  readonly id: string;
+  /** SHA-256 of the secret, lower-case hex. */
+  readonly secretHash: string;
+  /** SHA-256 of the code's text in lower-case hex, known only to the cluster and the invitee. */
+  readonly textHash: string;
+  readonly createdAt: number;
+  readonly expiresAt: number;
+  /** Number of attempts with a wrong secret. */
+  readonly wrongTries: number;
+  /** Id of the node that joined with this code. */
+  readonly usedBy: string | null;
+  /** Roles granted to the joining node. */
+  readonly roles: readonly NodeRole[];
+  readonly localRole: LocalRole;
+  /** Whether the joining node is untrusted. Absent means false. */
+  readonly isUntrusted?: boolean;
+  /** Set in the code of a pool worker. See `Grant`. */
+  readonly poolWorker?: PoolWorkerGrant;
+  /** The creator. Absent if the code was created locally on a controller. */
+  readonly maker?: Creator;
+}
+
+/**
+ * The result of checking a join code. `wrong` means that the secret does not match. `void` means
+ * that the code is disabled after too many wrong secrets.
+ */
+export type JoinCodeVerdict = 'good' | 'wrong' | 'unknown' | 'expired' | 'used' | 'void';
+
+/**
+ * Decides whether a node may join with this code now. The node that used the code may use it again,
+ * because the first response may have been lost.
+ * @param secretHash SHA-256 of the presented secret.
+ */
+export function joinCodeVerdict(
+  record: JoinCodeRecord | undefined,
+  secretHash: Uint8Array,
+  nodeId: string,
+  wallNow: number,
+): JoinCodeVerdict {
+  if (!record) return 'unknown';
+  if (wallNow >= record.expiresAt) return 'expired';
+  if (record.wrongTries >= clusterLimits.joinCodeAttemptsMax) return 'void';
+  if (!equalBytes(fromHex(record.secretHash) ?? new Uint8Array(), secretHash)) return 'wrong';
+  return record.usedBy === null || record.usedBy === nodeId ? 'good' : 'used';
+}

@@ -1,0 +1,242 @@
+/** Schemas of the lending rules and state, and validation of rule changes. */
+
+import { formatDuration } from '../../lib/duration.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { type Static, type TSchema, Type } from '../../lib/schema.ts';
+import { formatSize } from '../../lib/size.ts';
+import { WallMs } from '../../lib/wall-time.ts';
+import { clusterLimits } from '../cluster/limits.ts';
+import { taskLimits } from '../tasks/limits.ts';
+import { Hours } from './hours.ts';
+import type { Resources } from './resources.ts';
+import { shareNamePattern } from './shares.ts';
+
+/** What happens to running tasks when lending stops, from the most lenient to the strictest. */
+export const closeActions = ['finish', 'pause', 'return'] as const;
+export type CloseAction = (typeof closeActions)[number];
+
+/** Makes a rule nullable. Null means that the rule is not set. */
+function orNull<Schema extends TSchema & { readonly type: string }>(schema: Schema) {
+  return Type.Unsafe<Static<Schema> | null>({ ...schema, type: [schema.type, 'null'] });
+}
+
+/** Bounds on the resources that any machine can lend. */
+export const lendable = { cpusMin: 0.1, cpusMax: 65_536, memoryBytesMin: 1 << 20 } as const;
+
+/** The ranges of the numeric rules, which both the API and the CLI check. */
+export const ruleRanges = {
+  battery: { min: 1, max: 100 },
+  temperature: { min: 30, max: 120 },
+  idle: { minMs: 60_000, maxMs: 24 * 3_600_000 },
+  sleepAfter: { minMs: 10_000, maxMs: 24 * 3_600_000 },
+} as const;
+
+const HostPath = Type.String({
+  minLength: 1,
+  maxLength: taskLimits.pathLengthMax,
+  pattern: '^/[^\\u0000]*$',
+});
+const directoryList = (description: string) =>
+  Type.Unsafe<readonly string[]>(
+    Type.Array(HostPath, { maxItems: clusterLimits.sharedDirectoriesMax, description }),
+  );
+
+const fields = {
+  is_on: Type.Boolean({ description: 'false turns lending off, regardless of the other rules' }),
+  hours: orNull(
+    Type.String({
+      minLength: 1,
+      maxLength: clusterLimits.lendingHoursLengthMax,
+      description:
+        'weekly hours in local time, such as `mon-fri 19:00-07:00, sat-sun`; null: always',
+    }),
+  ),
+  mains_only: Type.Boolean({ description: 'lend only on mains power' }),
+  battery_min: orNull(
+    Type.Integer({
+      minimum: ruleRanges.battery.min,
+      maximum: ruleRanges.battery.max,
+      description: 'minimum battery charge in percent',
+    }),
+  ),
+  temperature_max: orNull(
+    Type.Integer({
+      minimum: ruleRanges.temperature.min,
+      maximum: ruleRanges.temperature.max,
+      description: 'maximum CPU temperature in °C',
+    }),
+  ),
+  idle_ms: orNull(
+    Type.Integer({
+      minimum: ruleRanges.idle.minMs,
+      maximum: ruleRanges.idle.maxMs,
+      description: 'lend only after this long without user activity',
+    }),
+  ),
+  sleep_after_ms: orNull(
+    Type.Integer({
+      minimum: ruleRanges.sleepAfter.minMs,
+      maximum: ruleRanges.sleepAfter.maxMs,
+      description: 'suspend the machine after this long without work or user activity; null: never',
+    }),
+  ),
+  cpus: orNull(
+    Type.Number({
+      minimum: lendable.cpusMin,
+      maximum: lendable.cpusMax,
+      description: 'CPUs lent; null: all',
+    }),
+  ),
+  memory_bytes: orNull(
+    Type.Integer({
+      minimum: lendable.memoryBytesMin,
+      maximum: Number.MAX_SAFE_INTEGER,
+      description: 'memory lent; null: all',
+    }),
+  ),
+  when_closed: Type.Enum([...closeActions], {
+    description:
+      'running tasks either complete (`finish`), are suspended (`pause`) or are rescheduled (`return`)',
+  }),
+  directories: directoryList('directories that tasks may read; only the owner can change this'),
+  writable_directories: directoryList('those of `directories` that tasks may also write to'),
+  named_directories: Type.Record(Type.String({ pattern: shareNamePattern }), HostPath, {
+    additionalProperties: false,
+    maxProperties: clusterLimits.sharedDirectoriesMax,
+    description:
+      'maps the name of a file system that several nodes share to its entry in `directories`',
+  }),
+  privileged: Type.Boolean({
+    description:
+      'whether admins may run privileged containers, which gives them root on the machine; only the owner can change this',
+  }),
+  admins: Type.Boolean({
+    description:
+      'whether cluster admins may also change these rules; only the owner can change this',
+  }),
+};
+
+/**
+ * The owner's rules for when and how much of a machine is lent. Sent on the wire and stored on
+ * disk.
+ */
+export const LendingRules = Type.Object({
+  ...fields,
+  /** Absent until the owner first shares a directory. */
+  directories: Type.Optional(fields.directories),
+  writable_directories: Type.Optional(fields.writable_directories),
+  named_directories: Type.Optional(fields.named_directories),
+  /** Absent until the owner first sets it. */
+  privileged: Type.Optional(fields.privileged),
+  sleep_after_ms: Type.Optional(fields.sleep_after_ms),
+  /** When lending resumes after a timed pause (`is_on: false`). Null if no end time is set. */
+  off_until: orNull(WallMs),
+});
+export type LendingRules = Static<typeof LendingRules>;
+
+/** A partial update of the rules. */
+export const LendingChange = Type.Object(
+  {
+    is_on: Type.Optional(fields.is_on),
+    off_for_ms: Type.Optional(
+      Type.Integer({
+        minimum: 60_000,
+        maximum: taskLimits.timeoutMsMax,
+        description: 'with `is_on: false`, resume lending after this duration',
+      }),
+    ),
+    hours: Type.Optional(fields.hours),
+    mains_only: Type.Optional(fields.mains_only),
+    battery_min: Type.Optional(fields.battery_min),
+    temperature_max: Type.Optional(fields.temperature_max),
+    idle_ms: Type.Optional(fields.idle_ms),
+    sleep_after_ms: Type.Optional(fields.sleep_after_ms),
+    cpus: Type.Optional(fields.cpus),
+    memory_bytes: Type.Optional(fields.memory_bytes),
+    when_closed: Type.Optional(fields.when_closed),
+    directories: Type.Optional(fields.directories),
+    writable_directories: Type.Optional(fields.writable_directories),
+    named_directories: Type.Optional(fields.named_directories),
+    privileged: Type.Optional(fields.privileged),
+    admins: Type.Optional(fields.admins),
+  },
+  { additionalProperties: false },
+);
+export type LendingChange = Static<typeof LendingChange>;
+
+/** Rules that lend the whole machine at all times. */
+export const unrestrictedLending: LendingRules = {
+  is_on: true,
+  off_until: null,
+  hours: null,
+  mains_only: false,
+  battery_min: null,
+  temperature_max: null,
+  idle_ms: null,
+  cpus: null,
+  memory_bytes: null,
+  when_closed: 'finish',
+  admins: false,
+};
+
+/** The lending state that a node reports in its `register` and `lending` messages. */
+export const LendingState = Type.Object({
+  is_open: Type.Boolean({ description: 'whether the node accepts new tasks' }),
+  reasons: Type.Array(Type.String({ maxLength: 512 }), {
+    maxItems: 16,
+    description: 'why the node does not accept tasks; empty if it does',
+  }),
+  /** Time of the next scheduled change to `is_open`, or null if unknown. */
+  next_change_at: orNull(WallMs),
+  cpus: Type.Number({
+    minimum: 0,
+    maximum: lendable.cpusMax,
+    description: 'CPUs lent while the node accepts tasks',
+  }),
+  memory_bytes: Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER }),
+  rules: LendingRules,
+});
+export type LendingState = Static<typeof LendingState>;
+
+/**
+ * Applies a change to the rules. Throws INVALID_ARGUMENT if the change is invalid.
+ * @param machine The machine's total resources.
+ */
+export function changedRules(
+  rules: LendingRules,
+  { off_for_ms: offForMs, ...change }: LendingChange,
+  wallMs: number,
+  machine: Resources,
+): LendingRules {
+  if (typeof change.hours === 'string') Hours.parse(change.hours);
+  checkCapacity(change, machine);
+  if (offForMs !== undefined && change.is_on !== false) {
+    throw new MusterError('INVALID_ARGUMENT', 'a duration applies only when turning lending off', {
+      details: `off_for_ms (${formatDuration(offForMs)}) requires is_on: false`,
+    });
+  }
+  const next = { ...rules, ...change };
+  if (change.is_on === undefined) return next;
+  return { ...next, off_until: offForMs === undefined ? null : wallMs + offForMs };
+}
+
+function checkCapacity({ cpus, memory_bytes: memoryBytes }: LendingChange, machine: Resources) {
+  const cpusMax = machine.milliCpus / 1000;
+  const memoryMax = machine.memoryBytes;
+  if (typeof cpus === 'number' && cpus > cpusMax) {
+    throw capacityError(`${cpus} CPUs`, `the machine has ${cpusMax} CPUs`);
+  }
+  if (typeof memoryBytes === 'number' && memoryBytes > memoryMax) {
+    throw capacityError(
+      `${formatSize(memoryBytes)} of memory`,
+      `the machine has ${formatSize(memoryMax)}`,
+    );
+  }
+}
+
+function capacityError(what: string, details: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', `the machine does not have ${what} to lend`, {
+    details,
+    suggestion: 'lend a smaller amount, or all of it',
+  });
+}

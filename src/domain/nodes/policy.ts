@@ -1,0 +1,29 @@
+/** A machine owner's rules for tasks, which a node reports when it registers. */
+
+import { type Static, Type } from '../../lib/schema.ts';
+import { transferBytesPerSecondMin } from '../../lib/transfer-cap.ts';
+import { apiRoles } from '../roles.ts';
+import { microvmModes } from '../runtimes/microvm.ts';
+import { hostNetworkRules, networkFeatures } from '../runtimes/network-mode.ts';
+import { ociFeatures } from '../runtimes/oci-features.ts';
+
+export const NodePolicy = Type.Object({
+  /** The lowest role whose tasks the node runs. */
+  min_role: Type.Enum([...apiRoles]),
+  host_network: Type.Enum([...hostNetworkRules]),
+  /** Without one of these, a task that needs it falls under the `host_network` rule. */
+  network_features: Type.Array(Type.Enum([...networkFeatures]), {
+    maxItems: networkFeatures.length,
+  }),
+  /** What images get at the sandbox level. Absent: they run in bubblewrap. */
+  oci_features: Type.Optional(
+    Type.Array(Type.Enum([...ociFeatures]), { maxItems: ociFeatures.length }),
+  ),
+  /** How the node runs microVMs. Absent: it runs none. */
+  microvm: Type.Optional(Type.Enum([...microvmModes])),
+  /** The cap on the node's bulk transfers. Absent: there is none. */
+  transfer_bytes_per_second: Type.Optional(
+    Type.Integer({ minimum: transferBytesPerSecondMin, maximum: Number.MAX_SAFE_INTEGER }),
+  ),
+});
+export type NodePolicy = Static<typeof NodePolicy>;

@@ -1,0 +1,32 @@
+/** An attempt as the controller assigns it to a node. */
+
+import type { TraceContext } from '../../lib/request-context.ts';
+import type { ApiRole } from '../roles.ts';
+import type { Rendezvous } from './multi-node.ts';
+import type { TaskSpec } from './spec.ts';
+
+/** The worker's record of one assigned attempt. */
+export interface Assignment {
+  readonly taskId: string;
+  readonly attempt: number;
+  readonly spec: TaskSpec;
+  readonly leaseMs: number;
+  /** UUIDs of the GPUs reserved for the attempt. */
+  readonly gpus?: readonly string[];
+  /** The account of the task's owner. Each account has its own cache directories on a node. */
+  readonly account?: string;
+  /**
+   * The role of the task's owner, which the node checks against its policy. Absent means submitter.
+   */
+  readonly role?: ApiRole;
+  /** The volumes that an earlier attempt has used. The launch fails if one of them is missing. */
+  readonly existingVolumes?: readonly string[];
+  /** Present for a rank of a multi-node job. */
+  readonly rendezvous?: Rendezvous;
+  /** The API request that created the task. */
+  readonly requestId?: string;
+  /** The parent of the spans that the attempt's process creates. */
+  readonly trace?: TraceContext;
+  /** Port numbers by their names in the spec. The node chooses them at start. */
+  readonly ports?: Readonly<Record<string, number>>;
+}

@@ -1,0 +1,172 @@
+/**
+ * Schemas for what a node reports about an attempt: outcome, resource usage, output and readiness.
+ */
+
+import { type Static, Type } from '../../lib/schema.ts';
+import { taskLimits } from './limits.ts';
+import { OutputFile, Sha256 } from './spec.ts';
+import type { AttemptState } from './states.ts';
+
+const Count = Type.Integer({ minimum: 0, maximum: Number.MAX_SAFE_INTEGER });
+
+/** Resource usage of an attempt. A field is absent if the node did not measure it. */
+export const Usage = Type.Object({
+  cpu_ms: Type.Optional(Type.Number({ minimum: 0 })),
+  memory_peak_bytes: Type.Optional(Type.Number({ minimum: 0 })),
+  /** Number of the attempt's processes that the kernel's OOM killer terminated. */
+  oom_kills: Type.Optional(Count),
+  /** Size of the standard input, if the attempt read none of it. */
+  stdin_unread_bytes: Type.Optional(Count),
+  /** Present if the attempt is known to have read some of its standard input. */
+  stdin_read: Type.Optional(Type.Literal(true)),
+});
+export type Usage = Static<typeof Usage>;
+
+/** The tail of stdout or stderr, which is sent with the result. */
+export const OutputTail = Type.Object({
+  /** Total number of bytes that the attempt wrote to the stream. */
+  size_bytes: Count,
+  /** The last bytes (at most `taskLimits.outputTailBytesMax`), base64. */
+  tail_base64: Type.String({ maxLength: 2 * taskLimits.outputTailBytesMax }),
+});
+export type OutputTail = Static<typeof OutputTail>;
+
+/** Milliseconds since 1970 on the node's clock, up to the last time that a `Date` can represent. */
+const NodeTime = Type.Integer({ minimum: 0, maximum: 8.64e15 });
+
+/** A node's signature on a receipt, and the signed facts that are not elsewhere in the task record. */
+const StoredReceipt = Type.Object({
+  started_at: NodeTime,
+  ended_at: NodeTime,
+  stdout_sha256: Sha256,
+  image_sha256: Type.Optional(Sha256),
+  /** The key of the spec's HMAC. It is not part of the receipt. */
+  salt: Type.String({ maxLength: 64 }),
+  /** Ed25519, base64. */
+  signature: Type.String({ maxLength: 128 }),
+});
+export type ReceiptFacts = Omit<Static<typeof StoredReceipt>, 'signature'>;
+
+const Transfer = Type.Object({ ms: Count, size_bytes: Type.Optional(Count) });
+
+/** How long each file transfer of an attempt took. A transfer is absent if it was not needed. */
+const Transfers = Type.Object({
+  inputs: Type.Optional(Transfer),
+  image: Type.Optional(Transfer),
+  outputs: Type.Optional(Transfer),
+});
+export type Transfers = Static<typeof Transfers>;
+
+/**
+ * The causes of an attempt's failure that other code treats specially:
+ * - `image_volumes`: the node refused a replica, because a `VOLUME` of its image has no storage.
+ * - `not_started`: the command could not be executed.
+ * - `setup_failed`: the setup command failed, and the exit status and output are those of that command.
+ */
+export const attemptReasonCodes = ['image_volumes', 'not_started', 'setup_failed'] as const;
+export type AttemptReasonCode = (typeof attemptReasonCodes)[number];
+
+/** Bounds `volume_paths`, so that the result fits into one message of the control link. */
+const volumePathsMax = 64;
+const volumePathLengthMax = 1024;
+
+/** Returns the fields of an outcome for an attempt that was refused because of these `VOLUME` paths. */
+export function refusalForVolumes(paths: readonly string[]) {
+  const reported = paths
+    .filter(({ length }) => length <= volumePathLengthMax)
+    .slice(0, volumePathsMax);
+  return { reason_code: 'image_volumes' satisfies AttemptReasonCode, volume_paths: reported };
+}
+
+/** How an attempt ended, as reported by its node in `task_result`. */
+export const AttemptOutcome = Type.Object({
+  /** The exit status (0–255), or null if the process never ran or was killed by a signal. */
+  exit_code: Type.Union([Type.Integer({ minimum: 0, maximum: 255 }), Type.Null()]),
+  /** Name of the signal that killed the process, such as SIGKILL. */
+  signal: Type.Optional(Type.String({ maxLength: 16 })),
+  /** The cause, if the exit status does not explain it: `OOM killed: …`, `timed out after 1m`. */
+  reason: Type.Optional(Type.String({ maxLength: 4096 })),
+  /** An `AttemptReasonCode`. Other values are accepted, because a later release may add codes. */
+  reason_code: Type.Optional(Type.String({ maxLength: 32 })),
+  /** With the code `image_volumes`: the `VOLUME` paths that have no storage. */
+  volume_paths: Type.Optional(
+    Type.Array(Type.String({ maxLength: volumePathLengthMax }), { maxItems: volumePathsMax }),
+  ),
+  execution_ms: Type.Number({ minimum: 0 }),
+  /** The isolation level that was actually applied, 0–4. */
+  isolation_level: Type.Optional(Type.Integer({ minimum: 0, maximum: 4 })),
+  stdout: Type.Optional(OutputTail),
+  stderr: Type.Optional(OutputTail),
+  outputs: Type.Optional(Type.Array(OutputFile, { maxItems: taskLimits.outputsListedMax })),
+  /** The command succeeded but its output files were not stored. Such a task is not retried. */
+  lacks_outputs: Type.Optional(Type.Boolean()),
+  usage: Type.Optional(Usage),
+  receipt: Type.Optional(StoredReceipt),
+  /** Reported only for an attempt that is part of a sampled trace. */
+  transfers: Type.Optional(Transfers),
+});
+export type AttemptOutcome = Static<typeof AttemptOutcome> & {
+  /** The attempt whose result a task with `reuse` has taken over. Only the controller sets this. */
+  reused_from?: {
+    readonly task_id: string;
+    readonly attempt: number;
+    /** The digest in that attempt's receipt. */
+    readonly stdout_sha256?: string;
+  };
+  /**
+   * Set by the controller while a rank of a multi-node job waits for the other ranks to end. `order` is the
+   * number of ranks that ended earlier.
+   */
+  held?: { readonly state: Exclude<AttemptState, 'assigned' | 'running'>; readonly order: number };
+};
+
+/** The files that a node retains from an ended attempt. The response to `retained_list_request`. */
+export const RetainedFileList = Type.Object({
+  /** The files, truncated to fit in the message. `files_total` is the full count. */
+  files: Type.Array(
+    Type.Object({ path: Type.String({ maxLength: taskLimits.pathLengthMax }), size_bytes: Count }),
+    { maxItems: taskLimits.outputsListedMax },
+  ),
+  files_total: Count,
+  /** Size of the stream that a download of the files transfers. */
+  stream_bytes: Count,
+});
+export type RetainedFileList = Static<typeof RetainedFileList>;
+
+/** Returns the outcome without the stdout and stderr tails. */
+export function withoutTails(outcome: AttemptOutcome): AttemptOutcome {
+  const { stdout: _stdout, stderr: _stderr, ...rest } = outcome;
+  return rest;
+}
+
+/** Describes how an attempt ended: its exit status or signal, and its last line of output. */
+export function describeExit({
+  exit_code: exitCode,
+  signal,
+  stderr,
+  stdout,
+}: AttemptOutcome): string {
+  const tail = Buffer.from((stderr?.tail_base64 || stdout?.tail_base64) ?? '', 'base64');
+  const [line = ''] = tail.toString().trimEnd().split('\n').slice(-1);
+  const how = exitCode === null ? `was killed by ${signal}` : `exited with status ${exitCode}`;
+  return line === '' ? `the process ${how}` : `the process ${how}: ${line.slice(-200)}`;
+}
+
+/** The readiness of an attempt that accepts connections, according to its node's health check. */
+export const Readiness = Type.Object({
+  is_ready: Type.Boolean(),
+  /** The health check has failed too often. Absent while the attempt is still starting. */
+  is_unhealthy: Type.Optional(Type.Boolean()),
+  /** The spec selects the health check of the image, but the image has none. */
+  lacks_check: Type.Optional(Type.Boolean()),
+  /** Whether the attempt was started in its own network namespace. Older nodes omit this field. */
+  has_own_network: Type.Optional(Type.Boolean()),
+  /** The attempt's ports on the node's loopback addresses, by their names in the spec. */
+  ports: Type.Record(Type.String(), Type.Integer({ minimum: 1, maximum: 65_535 })),
+  /** Human-readable reason why the attempt is not ready. */
+  reason: Type.Optional(Type.String({ maxLength: 1024 })),
+});
+export type Readiness = Static<typeof Readiness>;
+
+/** The name of the subject that stands for the task's standard output. No output file can have it. */
+export const stdoutName = '/dev/stdout';

@@ -1,0 +1,626 @@
+/**
+ * The schema of a task spec. It is the body of `POST /api/v1/tasks`, the stored spec and, with
+ * inputs resolved, the payload of `task_assign`. Fields are in snake case because the same object
+ * is used in the API, the store and the control link.
+ */
+
+import { optional, type Static, Type } from '../../lib/schema.ts';
+import { memoryLimits } from '../memory/limits.ts';
+import { apiRoles } from '../roles.ts';
+import { BuildOptions } from '../runtimes/build-options.ts';
+import { ContainerOptions } from '../runtimes/container-options.ts';
+import { isolationNames } from '../runtimes/isolation.ts';
+import { ProjectNetwork } from '../runtimes/project-network.ts';
+import { taskLimits } from './limits.ts';
+
+export const priorities = { low: 1, normal: 2, high: 3, urgent: 4 } as const;
+export type PriorityName = keyof typeof priorities;
+
+/** Strategies for choosing among the nodes that have capacity for a task. */
+export const placements = ['pack', 'spread'] as const;
+
+/**
+ * Rejects unknown properties. Without this, a `Type.Record` accepts keys that do not match its
+ * pattern.
+ */
+const closed = { additionalProperties: false } as const;
+/** A string of at most `max` characters without NUL, which would terminate a C string. */
+const text = (max: number, description: string) =>
+  Type.String({ minLength: 1, maxLength: max, pattern: '^[^\\u0000]*$', description });
+const name = (max: number, description: string) =>
+  Type.String({ maxLength: max, pattern: '^[A-Za-z0-9][A-Za-z0-9._-]*$', description });
+/**
+ * A relative path in the working directory, without `..` or NUL. For `\x…` escapes see
+ * `byte-names.ts`.
+ */
+const relativePath = (description: string) =>
+  Type.String({
+    minLength: 1,
+    maxLength: taskLimits.pathLengthMax,
+    // Use `[\s\S]`, because `.` stops at a newline and `a\n/../b` must be rejected too.
+    pattern: '^(?!/)(?!([\\s\\S]*/)?\\.\\.(/|$))([^\\u0000\\\\]|\\\\x(5C|[89A-F][0-9A-F]))+$',
+    description,
+  });
+export const Sha256 = Type.String({
+  pattern: '^[0-9a-f]{64}$',
+  description: 'SHA-256, lower-case hex',
+});
+
+export const SecretName = name(taskLimits.secretNameLengthMax, 'secret name, e.g. DB_PASSWORD');
+
+export const VolumeName = name(taskLimits.secretNameLengthMax, 'volume name, e.g. data');
+
+export const FileRef = Type.Object(
+  {
+    path: relativePath('path of the file in the working directory'),
+    sha256: Sha256,
+    size_bytes: Type.Integer({ minimum: 0, maximum: taskLimits.blobBytesMax }),
+    mode: Type.Optional(
+      Type.Integer({ minimum: 0, maximum: 0o777, description: 'permission bits' }),
+    ),
+  },
+  closed,
+);
+export type FileRef = Static<typeof FileRef>;
+
+const mountPoint = Type.String({ maxLength: taskLimits.pathLengthMax, pattern: '^/[^\\u0000]+$' });
+
+export const VolumeMount = Type.Object(
+  {
+    name: VolumeName,
+    target: mountPoint,
+    ...optional({
+      read_only: Type.Boolean(),
+      subpath: relativePath('directory or file in the volume to mount instead of its root'),
+      no_copy: Type.Boolean({
+        description: 'do not copy the image’s files at the mount point into an empty volume',
+      }),
+      seed: Type.Array(FileRef, {
+        maxItems: taskLimits.filesPerTaskMax,
+        description: 'uploaded files with which an empty volume is filled',
+      }),
+    }),
+  },
+  closed,
+);
+export type VolumeMount = Static<typeof VolumeMount>;
+
+export const HostMount = Type.Object(
+  {
+    source: text(
+      taskLimits.pathLengthMax,
+      'absolute path of a directory or file in a shared directory, or `NAME` or `NAME/PATH` for a shared file system',
+    ),
+    target: mountPoint,
+    ...optional({
+      writable: Type.Boolean({ description: 'requires a directory that is shared with --write' }),
+      create: Type.Boolean({
+        description:
+          'create a missing source directory; requires a directory that is shared with --write',
+      }),
+    }),
+  },
+  closed,
+);
+export type HostMount = Static<typeof HostMount>;
+
+export const FileMount = Type.Object(
+  {
+    target: mountPoint,
+    sha256: Sha256,
+    size_bytes: FileRef.properties.size_bytes,
+    mode: FileRef.properties.mode,
+  },
+  closed,
+);
+export type FileMount = Static<typeof FileMount>;
+
+/** A file that a task produced. */
+export const OutputFile = Type.Object(
+  {
+    ...FileRef.properties,
+    packed_files: Type.Optional(
+      Type.Integer({
+        minimum: 1,
+        maximum: taskLimits.outputFilesMax,
+        description:
+          'number of files in this tar archive; set only if the outputs were archived because there were too many to list',
+      }),
+    ),
+  },
+  closed,
+);
+export type OutputFile = Static<typeof OutputFile>;
+
+/** Name of the file in the working directory to which a task can write its progress. */
+export const progressFile = '.muster-progress';
+
+/** Notification channels, with the same names as for alerts. */
+export const taskNotificationChannels = [
+  'all',
+  'browser',
+  'email',
+  'ntfy',
+  'webhook',
+  'command',
+] as const;
+
+export const TaskSpec = Type.Object(
+  {
+    name: Type.Optional(text(taskLimits.taskNameLengthMax, 'display name')),
+    driver: Type.Optional(Type.Enum(['exec'], { default: 'exec' })),
+    command: Type.Array(
+      Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
+      {
+        description:
+          'program and arguments, run without a shell; may be empty with an image, to use the image’s default command',
+      },
+    ),
+    ...optional({
+      image: Type.String({
+        minLength: 1,
+        maxLength: taskLimits.pathLengthMax,
+        pattern: '^[^\\u0000]*$',
+        description:
+          'container image to run in: a registry image such as `python:3`, or an input file such as `./site.tar`',
+      }),
+      entrypoint: Type.Array(
+        Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
+        {
+          maxItems: 1024,
+          description:
+            'overrides the image’s entrypoint, which precedes the command; an empty list removes it',
+        },
+      ),
+      build: BuildOptions,
+      container: ContainerOptions,
+      allow_privileged: Type.Boolean({
+        description:
+          'allow the privileged settings in `container`; requires the admin role and the consent of the node’s owner',
+      }),
+      env: Type.Record(
+        Type.String({ pattern: '^[A-Za-z_][A-Za-z0-9_]*$', maxLength: 256 }),
+        Type.String({ maxLength: taskLimits.argumentBytesMax, pattern: '^[^\\u0000]*$' }),
+        // `checkSpec` validates the names, so that the error can explain the problem.
+        { additionalProperties: true, maxProperties: taskLimits.environmentVariablesMax },
+      ),
+      secrets: Type.Record(
+        SecretName,
+        Type.String({
+          maxLength: 256,
+          pattern: '^([A-Za-z_][A-Za-z0-9_]*|/run/secrets/[A-Za-z0-9][A-Za-z0-9._-]*)$',
+        }),
+        {
+          maxProperties: taskLimits.secretsPerTaskMax,
+          description:
+            'maps a secret name to the environment variable, or the file under /run/secrets, that receives its value',
+        },
+      ),
+      volumes: Type.Union(
+        [
+          Type.Array(VolumeMount, { maxItems: taskLimits.mountsPerTaskMax }),
+          Type.Record(VolumeName, mountPoint, { maxProperties: taskLimits.mountsPerTaskMax }),
+        ],
+        {
+          description:
+            'volumes to mount, as a list or as a map from name to mount point; a volume outlives the task and stays on the node where it was created',
+        },
+      ),
+      mounts: Type.Union(
+        [
+          Type.Array(HostMount, { maxItems: taskLimits.mountsPerTaskMax }),
+          Type.Record(mountPoint, mountPoint, { maxProperties: taskLimits.mountsPerTaskMax }),
+        ],
+        {
+          description:
+            'shared host directories to mount, as a list or as a map from host path to read-only mount point; the task runs on a node that shares them',
+        },
+      ),
+      files: Type.Array(FileMount, {
+        maxItems: taskLimits.mountsPerTaskMax,
+        description: 'uploaded files, each mounted read-only at its target',
+      }),
+      notify: Type.Array(Type.Enum([...taskNotificationChannels]), {
+        maxItems: 4,
+        description:
+          'notification channels to use when the task ends: the cluster’s alert channels and browsers',
+      }),
+      caches: Type.Array(VolumeName, {
+        maxItems: taskLimits.cachesPerTaskMax,
+        description:
+          'directories under `~/.cache`, such as `pip`, that persist on a node for later tasks of the same account',
+      }),
+      workdir: text(
+        taskLimits.pathLengthMax,
+        'directory in which the command starts: absolute, or relative to the working directory',
+      ),
+      lifetime: Type.Enum(['task', 'service'], {
+        description:
+          'a `service` is restarted whenever it exits, unless `restart` is set; default: `task`',
+      }),
+      restart: Type.Enum(['always', 'on-failure', 'no'], {
+        description:
+          'services only: when a replica that exits is restarted; `max_retries` limits `on-failure`; default: `always`',
+      }),
+      ports: Type.Record(
+        Type.String({ pattern: '^[a-z][a-z0-9_]*$', maxLength: taskLimits.portNameLengthMax }),
+        Type.Object(
+          {
+            ...optional({
+              number: Type.Integer({
+                minimum: 1,
+                maximum: 65_535,
+                description: 'fixed port on which the program listens; default: a free port',
+              }),
+              publish: Type.Integer({
+                minimum: 1,
+                maximum: 65_535,
+                description: 'services only: port on every gateway that forwards to this port',
+              }),
+              publish_address: Type.String({
+                maxLength: 45,
+                description:
+                  'IP address on which gateways publish the port, such as 127.0.0.1; default: the gateway’s address',
+              }),
+              protocol: Type.Enum(['tcp', 'udp'], { description: 'default: tcp' }),
+              private: Type.Boolean({
+                description:
+                  'true: the port has no gateway route and is reachable only through a link',
+              }),
+            }),
+          },
+          closed,
+        ),
+        {
+          maxProperties: taskLimits.portsPerTaskMax,
+          description:
+            'named listening ports, available in the environment and arguments as `MUSTER_PORT_NAME`; the first is also `PORT`',
+        },
+      ),
+      links: Type.Record(
+        Type.String({ pattern: '^[a-z0-9]([a-z0-9-]*[a-z0-9])?$', maxLength: 63 }),
+        Type.Integer({ minimum: 1, maximum: 65_535 }),
+        {
+          maxProperties: taskLimits.linksPerTaskMax,
+          description:
+            'services that the task can reach by name, each on the given port: { db: 5432 }',
+        },
+      ),
+      project_network: ProjectNetwork,
+      health: Type.Object(
+        {
+          ...optional({
+            http: Type.String({
+              maxLength: 1024,
+              pattern: '^/[\\x21-\\x7e]*$',
+              description: 'HTTP path on the first port; a status below 400 is healthy',
+            }),
+            command: Type.Array(Type.String({ maxLength: 16_384 }), {
+              minItems: 1,
+              maxItems: 1024,
+              description: 'command to run in the task’s sandbox; exit status 0 is healthy',
+            }),
+            from_image: Type.Enum(['or_none', 'or_port'], {
+              description:
+                'run the image’s `HEALTHCHECK`, whose settings the other fields override; if it has none, the task is ready as soon as it runs (`or_none`) or when its first port accepts connections (`or_port`)',
+            }),
+            interval_ms: Type.Integer({
+              minimum: 100,
+              maximum: 3_600_000,
+              description: 'default 5000',
+            }),
+            timeout_ms: Type.Integer({
+              minimum: 100,
+              maximum: 600_000,
+              description: 'default 5000',
+            }),
+            start_ms: Type.Integer({
+              minimum: 1000,
+              maximum: taskLimits.timeoutMsMax,
+              description:
+                'time allowed for the first successful check; default 120000; not used with `start_period_ms`',
+            }),
+            start_period_ms: Type.Integer({
+              minimum: 0,
+              maximum: taskLimits.timeoutMsMax,
+              description:
+                'selects Docker’s schedule: the first check runs after one interval, and failures do not count during this period',
+            }),
+            start_interval_ms: Type.Integer({
+              minimum: 100,
+              maximum: 3_600_000,
+              description: 'interval during `start_period_ms`; default 5000',
+            }),
+            retries: Type.Integer({
+              minimum: 1,
+              maximum: 100_000,
+              description: 'consecutive failed checks after which the task is unhealthy; default 3',
+            }),
+            on_unhealthy: Type.Enum(['restart', 'unready'], {
+              description:
+                '`unready` keeps an unhealthy task running, without requests, until a check passes; default `restart`',
+            }),
+            disable: Type.Boolean({ description: 'true: the task is ready as soon as it runs' }),
+          }),
+        },
+        {
+          ...closed,
+          description: 'health check; default: the first port accepts connections',
+        },
+      ),
+      stdin: Type.Enum(['none', 'stream'], {
+        description:
+          'with `stream`, the client sends stdin to PUT /api/v1/tasks/{id}/stdin; a retry reads the input again from the start',
+      }),
+      terminal: Type.Boolean({
+        description:
+          'run the command on a terminal, starting when a client first attaches: GET /api/v1/attach?task={id}',
+      }),
+      start_at: Type.String({
+        maxLength: 40,
+        pattern: '^\\d{4}-\\d\\d-\\d\\dT[0-9:.]+(Z|[+-]\\d\\d:?\\d\\d)$',
+        description: 'earliest start time, ISO 8601',
+      }),
+      after: Type.Record(
+        Type.String({ pattern: '^[^\\u0000]+$', maxLength: taskLimits.taskNameLengthMax }),
+        Type.Enum(['ok', 'any', 'failed']),
+        {
+          maxProperties: taskLimits.batchTasksMax,
+          description:
+            'tasks and job arrays to wait for, by id or by name within one submission, each with its required outcome; ' +
+            'the task is cancelled if one has a different outcome',
+        },
+      ),
+      sync: Type.Object(
+        {
+          archives: Type.Array(
+            Type.Object({ sha256: Sha256, size_bytes: FileRef.properties.size_bytes }, closed),
+            {
+              maxItems: taskLimits.syncArchivesMax,
+              description: 'uploaded, uncompressed tar archives',
+            },
+          ),
+          files: Type.Optional(
+            Type.Integer({
+              minimum: 0,
+              maximum: taskLimits.syncEntriesMax,
+              description: 'number of files in the archives, for display',
+            }),
+          ),
+        },
+        {
+          ...closed,
+          description:
+            'a directory tree to extract into the working directory; an input with the same path takes precedence',
+        },
+      ),
+      setup: text(
+        taskLimits.argumentBytesMax,
+        'shell command that builds an environment in the working directory, once per node, account and set of lock files; it has network access unless `network` is false',
+      ),
+      inputs: Type.Array(FileRef, { maxItems: taskLimits.filesPerTaskMax }),
+      outputs: Type.Array(relativePath('a file, a directory or a glob, e.g. out/*'), {
+        maxItems: taskLimits.filesPerTaskMax,
+      }),
+      checkpoint: Type.Object(
+        {
+          path: relativePath('directory in the working directory, e.g. ckpt'),
+          ...optional({
+            interval_ms: Type.Integer({
+              minimum: 1000,
+              maximum: taskLimits.timeoutMsMax,
+              description: 'time between periodic saves; default 300000',
+            }),
+            resume_from: name(
+              64,
+              'id of a finished task whose checkpoint the first attempt receives',
+            ),
+          }),
+        },
+        {
+          ...closed,
+          description:
+            'a directory that is saved periodically and when an attempt ends, and restored for the next attempt',
+        },
+      ),
+      memory_inputs: Type.Record(
+        relativePath('path of the file in the working directory'),
+        Type.String({ pattern: '^[0-9a-f]{16}$' }),
+        {
+          maxProperties: memoryLimits.memoryFilesPerTaskMax,
+          description:
+            'maps a file path to the handle of a remote memory region, which is read directly from its node',
+        },
+      ),
+      memory_outputs: Type.Array(
+        Type.String({
+          minLength: 1,
+          maxLength: 40,
+          pattern: '^(?!/)(?!(.*/)?\\.\\.(/|$))[A-Za-z0-9._/-]+$',
+        }),
+        {
+          maxItems: memoryLimits.memoryFilesPerTaskMax,
+          description:
+            'files to store in remote memory for a day, labelled with the task id and their path',
+        },
+      ),
+      resources: Type.Object(
+        {
+          ...optional({
+            cpus: Type.Number({
+              exclusiveMinimum: 0,
+              maximum: 4096,
+              description:
+                'CPU cores to reserve (default: 1, or 0 for a service); if set, also the CPU limit',
+            }),
+            memory_bytes: Type.Integer({
+              minimum: 1 << 20,
+              maximum: 2 ** 50,
+              description: 'memory to reserve (default: 64 MiB); if set, also the memory limit',
+            }),
+            disk_bytes: Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1 }),
+            gpus: Type.Integer({
+              minimum: 0,
+              maximum: 64,
+              description:
+                'number of GPUs; exclusive unless gpu_memory_bytes is set, which allows sharing',
+            }),
+            gpu_memory_bytes: Type.Integer({
+              minimum: 1 << 20,
+              maximum: 2 ** 50,
+              description: 'free memory that each GPU must have; it is reserved for the task',
+            }),
+            gpu_compute_capability: Type.Number({
+              minimum: 1,
+              maximum: 99,
+              description: 'minimum compute capability, e.g. 8.6',
+            }),
+          }),
+        },
+        closed,
+      ),
+      limits: Type.Object(
+        {
+          cpus: Type.Optional(
+            Type.Number({
+              exclusiveMinimum: 0,
+              maximum: 4096,
+              description: 'CPU limit that reserves nothing; default: `resources.cpus`',
+            }),
+          ),
+          memory_bytes: Type.Optional(
+            Type.Integer({
+              minimum: 1 << 20,
+              maximum: 2 ** 50,
+              description: 'memory limit that reserves nothing; default: `resources.memory_bytes`',
+            }),
+          ),
+          pids: Type.Optional(Type.Integer({ minimum: 1, maximum: 4_194_304 })),
+          file_size_bytes: Type.Optional(Type.Integer({ minimum: 0, maximum: 2 ** 53 - 1 })),
+          output_bytes: Type.Optional(
+            Type.Integer({ minimum: 0, maximum: taskLimits.outputBytesMax }),
+          ),
+        },
+        closed,
+      ),
+      requirements: Type.Object(
+        {
+          ...optional({
+            node: text(
+              taskLimits.selectorLengthMax,
+              'node name, id or selector, such as `vram>8g os:debian -rack:2`',
+            ),
+            platform: name(32, 'linux, android, windows or darwin; by default linux or android'),
+            architecture: name(32, 'x64, arm64 …'),
+            tags: Type.Array(name(64, 'tag'), {
+              maxItems: 32,
+              description: 'the node must have all of these tags',
+            }),
+          }),
+        },
+        closed,
+      ),
+      isolation: Type.Enum([...isolationNames], {
+        description: 'isolation level; default: the highest that the node supports, up to sandbox',
+      }),
+      network: Type.Boolean({
+        description:
+          'allow outbound network access from the task’s own network namespace; default false',
+      }),
+      host_network: Type.Boolean({
+        description:
+          'run in the node’s network namespace, with access to its loopback addresses; requires the operator role unless the node allows it for everyone; false: a task with ports runs only on nodes that can isolate them',
+      }),
+      nodes: Type.Integer({
+        minimum: 1,
+        maximum: taskLimits.jobNodesMax,
+        description:
+          'run as a multi-node job on this many nodes at once; implies `host_network`, and `resources` apply to each node; submit it to POST /api/v1/arrays',
+      }),
+      processes_per_node: Type.Integer({
+        minimum: 1,
+        maximum: 4096,
+        description:
+          'multi-node jobs only: processes that torchrun or MPI starts on each node; default: one per GPU, or 1',
+      }),
+      mpi: Type.Boolean({
+        description: 'multi-node jobs only: start the command with MPICH’s mpiexec on all nodes',
+      }),
+      placement: Type.Enum([...placements], {
+        description:
+          'pack: the fullest node that fits; spread: the emptiest node, away from other tasks of the same group. ' +
+          'Default: the emptiest node',
+      }),
+      priority: Type.Enum(['low', 'normal', 'high', 'urgent']),
+      preemptible: Type.Boolean({
+        description:
+          'an urgent task may stop this task, which is then queued again without using up a retry',
+      }),
+      timeout_ms: Type.Integer({
+        minimum: 1,
+        maximum: taskLimits.timeoutMsMax,
+        description: 'wall-clock limit of one attempt',
+      }),
+      grace_ms: Type.Integer({
+        minimum: 0,
+        maximum: taskLimits.graceMsMax,
+        description:
+          'grace period between SIGTERM and SIGKILL; default 10000; the owner of a node may set a lower limit',
+      }),
+      max_retries: Type.Integer({
+        minimum: 0,
+        maximum: taskLimits.retriesMax,
+        description:
+          'maximum number of retries (default: 0); lost attempts are always replaced and do not count',
+      }),
+      retry_on: Type.Array(Type.Enum(['failed', 'timeout']), {
+        maxItems: 2,
+        description: 'outcomes that are retried; default failed and timeout',
+      }),
+      retry_delay_ms: Type.Integer({
+        minimum: 0,
+        maximum: taskLimits.timeoutMsMax,
+        description: 'initial retry backoff, doubled after each retry; default 1000',
+      }),
+      on_oom: Type.Enum(['fail', 'continue'], {
+        description:
+          'outcome if the OOM killer terminates a process but the command still exits with 0; default fail',
+      }),
+      on_disconnect: Type.Enum(['reschedule', 'exclusive', 'wait']),
+      replace_after_ms: Type.Integer({ minimum: 1000, maximum: taskLimits.timeoutMsMax }),
+      allow_untrusted: Type.Boolean({
+        description:
+          'allow untrusted nodes, which can read the task and forge its results; has no effect with secrets, volumes or links',
+      }),
+      receipt: Type.Boolean({
+        description:
+          'have the node sign a receipt for the result; default: true with `outputs`, `reuse` or `verify`',
+      }),
+      reuse: Type.Boolean({
+        description:
+          'take the result of an identical task of the same account instead of running, if there is one',
+      }),
+      verify: Type.Integer({
+        minimum: 2,
+        maximum: taskLimits.verifyNodesMax,
+        description: 'run the task on different nodes until this many report the same result',
+      }),
+      role_max: Type.Enum([...apiRoles], {
+        description:
+          'highest role that policies and nodes see for this work; the controller sets it if the submitting key or node has a lower role than its user',
+      }),
+      queue_if_unsatisfiable: Type.Boolean({
+        description: 'queue the task even if no known node could ever run it',
+      }),
+    }),
+  },
+  closed,
+);
+export type TaskSpec = Static<typeof TaskSpec>;
+/** The outcome that a task requires of a dependency. */
+export type DependencyCondition = NonNullable<TaskSpec['after']>[string];
+
+/** Returns the input path of an image (`./site.tar` → `site.tar`), or null for a registry image. */
+export function inputOfImage(image: string): string | null {
+  return image.startsWith('./') ? image.slice(2) : null;
+}

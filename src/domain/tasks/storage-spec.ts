@@ -1,0 +1,90 @@
+/**
+ * Reads the storage fields of a task spec. `volumes` and `mounts` are lists, but clients and stored specs
+ * may also use a map, so all other code reads them through these functions.
+ */
+
+import type { Wire } from '../../lib/schema.ts';
+import { shareNameOf } from '../nodes/shares.ts';
+import type { FileRef, HostMount, TaskSpec, VolumeMount } from './spec.ts';
+
+/** A shared empty list, which avoids allocations in the common case. */
+const none: readonly never[] = [];
+
+/** The storage fields, of a stored spec or of one in an API response. */
+interface StorageSpec {
+  readonly volumes?: readonly Wire<typeof VolumeMount>[] | Readonly<Record<string, string>>;
+  readonly mounts?: readonly HostMount[] | Readonly<Record<string, string>>;
+}
+
+const isList = (value: object): value is readonly unknown[] => Array.isArray(value);
+
+export function volumesOf({ volumes }: StorageSpec = {}): VolumeMount[] {
+  if (volumes === undefined) return [];
+  if (!isList(volumes)) return Object.entries(volumes).map(([name, target]) => ({ name, target }));
+  return volumes.map(({ seed, ...mount }) => ({ ...mount, ...(seed && { seed: [...seed] }) }));
+}
+
+export function hostMountsOf({ mounts }: StorageSpec): readonly HostMount[] {
+  if (mounts === undefined) return none;
+  if (isList(mounts)) return mounts;
+  return Object.entries(mounts).map(([source, target]) => ({ source, target }));
+}
+
+/** The names of the volumes that any of the specs mounts, without duplicates. */
+export function mountedVolumesOf(
+  ...specs: readonly (StorageSpec | undefined)[]
+): readonly string[] {
+  if (specs.every((spec) => spec?.volumes === undefined)) return none;
+  return [...new Set(specs.flatMap((spec) => volumesOf(spec).map(({ name }) => name)))];
+}
+
+/** The names of the volumes that the spec mounts for writing. */
+export function writtenVolumesOf(spec: StorageSpec): readonly string[] {
+  return volumesOf(spec).flatMap(({ name, read_only: isReadOnly }) => (isReadOnly ? [] : name));
+}
+
+/** Every uploaded blob that the spec refers to: inputs, synced archives, mounted files and seeds. */
+export function blobsOf(
+  spec: Pick<TaskSpec, 'inputs' | 'sync' | 'files' | 'volumes'>,
+): readonly FileRef[] {
+  const { inputs = none, files = none, sync, volumes } = spec;
+  if (files.length === 0 && sync === undefined && volumes === undefined) return inputs;
+  return [
+    ...inputs,
+    ...(sync?.archives ?? none).map((blob, index) => ({ path: `sync archive ${index}`, ...blob })),
+    ...files.map(({ target, ...blob }) => ({ path: target, ...blob })),
+    ...volumesOf(spec).flatMap(({ seed = [] }) => seed),
+  ];
+}
+
+/** Whether the spec writes to a shared file system (`named`), or to a directory of one node (`local`). */
+export function writesToShare(spec: StorageSpec, kind: 'named' | 'local'): boolean {
+  return hostMountsOf(spec).some(
+    ({ source, writable }) =>
+      writable && (shareNameOf(source) === undefined) === (kind === 'local'),
+  );
+}
+
+/**
+ * How a task shares its volumes with other tasks that run at the same time:
+ * - `reader`: it mounts them read-only, and conflicts with no task.
+ * - `service:NAME`: it conflicts only with batch tasks, and with other replicas of the same service.
+ * - `exclusive`: it conflicts with every task that writes.
+ */
+export type VolumeAccess = 'reader' | 'exclusive' | `service:${string}`;
+
+export function volumeAccessOf(spec: TaskSpec): VolumeAccess {
+  if (spec.volumes === undefined || writtenVolumesOf(spec).length === 0) return 'reader';
+  const isService = spec.lifetime === 'service' || spec.project_network !== undefined;
+  return isService ? `service:${spec.name ?? ''}` : 'exclusive';
+}
+
+export function accessConflicts(a: VolumeAccess, b: VolumeAccess): boolean {
+  if (a === 'reader' || b === 'reader') return false;
+  return a === b || a === 'exclusive' || b === 'exclusive';
+}
+
+/** Whether the spec uses storage fields in a form that earlier versions reject. */
+export function usesMountLists({ volumes, mounts, files }: TaskSpec): boolean {
+  return Array.isArray(volumes) || Array.isArray(mounts) || files !== undefined;
+}

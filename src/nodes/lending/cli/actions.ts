@@ -1,0 +1,220 @@
+/** Handlers for `muster lend` and `muster shares`. */
+import { realpath } from 'node:fs/promises';
+import { resolve } from 'node:path';
+import type { Cli } from '../../../cli/cli.ts';
+import { columnsOf, columnsWithin, type View } from '../../../cli/render/column.ts';
+import type { LendingChange, LendingRules } from '../../../domain/nodes/lending-rules.ts';
+import { type Shares, shareNamePattern } from '../../../domain/nodes/shares.ts';
+import { formatDuration } from '../../../lib/duration.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { formatSize } from '../../../lib/size.ts';
+import type { LendingView } from '../../api.ts';
+import { lentText, nextChangeText } from '../../cli/views.ts';
+import { changedShares, type OwnerChange } from '../model/approval.ts';
+
+type Arguments = readonly string[];
+interface NodeFlag {
+  readonly node?: string;
+}
+
+export async function showLending(cli: Cli, _: Arguments, { node }: NodeFlag): Promise<void> {
+  if (node === undefined) {
+    const local = await (await cli.localClient()).request('GET /node/lending');
+    return await cli.showOne(lendingView, local);
+  }
+  const { name, lending } = await cli.request('GET /nodes/:id', { id: node });
+  if (lending !== null) return await cli.showOne(lendingView, lending);
+  throw new MusterError('UNAVAILABLE', `${name} has not reported its lending state`, {
+    suggestion: 'the node may never have connected; see: muster nodes show',
+  });
+}
+
+export async function lendOn(cli: Cli, _: Arguments, { node }: NodeFlag): Promise<void> {
+  await changeLending(cli, { is_on: true }, node);
+}
+
+export async function lendOff(
+  cli: Cli,
+  _: Arguments,
+  { for: forMs, node }: NodeFlag & { readonly for?: number },
+): Promise<void> {
+  await changeLending(
+    cli,
+    { is_on: false, ...(forMs !== undefined && { off_for_ms: forMs }) },
+    node,
+  );
+}
+
+/** Parsed flags of `lend set`. */
+interface RuleFlags extends NodeFlag {
+  readonly hours?: string;
+  readonly idle?: number | 'off';
+  readonly sleepAfter?: number | 'off';
+  readonly mains?: 'on' | 'off';
+  readonly battery?: number | 'off';
+  readonly temperature?: number | 'off';
+  readonly cpus?: number | 'all';
+  readonly memory?: number | 'all';
+  readonly whenClosed?: LendingRules['when_closed'];
+  readonly privileged?: 'on' | 'off';
+  readonly admins?: 'on' | 'off';
+}
+
+export async function setLending(cli: Cli, _: Arguments, flags: RuleFlags): Promise<void> {
+  const { hours, idle, mains, battery, temperature, cpus, memory, whenClosed, admins } = flags;
+  const update: LendingChange = {
+    ...(hours !== undefined && { hours: hours === 'always' ? null : hours }),
+    ...(idle !== undefined && { idle_ms: numberOf(idle) }),
+    ...(flags.sleepAfter !== undefined && { sleep_after_ms: numberOf(flags.sleepAfter) }),
+    ...(mains !== undefined && { mains_only: mains === 'on' }),
+    ...(battery !== undefined && { battery_min: numberOf(battery) }),
+    ...(temperature !== undefined && { temperature_max: numberOf(temperature) }),
+    ...(cpus !== undefined && { cpus: numberOf(cpus) }),
+    ...(memory !== undefined && { memory_bytes: numberOf(memory) }),
+    ...(whenClosed !== undefined && { when_closed: whenClosed }),
+    ...(flags.privileged !== undefined && { privileged: flags.privileged === 'on' }),
+    ...(admins !== undefined && { admins: admins === 'on' }),
+  };
+  if (Object.keys(update).length === 0) {
+    throw new MusterError('INVALID_ARGUMENT', 'no lending rule specified', {
+      suggestion: "for example: muster lend set --hours '19:00-07:00'; see: muster lend set --help",
+    });
+  }
+  await changeLending(cli, update, flags.node);
+}
+
+/** Converts the keywords `off` and `all` to null, which removes the rule. */
+function numberOf(value: number | string): number | null {
+  return typeof value === 'number' ? value : null;
+}
+
+interface ShareFlags {
+  readonly write?: boolean;
+  readonly readOnly?: boolean;
+  readonly as?: string;
+}
+
+export async function share(cli: Cli, [directory]: Arguments, flags: ShareFlags): Promise<void> {
+  const { write: isWritable = false, readOnly, as: name } = flags;
+  const invalid = (message: string, suggestion: string) =>
+    new MusterError('INVALID_ARGUMENT', message, { suggestion });
+  if (isWritable && readOnly)
+    throw invalid('--write contradicts --read-only', 'remove one of them');
+  if (name !== undefined && !new RegExp(shareNamePattern).test(name))
+    throw invalid(
+      `--as: invalid name ${JSON.stringify(name)}`,
+      'use letters, digits, ".", "_" and "-"',
+    );
+  if (directory === undefined && (isWritable || name !== undefined))
+    throw invalid('no directory specified', 'for example: muster shares create /srv/media --write');
+  const client = await cli.localClient();
+  const before = (await client.request('GET /node/lending')).rules;
+  if (directory === undefined) return await showShares(cli, before);
+  const path = await realpath(directory).catch(() => resolve(directory));
+  const change = { share: path, isWritable, name };
+  await showShares(cli, (await changeLocally(cli, change, changedShares(before, change))).rules);
+}
+
+export async function unshare(cli: Cli, [directory = '']: Arguments): Promise<void> {
+  const change = { unshare: resolve(directory) };
+  const { withApproval } = await cli.daemonCode.commands();
+  // Withdraw root's approval first, even if the daemon fails or no longer lists the directory.
+  const { before, rules } = await withApproval(cli.home, change, async () => {
+    const client = await cli.localClient();
+    const { rules: listed } = await client.request('GET /node/lending');
+    const view = await client.request('POST /node/lending', changedShares(listed, change));
+    return { before: listed, rules: view.rules };
+  });
+  if (!before.directories?.includes(change.unshare)) {
+    throw new MusterError('NOT_FOUND', `the directory ${change.unshare} is not shared`, {
+      details: `shared directories: ${before.directories?.join(', ') || 'none'}`,
+    });
+  }
+  await showShares(cli, rules);
+}
+
+async function showShares(cli: Cli, shares: Shares): Promise<void> {
+  const named = Object.entries(shares.named_directories ?? {});
+  const view = {
+    id: (path: string) => path,
+    columns: [
+      { key: 'directory', value: String },
+      {
+        key: 'access',
+        value: (path: string) => (shares.writable_directories?.includes(path) ? 'write' : 'read'),
+      },
+      { key: 'name', value: (path: string) => named.find(([, it]) => it === path)?.[0] ?? '' },
+    ],
+  };
+  await cli.showList(
+    view,
+    shares.directories ?? [],
+    'no shared directories; share one with: muster shares create /mnt/models',
+  );
+}
+
+async function changeLocally(
+  cli: Cli,
+  change: OwnerChange,
+  update: LendingChange,
+): Promise<LendingView> {
+  const { withApproval } = await cli.daemonCode.commands();
+  return await withApproval(cli.home, change, async () =>
+    (await cli.localClient()).request('POST /node/lending', update),
+  );
+}
+
+async function changeLending(cli: Cli, update: LendingChange, node?: string): Promise<void> {
+  if (node === undefined)
+    return await cli.showOne(lendingView, await changeLocally(cli, { rules: update }, update));
+  await cli.showOne(
+    lendingView,
+    await cli.request('POST /nodes/:id/lending', { id: node, ...update }),
+  );
+}
+
+type Rules = LendingView['rules'];
+const onOff = (value: boolean) => (value ? 'on' : 'off');
+
+/** Columns for the lending rules, named after the flags that set them. */
+const ruleColumns = columnsOf<Rules>({
+  hours: { none: 'always' },
+  idle_ms: {
+    title: 'idle',
+    as: (ms) => `after ${formatDuration(ms)} of inactivity`,
+    none: 'off',
+  },
+  sleep_after_ms: {
+    title: 'sleep after',
+    value: ({ sleep_after_ms: ms }) => (ms ? formatDuration(ms) : 'off'),
+  },
+  mains_only: { title: 'mains', as: onOff },
+  battery_min: { title: 'battery', as: (min) => `at least ${min} %`, none: 'off' },
+  temperature_max: { title: 'temperature', as: (max) => `at most ${max} °C`, none: 'off' },
+  when_closed: {},
+  privileged: {
+    value: ({ privileged }) => privileged ?? false,
+    text: ({ privileged }) => onOff(privileged ?? false),
+  },
+  admins: { as: onOff },
+  directories: {
+    title: 'shares',
+    value: ({ directories }) => directories?.join(' ') ?? '',
+    text: ({ directories }) => directories?.join(', ') || 'none',
+  },
+});
+
+const lendingView: View<LendingView> = {
+  id: ({ is_open: isOpen }) => onOff(isOpen),
+  columns: columnsOf<LendingView>({
+    is_open: {
+      title: 'lending',
+      text: lentText,
+      tone: ({ is_open: isOpen }) => (isOpen ? 'ok' : 'warning'),
+    },
+    next_change_at: { title: 'next change', text: nextChangeText },
+    cpus: {},
+    memory_bytes: { title: 'memory', as: formatSize },
+    rules: columnsWithin(({ rules }) => rules, ruleColumns),
+  }),
+};

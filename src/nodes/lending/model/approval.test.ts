@@ -1,0 +1,44 @@
+/** Tests the comparison of lending rules with those that root has approved. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { type LendingRules, unrestrictedLending } from '../../../domain/nodes/lending-rules.ts';
+import { assertApproved, corrections } from './approval.ts';
+
+type Rules = Partial<LendingRules>;
+const cases: readonly (readonly [stricter: Rules, looser: Rules])[] = [
+  [
+    { is_on: false, off_until: null },
+    { is_on: false, off_until: 2000 },
+  ],
+  [
+    { is_on: false, off_until: 2000 },
+    { is_on: false, off_until: 1000 },
+  ],
+  [{ is_on: false, off_until: 2000 }, {}],
+  [{ hours: 'sun 23:00-01:00' }, { hours: 'sun, mon 00:00-01:00' }],
+  [{ hours: 'mon-fri' }, {}],
+  [{ cpus: 1 }, { cpus: 2 }],
+  [{ memory_bytes: 1 << 30 }, {}],
+  [{ mains_only: true }, {}],
+  [{ battery_min: 50 }, { battery_min: 40 }],
+  [{ temperature_max: 60 }, {}],
+  [{ idle_ms: 60_000 }, {}],
+  [{ when_closed: 'return' }, { when_closed: 'pause' }],
+  [{ directories: ['/a'] }, { directories: ['/a', '/b'] }],
+];
+const full = (rules: Rules) => ({ ...unrestrictedLending, ...rules });
+
+test('each rule can be stricter than the approved one, but not looser', () => {
+  for (const [stricter, looser] of cases) {
+    assertApproved(full(stricter), full(stricter), 0);
+    assertApproved(full(stricter), full(looser), 0);
+    assert.throws(() => assertApproved(full(looser), full(stricter), 0), {
+      suggestion: /sudo muster/,
+    });
+    assert.deepEqual(corrections(full(looser), full(stricter), 0), stricter);
+  }
+});
+
+test('an approved pause no longer applies after its end', () => {
+  assertApproved(unrestrictedLending, full({ is_on: false, off_until: 2000 }), 2000);
+});

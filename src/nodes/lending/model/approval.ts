@@ -1,0 +1,168 @@
+/**
+ * Compares lending rules with those that root has approved. On a node that was started as root, the
+ * rules in effect can be stricter than the approved ones, but never looser.
+ */
+
+import { Hours } from '../../../domain/nodes/hours.ts';
+import {
+  closeActions,
+  type LendingChange,
+  type LendingRules,
+} from '../../../domain/nodes/lending-rules.ts';
+import type { Shares } from '../../../domain/nodes/shares.ts';
+import { MusterError } from '../../../lib/errors.ts';
+import { withExpiredPause } from './lending-gate.ts';
+
+/**
+ * A change that the machine's owner makes with the CLI. It names a single shared directory, because a list
+ * of them would come from the daemon.
+ */
+export type OwnerChange =
+  | { readonly rules: Omit<LendingChange, keyof Shares> }
+  | { readonly share: string; readonly isWritable?: boolean; readonly name?: string | undefined }
+  | { readonly unshare: string };
+
+const isAtMost = (value: number | null, max: number | null) =>
+  (value ?? Infinity) <= (max ?? Infinity);
+const isAtLeast = (value: number | null, min: number | null) => (value ?? 0) >= (min ?? 0);
+const hoursOf = (text: string | null) => Hours.parse(text ?? 'mon-sun');
+
+interface Comparison {
+  readonly name: Exclude<keyof LendingRules, 'admins' | 'off_until'>;
+  isWithin(rules: LendingRules, approved: LendingRules): boolean;
+  /** The arguments of `muster` with which root approves the rule. */
+  readonly command: string;
+}
+
+const comparisons: readonly Comparison[] = [
+  {
+    name: 'is_on',
+    isWithin: (rules, approved) =>
+      approved.is_on || (!rules.is_on && isAtMost(approved.off_until, rules.off_until)),
+    command: 'lend on',
+  },
+  {
+    name: 'hours',
+    isWithin: (rules, { hours }) => hours === null || hoursOf(hours).covers(hoursOf(rules.hours)),
+    command: 'lend set --hours HOURS',
+  },
+  {
+    name: 'cpus',
+    isWithin: (rules, approved) => isAtMost(rules.cpus, approved.cpus),
+    command: 'lend set --cpus N',
+  },
+  {
+    name: 'memory_bytes',
+    isWithin: (rules, approved) => isAtMost(rules.memory_bytes, approved.memory_bytes),
+    command: 'lend set --memory SIZE',
+  },
+  {
+    name: 'mains_only',
+    isWithin: (rules, approved) => rules.mains_only || !approved.mains_only,
+    command: 'lend set --mains off',
+  },
+  {
+    name: 'battery_min',
+    isWithin: (rules, approved) => isAtLeast(rules.battery_min, approved.battery_min),
+    command: 'lend set --battery PERCENT',
+  },
+  {
+    name: 'temperature_max',
+    isWithin: (rules, approved) => isAtMost(rules.temperature_max, approved.temperature_max),
+    command: 'lend set --temperature DEGREES',
+  },
+  {
+    name: 'idle_ms',
+    isWithin: (rules, approved) => isAtLeast(rules.idle_ms, approved.idle_ms),
+    command: 'lend set --idle DURATION',
+  },
+  {
+    name: 'sleep_after_ms',
+    isWithin: ({ sleep_after_ms: ms = null }, { sleep_after_ms: approvedMs = null }) =>
+      isAtMost(approvedMs, ms),
+    command: 'lend set --sleep-after DURATION',
+  },
+  {
+    name: 'when_closed',
+    isWithin: (rules, approved) =>
+      closeActions.indexOf(rules.when_closed) >= closeActions.indexOf(approved.when_closed),
+    command: 'lend set --when-closed ACTION',
+  },
+  {
+    name: 'privileged',
+    isWithin: (rules, approved) => !rules.privileged || approved.privileged === true,
+    command: 'lend set --privileged on',
+  },
+  {
+    name: 'directories',
+    isWithin: ({ directories = [] }, approved) =>
+      directories.every((path) => approved.directories?.includes(path)),
+    command: 'shares create DIR',
+  },
+  {
+    name: 'writable_directories',
+    isWithin: ({ writable_directories: writable = [] }, approved) =>
+      writable.every((path) => approved.writable_directories?.includes(path)),
+    command: 'shares create DIR --write',
+  },
+];
+
+/** Returns the shares after a directory has been shared with exactly these settings, or unshared. */
+export function changedShares(
+  before: Shares,
+  change: Exclude<OwnerChange, { readonly rules: unknown }>,
+): Required<Shares> {
+  const path = 'share' in change ? change.share : change.unshare;
+  const { isWritable = false, name } = 'share' in change ? change : {};
+  const listWith = (paths: readonly string[] = [], isListed = false) =>
+    [...paths.filter((other) => other !== path), ...(isListed ? [path] : [])].toSorted();
+  const named = Object.entries(before.named_directories ?? {}).filter(
+    ([, other]) => other !== path,
+  );
+  return {
+    directories: listWith(before.directories, 'share' in change),
+    writable_directories: listWith(before.writable_directories, isWritable),
+    named_directories: {
+      ...Object.fromEntries(named),
+      ...(name !== undefined && { [name]: path }),
+    },
+  };
+}
+
+function looserRules(rules: LendingRules, approved: LendingRules, wallMs: number) {
+  return comparisons.filter((each) => !each.isWithin(rules, withExpiredPause(approved, wallMs)));
+}
+
+/** Returns the values that must replace the rules which are looser than the approved ones. */
+export function corrections(
+  rules: LendingRules,
+  approved: LendingRules,
+  wallMs: number,
+): Partial<LendingRules> {
+  const directories = rules.directories?.filter((path) => approved.directories?.includes(path));
+  const writable_directories = rules.writable_directories?.filter((path) =>
+    approved.writable_directories?.includes(path),
+  );
+  const values = {
+    privileged: false,
+    sleep_after_ms: null,
+    ...approved,
+    directories,
+    writable_directories,
+  };
+  const names = looserRules(rules, approved, wallMs).flatMap(({ name }) =>
+    name === 'is_on' ? [name, 'off_until' as const] : [name],
+  );
+  return Object.fromEntries(names.map((name) => [name, values[name]]));
+}
+
+/** Throws PERMISSION_DENIED, with the command to run, if a rule is looser than the approved one. */
+export function assertApproved(rules: LendingRules, approved: LendingRules, wallMs: number): void {
+  const looser = looserRules(rules, approved, wallMs);
+  if (looser.length === 0) return;
+  const names = looser.map(({ name }) => name).join(', ');
+  throw new MusterError('PERMISSION_DENIED', 'only root on that machine may lend more of it', {
+    details: `the change exceeds the lending rules that root has set: ${names}`,
+    suggestion: `on that machine: ${looser.map(({ command }) => `sudo muster ${command}`).join('; ')}`,
+  });
+}

@@ -1,0 +1,364 @@
+/** Collects host information for `muster doctor`, and probes the TCP ports of other nodes. */
+
+import { constants } from 'node:fs';
+import { access, mkdtemp, open, readFile, rm, statfs } from 'node:fs/promises';
+import { connect } from 'node:net';
+import { arch, platform, release, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import type { ServerFacts } from '../../cluster/gossip/model/doctor-query.ts';
+import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
+import { findEngine } from '../../drivers/container/engine.ts';
+import { findMicrovmRequirements } from '../../drivers/microvm/requirements.ts';
+import { findOciRuntime } from '../../drivers/oci/support.ts';
+import { findPrograms } from '../../drivers/process/programs.ts';
+import { succeeds, toMusterError } from '../../lib/errors.ts';
+import { KernelFiles } from '../../lib/linux/kernel-files.ts';
+import { sendRequest } from '../../lib/net/http-request.ts';
+import { portableSystem } from '../../lib/operating-system.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import type { Endpoint } from '../../lib/ports/network.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
+import { describeFailure, findProgram, runProgram } from '../../lib/system/programs.ts';
+import { isDivided } from '../../lib/system/service-users.ts';
+import { MachineGpus } from '../../nodes/inventory/probes/machine-gpus.ts';
+import { PciGpus } from '../../nodes/inventory/probes/pci-gpus.ts';
+import { createTlsDialer } from '../../platform/link/tls/connection.ts';
+import { type MachineFacts, programNames } from './model/facts.ts';
+
+/** Install commands, keyed by package manager. */
+const installers = {
+  'apt-get': 'apt-get install',
+  dnf: 'dnf install',
+  apk: 'apk add',
+  pacman: 'pacman -S',
+  zypper: 'zypper install',
+};
+/**
+ * Sysctls that can disable unprivileged user namespaces, as [name, blocking value, allowing value].
+ */
+const namespaceSettings = [
+  ['kernel.apparmor_restrict_unprivileged_userns', '1', '0'],
+  ['kernel.unprivileged_userns_clone', '0', '1'],
+  ['user.max_user_namespaces', '0', '15000'],
+] as const;
+const commandTimeoutMs = 2000;
+
+/** Collects the host information that the current user can read. Never rejects. */
+export async function readMachineFacts(
+  home: string,
+  env: NodeJS.ProcessEnv,
+  microvmKernel?: string,
+): Promise<
+  Omit<MachineFacts, 'isDaemonRunning' | 'identityProblem' | 'takenPorts' | 'hostSignin'>
+> {
+  const [disk, sandboxProblem, cgroups, driver, gpuProblems, chains, engine] = await Promise.all([
+    readDisk(home),
+    trySandbox(),
+    hasCgroups(),
+    readText('/proc/driver/nvidia/version'),
+    findGpuProblems(),
+    defaultDropChains(),
+    tryEngine(env),
+  ]);
+  const programs = Object.fromEntries(
+    programNames.map((name) => [name, findProgram(name) !== undefined]),
+  );
+  const found = Object.entries(installers).find(([name]) => findProgram(name));
+  const sudo = process.getuid?.() === 0 ? '' : 'sudo ';
+  const pci = await new PciGpus(new KernelFiles()).find().catch(() => []);
+  return {
+    sandboxSettings: await blockingSysctls(),
+    hasNvidiaCard: pci.some(({ vendor }) => vendor === 'nvidia'),
+    installCommand: `${sudo}${found?.[1] ?? installers['apt-get']}`,
+    system: `${platform()} ${release()} ${arch()}`,
+    portableSystem,
+    runtimeVersion: process.versions['bun'] ?? 'unknown',
+    isRoot: process.getuid?.() === 0,
+    home,
+    ...disk,
+    programs,
+    ...engine,
+    ociProblem: await tryOciRuntime(home),
+    microvm: await findMicrovmFacts(microvmKernel),
+    sandboxProblem,
+    canOpenTun: await succeeds(open('/dev/net/tun', 'r+').then((file) => file.close())),
+    hasCgroups: cgroups,
+    gpuDriver: /Kernel Module\s+(?:for \S+\s+)?(\S+)/.exec(driver ?? '')?.[1] ?? null,
+    gpuProblems,
+    defaultDropChains: chains,
+  };
+}
+
+/** An empty directory at /sys/fs/cgroup is writable too, so this also checks the mounts. */
+async function hasCgroups(): Promise<boolean> {
+  const mounts = (await readText('/proc/self/mounts')) ?? '';
+  const paths = [...mounts.matchAll(/^\S+ (\/sys\/fs\/cgroup\S*) cgroup2? /gm)];
+  const checks = paths.map(([, path = '']) => isWritable(join(path, 'cgroup.procs')));
+  return (await Promise.all(checks)).includes(true);
+}
+
+/** Looks for a container engine as the daemon does. Only nodes that run as root use containers. */
+async function tryEngine(
+  env: NodeJS.ProcessEnv,
+): Promise<Pick<MachineFacts, 'engine' | 'engineProblem'>> {
+  if (process.getuid?.() !== 0) return { engine: null, engineProblem: null };
+  const directory = await mkdtemp(join(tmpdir(), 'muster-doctor-'));
+  try {
+    const found = await findEngine(env, directory);
+    return typeof found === 'string'
+      ? { engine: null, engineProblem: found }
+      : { engine: found?.program ?? null, engineProblem: null };
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+async function findMicrovmFacts(kernel: string | undefined): Promise<MachineFacts['microvm']> {
+  const found = await findMicrovmRequirements(findPrograms(), kernel);
+  return 'problem' in found
+    ? found
+    : { kernel: found.kernel, hasKvm: await isWritable('/dev/kvm') };
+}
+
+/** An unused uid just below those of attempts. */
+const probeUid = 1_999_999_999;
+
+/** Tests the OCI runtime as the daemon does, on the file system of the data directory if it exists. */
+async function tryOciRuntime(home: string): Promise<string | null> {
+  if (process.getuid?.() !== 0) return 'the node does not run as root';
+  const makeIn = (path: string) => mkdtemp(join(path, '.muster-doctor-'));
+  // In a data directory of another user, that user could replace the new directory with a link.
+  const parent = (await isDivided(home)) ? home : tmpdir();
+  const directory = await makeIn(parent).catch(() => makeIn(tmpdir()));
+  try {
+    const found = await findOciRuntime(findPrograms(), directory, probeUid);
+    return typeof found === 'string' ? found : null;
+  } finally {
+    await rm(directory, { recursive: true, force: true });
+  }
+}
+
+async function blockingSysctls(): Promise<readonly string[]> {
+  const found = await Promise.all(
+    namespaceSettings.map(async ([name, forbids, allows]) => {
+      const value = await readText(`/proc/sys/${name.replaceAll('.', '/')}`);
+      return value?.trim() === forbids ? [`${name}=${allows}`] : [];
+    }),
+  );
+  return found.flat();
+}
+
+async function readDisk(
+  home: string,
+): Promise<Pick<MachineFacts, 'homeProblem' | 'diskFreeBytes'>> {
+  try {
+    const { bavail, frsize } = await statfs(home);
+    const homeProblem = (await isWritable(home)) ? null : 'not writable by this user';
+    return { homeProblem, diskFreeBytes: bavail * frsize };
+  } catch {
+    // The directory is created on the first start.
+    return { homeProblem: null, diskFreeBytes: null };
+  }
+}
+
+/** Runs `true` in a sandbox, as the driver would. Returns the error message, or null on success. */
+async function trySandbox(): Promise<string | null> {
+  const unprivileged = ['--reuid=65534', '--regid=65534', '--clear-groups'];
+  const sandbox = ['bwrap', '--ro-bind', '/', '/', '--unshare-all', '--die-with-parent', 'true'];
+  const [program = '', ...args] =
+    process.getuid?.() === 0 ? ['setpriv', ...unprivileged, ...sandbox] : sandbox;
+  try {
+    await runProgram(program, args, { timeoutMs: commandTimeoutMs });
+    return null;
+  } catch (error) {
+    return describeFailure(error).split('\n').at(-1) ?? '';
+  }
+}
+
+/** Describes the unusable GPUs as `muster gpus` does, without needing a running daemon. */
+async function findGpuProblems(): Promise<readonly string[]> {
+  const files = new KernelFiles();
+  const gpus = new MachineGpus({ files, clock: createSystemClock(), intervalMs: 1000 });
+  try {
+    await gpus.start();
+    return (await gpus.gpus())
+      .filter(({ state = 'ok' }) => state !== 'ok')
+      .map(({ id, model, problem }) => `GPU ${id} (${model}): ${problem ?? 'not responding'}`);
+  } finally {
+    await gpus.stop();
+    files.close();
+  }
+}
+
+interface Chain {
+  readonly family: string;
+  readonly table: string;
+  readonly name: string;
+  readonly hook?: string;
+  readonly policy?: string;
+}
+
+/** Lists the nftables input chains whose policy is `drop`. Returns null if they cannot be read. */
+async function defaultDropChains(): Promise<readonly string[] | null> {
+  if (process.getuid?.() !== 0) return null;
+  try {
+    const stdout = await runProgram('nft', ['-j', 'list', 'chains'], {
+      timeoutMs: commandTimeoutMs,
+    });
+    // This is nft's JSON output format. Missing fields are read as undefined.
+    const { nftables = [] } = JSON.parse(stdout) as { nftables?: { chain?: Chain }[] };
+    return nftables.flatMap(({ chain }) =>
+      chain?.hook === 'input' && chain.policy === 'drop'
+        ? [`${chain.family} ${chain.table} ${chain.name}`]
+        : [],
+    );
+  } catch {
+    return null;
+  }
+}
+
+function isWritable(path: string): Promise<boolean> {
+  return isAllowed(path, constants.W_OK);
+}
+
+async function isAllowed(path: string, mode: number): Promise<boolean> {
+  return succeeds(access(path, mode));
+}
+
+async function readText(path: string): Promise<string | undefined> {
+  return readFile(path, 'utf8').catch(() => undefined);
+}
+
+const probeTimeoutMs = 2000;
+/** Timeout of the second probe of a port that did not respond. A busy machine can miss the first one. */
+const retryTimeoutMs = 6000;
+const noResponse = 'no response';
+/**
+ * Correction for the `Date` header, which is truncated to whole seconds and so is on average this
+ * far behind the server's clock.
+ */
+const halfSecondMs = 500;
+/** Time to wait for a controller to close the connection if it rejects this node. */
+const rejectionWaitMs = 250;
+
+/**
+ * Probes a member's TCP ports and returns the results by port name. Without credentials, only the
+ * gossip port is probed.
+ */
+export async function probePeerPorts(
+  peer: {
+    readonly host: string;
+    readonly gossipPort: number;
+    readonly httpsPort: number | null;
+    readonly linkPort: number | null;
+  },
+  credentials: TlsCredentials | null,
+  clock: Clock,
+): Promise<Readonly<Record<string, ServerFacts>>> {
+  const { host, httpsPort, linkPort } = peer;
+  const [gossip, https, link] = await Promise.all([
+    withRetry((ms) => probeTcp({ host, port: peer.gossipPort }, ms)),
+    credentials &&
+      httpsPort !== null &&
+      withRetry((ms) => probeHttps({ host, port: httpsPort }, credentials, clock, ms)),
+    credentials &&
+      linkPort !== null &&
+      withRetry((ms) => probeLink({ host, port: linkPort }, credentials, clock, ms)),
+  ]);
+  return { gossip, ...(https && { https }), ...(link && { link }) };
+}
+
+async function withRetry(probe: (timeoutMs: number) => Promise<ServerFacts>): Promise<ServerFacts> {
+  const first = await probe(probeTimeoutMs);
+  return first.problem === noResponse ? await probe(retryTimeoutMs) : first;
+}
+
+/** Tests whether a TCP connection can be opened. Never rejects. */
+async function probeTcp(to: Endpoint, timeoutMs: number): Promise<ServerFacts> {
+  const { promise, resolve } = Promise.withResolvers<string | null>();
+  const socket = connect({ host: to.host, port: to.port, timeout: timeoutMs });
+  socket.once('connect', () => resolve(null));
+  socket.once('timeout', () => resolve(noResponse));
+  socket.once('error', (error) => resolve(toMusterError(error).message));
+  const problem = await promise;
+  socket.destroy();
+  return { port: to.port, problem, clockAheadMs: null };
+}
+
+/**
+ * Tests whether a controller accepts a control link connection, and closes it without registering.
+ * Never rejects.
+ */
+async function probeLink(
+  to: Endpoint,
+  credentials: TlsCredentials,
+  clock: Clock,
+  timeoutMs: number,
+): Promise<ServerFacts> {
+  const { promise, resolve } = Promise.withResolvers<string | null>();
+  const cancelDeadline = clock.after(timeoutMs, () => resolve(noResponse));
+  let cancelWait = () => {};
+  const dialled = createTlsDialer(() => credentials)(
+    { nodeId: null, ...to },
+    {
+      lines() {},
+      overflow() {},
+      closed: () =>
+        resolve('connection closed immediately; check that this node is still a member'),
+    },
+  );
+  dialled
+    .then(() => {
+      cancelDeadline();
+      // Wait before reporting success: a controller rejects a client certificate only after the
+      // connection has opened.
+      cancelWait = clock.after(rejectionWaitMs, () => resolve(null));
+    })
+    .catch((error: unknown) => resolve(toMusterError(error).message));
+  const problem = await promise;
+  cancelDeadline();
+  cancelWait();
+  void dialled.then((connection) => connection.close()).catch(() => {});
+  return { port: to.port, problem, clockAheadMs: null };
+}
+
+/**
+ * Tests whether a node of this cluster responds over HTTPS, and measures its clock offset. Never
+ * rejects.
+ */
+async function probeHttps(
+  to: Endpoint,
+  { caPem }: TlsCredentials,
+  clock: Clock,
+  timeoutMs: number,
+): Promise<ServerFacts> {
+  try {
+    const { headers, certificateError } = await sendRequest({
+      protocol: 'https:',
+      host: to.host,
+      port: to.port,
+      path: '/health',
+      ca: caPem,
+      // Connect despite certificate errors, so that the probe can report them. The host name is not
+      // checked, because not every node certificate lists the node's address.
+      rejectUnauthorized: false,
+      checkServerIdentity: () => undefined,
+      agent: false,
+      timeoutMs,
+      responseBytesMax: 1 << 20,
+    });
+    const date = Date.parse(headers.date ?? '');
+    const clockAheadMs = Number.isNaN(date) ? null : date + halfSecondMs - clock.wallNow();
+    // The certificate of an untrusted node is deliberately not valid for servers.
+    const isFailure = certificateError !== null && certificateError !== 'INVALID_PURPOSE';
+    const problem = isFailure ? `certificate verification failed (${certificateError})` : null;
+    return { port: to.port, problem, clockAheadMs };
+  } catch (error) {
+    const { code, message } = toMusterError(error);
+    return {
+      port: to.port,
+      problem: code === 'TIMEOUT' ? noResponse : message,
+      clockAheadMs: null,
+    };
+  }
+}

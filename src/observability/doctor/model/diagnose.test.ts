@@ -1,0 +1,391 @@
+/** Tests the findings that `diagnose` derives from machine, clock and network facts. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { PeerFacts } from '../../../cluster/gossip/model/doctor-query.ts';
+import { diagnose, type Finding } from './diagnose.ts';
+import type { Facts, MachineFacts } from './facts.ts';
+
+const day = 24 * 3_600_000;
+const now = Date.parse('2026-11-21T00:00:00Z');
+
+const peer: PeerFacts = {
+  name: 'nas',
+  host: '10.0.0.2',
+  status: 'alive',
+  inboundBeacons: 'multicast',
+  outboundBeacons: 'multicast',
+  probeResponse: 'directly',
+  respondsToLargeProbe: true,
+  canReachLocalPort: true,
+  servers: { gossip: { port: 7946, problem: null, clockAheadMs: null } },
+};
+
+const healthyFacts: Facts = {
+  machine: {
+    system: 'linux 6.1 x64',
+    runtimeVersion: '1.5.0',
+    isRoot: true,
+    home: '/var/lib/muster',
+    homeProblem: null,
+    diskFreeBytes: 2 ** 40,
+    programs: { bwrap: true, slirp4netns: true, ip: true, nft: true },
+    canOpenTun: true,
+    engine: 'docker',
+    engineProblem: null,
+    sandboxProblem: null,
+    ociProblem: 'runc is not installed',
+    microvm: { kernel: '/boot/vmlinuz-6.1.0', hasKvm: true },
+    sandboxSettings: [],
+    hasCgroups: true,
+    gpuDriver: null,
+    gpuProblems: [],
+    hasNvidiaCard: false,
+    installCommand: 'dnf install',
+    hostSignin: null,
+    isDaemonRunning: true,
+    identityProblem: null,
+    takenPorts: [],
+    defaultDropChains: [],
+  },
+  clock: {
+    now,
+    responses: [{ server: 'time', offsetMs: 3, roundTripMs: 20 }],
+    unresponsiveServers: [],
+    certificate: { notBefore: now - day, notAfter: now + 80 * day },
+  },
+  network: {
+    interfaces: [{ name: 'eth0', addresses: ['10.0.0.1'], used: true, reason: null }],
+    advertised: '10.0.0.1',
+    advertisedProblem: null,
+    isContainerNetwork: false,
+    areBeaconsEnabled: true,
+    clusters: null,
+    duplicateAddress: null,
+    localDaemonResponds: true,
+    peers: [peer],
+  },
+};
+
+/** Returns the finding for `check` after applying overrides to the healthy facts. */
+function findingFor(
+  check: string,
+  changed: {
+    machine?: Partial<Facts['machine']>;
+    clock?: Partial<Facts['clock']>;
+    network?: Partial<Facts['network']>;
+    peer?: Partial<PeerFacts>;
+  },
+): Finding {
+  const { findings } = diagnose({
+    machine: { ...healthyFacts.machine, ...changed.machine },
+    clock: { ...healthyFacts.clock, ...changed.clock },
+    network: { ...healthyFacts.network, peers: [{ ...peer, ...changed.peer }], ...changed.network },
+  });
+  const finding = findings.find((each) => each.check === check);
+  assert.ok(finding, `no finding for ${check}`);
+  if (finding.level === 'blocker') assert.notEqual(finding.suggestion, null, finding.summary);
+  return finding;
+}
+
+const verdict = ({ level, summary }: Finding) => `${level}: ${summary}`;
+
+test('a healthy machine has only ok findings', () => {
+  const { healthy, findings } = diagnose(healthyFacts);
+  assert.ok(healthy);
+  assert.deepEqual([...new Set(findings.map(({ level }) => level))], ['ok']);
+});
+
+test('a blocker makes the report unhealthy, a warning does not', () => {
+  const warned = { ...healthyFacts, machine: { ...healthyFacts.machine, isDaemonRunning: false } };
+  assert.ok(diagnose(warned).healthy);
+  const blocked = {
+    ...healthyFacts,
+    machine: { ...healthyFacts.machine, takenPorts: ['https 7443'] },
+  };
+  assert.ok(!diagnose(blocked).healthy);
+});
+
+test('a damaged identity is a blocker; an identity owned by another user skips the daemon checks', () => {
+  const identityProblem = { message: 'damaged', details: '', suggestion: 'x', isForbidden: false };
+  assert.equal(findingFor('identity', { machine: { identityProblem } }).level, 'blocker');
+  const machine = {
+    ...healthyFacts.machine,
+    identityProblem: { ...identityProblem, isForbidden: true },
+  };
+  const network = { ...healthyFacts.network, clusters: [] };
+  const { findings } = diagnose({
+    ...healthyFacts,
+    machine: { ...machine, homeProblem: 'x' },
+    network,
+  });
+  assert.ok(findings.every(({ check }) => !['daemon', 'disk', 'clusters'].includes(check)));
+  assert.equal(findings.find(({ check }) => check === 'identity')?.level, 'warning');
+});
+
+test('the disk level depends on free space', () => {
+  const level = (diskFreeBytes: number) => findingFor('disk', { machine: { diskFreeBytes } }).level;
+  assert.deepEqual([2 ** 20, 2 ** 28, 2 ** 31].map(level), ['blocker', 'warning', 'ok']);
+});
+
+test('the sandbox check requires a working bubblewrap', () => {
+  assert.equal(findingFor('isolation', { machine: { programs: { sh: false } } }).level, 'blocker');
+  assert.match(
+    findingFor('isolation', { machine: { programs: {} } }).suggestion ?? '',
+    /dnf install b/,
+  );
+  const { level, details } = findingFor('isolation', {
+    machine: { sandboxProblem: 'no namespaces' },
+  });
+  assert.equal(level, 'warning');
+  assert.deepEqual(details, ['no namespaces']);
+});
+
+test('reports what is missing for tasks to get their own network', () => {
+  const text = (machine: Partial<MachineFacts>) =>
+    JSON.stringify(findingFor('task network', { machine }));
+  assert.match(text({}), /"ok".*its own network namespace/);
+  assert.match(
+    text({ isRoot: false }),
+    /with ports use the host network, because Muster does not run as root/,
+  );
+  assert.match(text({ programs: { bwrap: true } }), /"warning".*dnf install slirp4netns/);
+  assert.match(text({ programs: { bwrap: true, slirp4netns: true } }), /"warning".*iproute2/);
+  const withoutNft = { bwrap: true, slirp4netns: true, ip: true };
+  assert.match(text({ programs: withoutNft }), /"warning".*dnf install nftables/);
+  assert.match(text({ canOpenTun: false }), /"warning".*chmod 666 \/dev\/net\/tun/);
+});
+
+test('an unusable GPU is named, and the suggestion depends on the cause', () => {
+  const mismatch = 'GPU 0 (GPU): Failed to initialize NVML: Driver/library version mismatch';
+  const { level, summary, suggestion } = findingFor('gpu', {
+    machine: { gpuProblems: [mismatch] },
+  });
+  assert.deepEqual([level, summary], ['warning', mismatch]);
+  assert.match(suggestion ?? '', /was updated while loaded: restart/);
+  const two = findingFor('gpu', { machine: { gpuProblems: ['GPU 0: a', 'GPU 1: b'] } });
+  assert.deepEqual([two.summary, two.details.length], ['2 GPUs cannot be used', 2]);
+  assert.equal(
+    findingFor('gpu', { machine: { gpuDriver: '610.57' } }).summary,
+    'GPU driver 610.57',
+  );
+});
+
+test('suggests the sysctl command when the kernel blocks sandboxes', () => {
+  const sandboxSettings = ['user.max_user_namespaces=15000'];
+  const machine = { sandboxProblem: 'No permissions', sandboxSettings };
+  const todo = 'allow user namespaces: sysctl -w user.max_user_namespaces=15000';
+  assert.equal(findingFor('isolation', { machine }).suggestion, todo);
+});
+
+test('warns about a GPU without a driver', () => {
+  const card = { hasNvidiaCard: true };
+  assert.match(verdict(findingFor('gpu', { machine: card })), /warning: .*no driver/);
+});
+
+test('a missing container prerequisite is a note with an install suggestion', () => {
+  const none = findingFor('containers', { machine: { engine: null } });
+  assert.deepEqual([none.level, /dnf install runc/.test(none.suggestion ?? '')], ['note', true]);
+  const machine = { hasNvidiaCard: true };
+  assert.match(verdict(findingFor('containers', { machine })), /note: docker cannot pass GPUs/);
+  const unresponsive = { engine: null, engineProblem: 'Is the docker daemon running?' };
+  const { level, details } = findingFor('containers', { machine: unresponsive });
+  assert.deepEqual(
+    [level, details?.slice(0, 2)],
+    ['note', ['Is the docker daemon running?', 'runc is not installed']],
+  );
+  const withRunc = findingFor('containers', { machine: { engine: null, ociProblem: null } });
+  assert.equal(verdict(withRunc), 'ok: images run in runc containers');
+});
+
+test('the microVM check names the missing packages', () => {
+  const microvm = { problem: 'QEMU is not installed', packages: ['qemu-system-x86'] };
+  assert.equal(
+    verdict(findingFor('microvm', { machine: { microvm, installCommand: 'apt-get install' } })),
+    'ok: microVMs are not available; to enable them: apt-get install qemu-system-x86',
+  );
+});
+
+test('the clock check uses the NTP server with the shortest round trip', () => {
+  const clock = {
+    responses: [
+      { server: 'far', offsetMs: 99_000, roundTripMs: 900 },
+      { server: 'near', offsetMs: -2000, roundTripMs: 10 },
+    ],
+  };
+  assert.match(verdict(findingFor('clock', { clock })), /^warning: .* 2s ahead of near$/);
+  const wrong = { responses: [{ server: 'near', offsetMs: day, roundTripMs: 10 }] };
+  assert.equal(findingFor('clock', { clock: wrong }).level, 'blocker');
+  assert.equal(
+    findingFor('clock', { clock: { responses: [], unresponsiveServers: ['x'] } }).level,
+    'note',
+  );
+  assert.equal(findingFor('clock', { clock: { responses: [] } }).level, 'ok');
+});
+
+test('reports a DNS name that the CA name constraints exclude', () => {
+  const { level, summary, suggestion } = findingFor('certificate', {
+    clock: { forbiddenName: 'nas.corp.internal' },
+  });
+  assert.equal(level, 'note');
+  assert.match(
+    `${summary}. ${suggestion}`,
+    /nas\.corp\.internal: .* name constraints .* muster ca regen/,
+  );
+});
+
+test('distinguishes an invalid certificate from a wrong clock', () => {
+  const early = { certificate: { notBefore: now + day, notAfter: now + 90 * day } };
+  const over = { certificate: { notBefore: now - 90 * day, notAfter: now - day } };
+  const timeServer = (offsetMs: number) => ({
+    responses: [{ server: 'x', offsetMs, roundTripMs: 1 }],
+  });
+  const describeFinding = (clock: Partial<Facts['clock']>) => {
+    const { summary, suggestion } = findingFor('certificate', { clock });
+    return `${summary}. ${suggestion}`;
+  };
+  assert.match(
+    describeFinding(early),
+    /not valid yet: the issuer clock was ahead\. start the node/,
+  );
+  assert.match(
+    describeFinding({ ...early, ...timeServer(30 * day) }),
+    /local clock is behind\. set the clock/,
+  );
+  assert.match(
+    describeFinding({ ...early, responses: [] }),
+    /is behind, or the issuer clock was ahead\. set the clock/,
+  );
+  assert.match(describeFinding(over), /has expired\. start the node: it renews the certificate/);
+  assert.match(
+    describeFinding({ ...over, ...timeServer(-30 * day) }),
+    /local clock is ahead\. set the clock/,
+  );
+});
+
+test('detects filtered, one-way and partial multicast', () => {
+  const level = (
+    inboundBeacons: PeerFacts['inboundBeacons'],
+    outboundBeacons: PeerFacts['outboundBeacons'],
+  ) => verdict(findingFor('multicast', { peer: { inboundBeacons, outboundBeacons } }));
+  assert.match(level('unicast', 'unicast'), /^blocker: multicast is filtered/);
+  assert.match(level('none', null), /^blocker: multicast is filtered/);
+  assert.match(level('multicast', 'none'), /^blocker: .* one way, outbound is blocked/);
+  assert.match(level('unicast', 'multicast'), /^blocker: .* one way, inbound is blocked/);
+  assert.match(level('multicast', null), /^ok: /);
+  const some = [peer, { ...peer, name: 'pi', inboundBeacons: 'unicast' as const }];
+  assert.equal(findingFor('multicast', { network: { peers: some } }).level, 'warning');
+  assert.equal(
+    findingFor('multicast', { peer: { probeResponse: 'no', inboundBeacons: 'none' } }).level,
+    'ok',
+  );
+});
+
+test('explains why host accounts cannot sign in', () => {
+  const pam = (changed: object, isRoot = true) => {
+    const good = { service: 'login', hasService: true, problem: null, hasAllowedAccounts: true };
+    const facts = { ...good, ...changed };
+    return verdict(findingFor('pam', { machine: { hostSignin: facts, isRoot } }));
+  };
+  assert.match(pam({}), /^ok: .* PAM service login/);
+  assert.match(
+    pam({ problem: 'the library libpam.so.0 cannot be used' }),
+    /^warning: .* PAM cannot be used/,
+  );
+  assert.match(pam({ hasService: false }), /^warning: PAM service login does not exist/);
+  assert.match(
+    pam({ hasAllowedAccounts: false }),
+    /^warning: no host account is allowed to sign in/,
+  );
+  assert.match(pam({}, false), /^warning: only root/);
+});
+
+test('a machine outside any cluster warns if it discovers none', () => {
+  const level = (clusters: readonly string[]) =>
+    findingFor('clusters', { network: { clusters } }).level;
+  assert.deepEqual([level(['home at 10.0.0.2:7443']), level([])], ['ok', 'warning']);
+});
+
+test('peers are not reported as faulty when the local daemon ignores the probe', () => {
+  const mute = {
+    ...peer,
+    probeResponse: 'no',
+    respondsToLargeProbe: false,
+    canReachLocalPort: null,
+  } as const;
+  const changed = { network: { localDaemonResponds: false, peers: [mute] } };
+  assert.equal(findingFor('gossip', changed).level, 'warning');
+  assert.equal(findingFor('peer:nas', changed).level, 'ok');
+});
+
+test('an unreachable advertised address is reported with an alternative', () => {
+  const network = { advertised: '172.17.0.1', advertisedProblem: 'the address is on docker0' };
+  const { level, suggestion } = findingFor('interfaces', { network });
+  assert.equal(level, 'blocker');
+  assert.match(suggestion ?? '', /--bind 10\.0\.0\.1/);
+  assert.equal(findingFor('interfaces', { network: { advertised: '127.0.0.1' } }).level, 'note');
+});
+
+test('suggests the host network for a container on an engine network', () => {
+  const network = { advertised: '172.17.0.2', isContainerNetwork: true };
+  const { level, suggestion } = findingFor('interfaces', { network });
+  assert.equal(level, 'warning');
+  assert.match(suggestion ?? '', /network_mode: host/);
+});
+
+test('reports only the first problem with a peer', () => {
+  const of = (changed: Partial<PeerFacts>) => verdict(findingFor('peer:nas', { peer: changed }));
+  const closed = { gossip: { port: 7946, problem: 'no response', clockAheadMs: null } };
+  const deaf = {
+    probeResponse: 'no',
+    respondsToLargeProbe: false,
+    canReachLocalPort: null,
+    inboundBeacons: 'none',
+  } as const;
+  const unreachable = { ...deaf, servers: closed };
+  assert.match(
+    of({ probeResponse: 'relayed' }),
+    /^blocker: .* receives packets from this node, but .* \(one way\)/,
+  );
+  assert.match(
+    of({ ...unreachable, inboundBeacons: 'multicast' }),
+    /^blocker: .* reaches this node, but .*one way/,
+  );
+  assert.match(of(unreachable), /^blocker: .* cannot be reached/);
+  assert.match(of({ ...unreachable, status: 'failed' }), /^warning: .*gossip status: failed/);
+  const tcp = { gossip: { port: 7946, problem: null, clockAheadMs: null } };
+  assert.match(of({ ...unreachable, servers: tcp }), /^blocker: .* over TCP, but .* over UDP/);
+  assert.match(of({ respondsToLargeProbe: false }), /^blocker: .* MTU/);
+  assert.match(of({ canReachLocalPort: false }), /^blocker: .* do not reach the local gossip port/);
+  const shut = { https: { port: 7443, problem: 'no response', clockAheadMs: null } };
+  assert.match(of({ servers: shut }), /^blocker: .* https port failed: no response/);
+  const early = { https: { port: 7443, problem: null, clockAheadMs: -day } };
+  assert.match(of({ servers: early }), /^blocker: the clock of nas .* behind the local clock/);
+  assert.match(of({ canReachLocalPort: null }), /^ok: .* not tested/);
+});
+
+test('with several controllers, missing etcd is a blocker and an outage suggests a promotion', () => {
+  const etcdProblem = { message: 'etcd is not installed', suggestion: 'apt install etcd-server' };
+  const controllers = { etcdProblem, warnings: ['These settings differ'] };
+  const { findings } = diagnose({ ...healthyFacts, controllers, outage: [] });
+  const find = (name: string) => findings.find(({ check }) => check === name);
+  assert.deepEqual(
+    [find('etcd')?.level, find('etcd')?.suggestion],
+    ['blocker', etcdProblem.suggestion],
+  );
+  assert.deepEqual(find('controllers')?.details, controllers.warnings);
+  assert.match(find('controller')?.suggestion ?? '', /muster promote/);
+});
+
+test('Windows and macOS get none of the checks that apply only to Linux', () => {
+  const machine = {
+    ...healthyFacts.machine,
+    portableSystem: 'windows',
+    programs: { sh: false },
+  } as const;
+  const problems = (facts: Partial<Facts>) =>
+    diagnose({ ...healthyFacts, machine, ...facts })
+      .findings.filter(({ level }) => level !== 'ok')
+      .map(({ check, level }) => `${check} ${level}`);
+  assert.deepEqual(problems({ outbound: 'setting' }), ['isolation note']);
+  assert.deepEqual(problems({}), ['isolation note', 'clusters warning']);
+});

@@ -1,0 +1,59 @@
+/** Controller module for the status of the cluster and of the controller itself. */
+
+import type { ControllerView } from '../../cluster/enrolment/api.ts';
+import type { LocalControllerHandle } from '../../cluster/identity/ports.ts';
+import type { ClusterCa } from '../../cluster/pki/controller.ts';
+import type { ControllersView } from '../../controllers/api.ts';
+import type { Events } from '../../events/controller.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
+import type { ControllerContext, ControllerModule } from '../../platform/controller/module.ts';
+import type { Blobs } from '../../storage/ports/blobs.ts';
+import type { Retention } from '../../tasks/controller/retention.ts';
+import type { Uploads } from '../../tasks/controller/uploads.ts';
+import type { Alerts } from '../alerts/controller/alerts.ts';
+import { cluster as clusterEndpoints, type StatusView } from './api.ts';
+import { clusterOperations, type TaskSummary } from './controller.ts';
+
+interface ClusterDeps {
+  readonly ca: ClusterCa;
+  readonly alerts: Alerts;
+  readonly events: Events;
+  readonly nodeDirectory: NodeDirectory;
+  readonly tasks: TaskSummary;
+  readonly retention: Retention;
+  readonly uploads: Uploads;
+  controllers(): readonly ControllerView[];
+  backup(): StatusView['backup'];
+  controllerStates(): ControllersView;
+}
+
+export function clusterModule(
+  context: ControllerContext & { readonly blobs: Blobs },
+  deps: ClusterDeps,
+) {
+  const { clock, boot, cluster, node, blobs } = context;
+  const { alerts, events, tasks } = deps;
+  const operations = clusterOperations({ ...deps, clock, cluster, node, blobs });
+  const startedMs = clock.now();
+  /**
+   * The state of this controller process. If a cloned machine runs a second controller with the
+   * same identity, this state decides which of the two keeps running.
+   */
+  const instance: LocalControllerHandle = {
+    running: () => ({ boot, uptime_ms: Math.round(clock.now() - startedMs) }),
+    get isIdle() {
+      return tasks.isIdle;
+    },
+    onCloneDetected(at) {
+      const { id, name } = node();
+      const cause = `a copy of this controller was started and must stop; changes made on the copy remain at ${at}`;
+      const subject = { node: name, nodeId: id, taskId: null, at: clock.wallNow() };
+      events.record([{ kind: 'cluster', what: 'copy_found', cause, ...subject }]);
+      alerts.onDuplicateController(at);
+    },
+  };
+  const module: ControllerModule = {
+    addEndpoints: (endpoints) => endpoints.add(clusterEndpoints, operations),
+  };
+  return { ...module, instance, status: async () => await operations.status({}, {}) };
+}

@@ -1,0 +1,171 @@
+/**
+ * Controller handlers for the cluster-wide endpoints: the status summary and the cluster details.
+ */
+
+import type { ControllerView } from '../../cluster/enrolment/api.ts';
+import type { Authority } from '../../cluster/identity/ports.ts';
+import type { ControllersView } from '../../controllers/api.ts';
+import type { ClusterRecord } from '../../domain/nodes/node-record.ts';
+import type { TaskState } from '../../domain/tasks/states.ts';
+import type { Clock } from '../../lib/ports/clock.ts';
+import { isoTime } from '../../lib/wall-time.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
+import type { ThisNode } from '../../platform/controller/module.ts';
+import type { Operations } from '../../platform/http/api/endpoint.ts';
+import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
+import type { Blobs } from '../../storage/ports/blobs.ts';
+import type { Retention } from '../../tasks/controller/retention.ts';
+import type { Uploads } from '../../tasks/controller/uploads.ts';
+import type { Alerts } from '../alerts/controller/alerts.ts';
+import type { ClusterView, cluster as endpoints, StatusView } from './api.ts';
+
+/** The part of the cluster status that the scheduler provides. */
+export interface TaskSummary {
+  /** Whether no task is unfinished. */
+  readonly isIdle: boolean;
+  counts(): Promise<Readonly<Partial<Record<TaskState, number>>>>;
+  orphans(): readonly unknown[];
+  storeHealth(): StatusView['store'];
+}
+
+/** Dependencies of `clusterOperations`. */
+export interface ClusterOperationsDeps {
+  readonly nodeDirectory: NodeDirectory;
+  readonly tasks: TaskSummary;
+  readonly clock: Clock;
+  readonly alerts: Alerts;
+  readonly blobs: Blobs;
+  readonly retention: Retention;
+  readonly uploads: Pick<Uploads, 'accountBytesMax'>;
+  readonly cluster: ClusterRecord;
+  readonly ca: Pick<Authority, 'fingerprint'>;
+  node(): ThisNode;
+  backup(): StatusView['backup'];
+  controllers(): readonly ControllerView[];
+  controllerStates(): ControllersView;
+}
+
+/** Creates the handlers for cluster status and cluster details. */
+export function clusterOperations(
+  deps: ClusterOperationsDeps,
+): Operations<typeof endpoints, unknown> {
+  const {
+    nodeDirectory,
+    tasks,
+    clock,
+    alerts,
+    blobs,
+    retention,
+    uploads,
+    cluster,
+    node,
+    ca,
+    controllers,
+  } = deps;
+  const startedMs = clock.now();
+  return {
+    async status() {
+      const nodes = nodeDirectory.list();
+      const online = nodes.filter(({ state }) => state === 'online');
+      const { state: backupState, summary } = deps.backup();
+      return {
+        cluster: { id: cluster.id, name: cluster.name },
+        node: node(),
+        controllers: controllerCounts(deps.controllerStates()),
+        nodes: nodeCounts(nodes),
+        tasks: allCounts(await tasks.counts()),
+        orphans: tasks.orphans().length,
+        resources: resourceSums(online),
+        footprint: footprintOf(online),
+        alerts: { firing: alerts.firing.length, open: alerts.openCount },
+        files: {
+          count: blobs.usage.files,
+          bytes: blobs.usage.bytes,
+          bytes_max: retention.bytesMax,
+          account_bytes_max: uploads.accountBytesMax,
+          is_disk_low: blobs.isDiskLow,
+        },
+        backup: { state: backupState, summary },
+        uptime_ms: Math.round(clock.now() - startedMs),
+        store: tasks.storeHealth(),
+      };
+    },
+    show: () => clusterView({ ...cluster, caFingerprint: ca.fingerprint }, controllers()),
+  };
+}
+
+function controllerCounts({
+  controllers,
+  survives_failure,
+}: ControllersView): StatusView['controllers'] {
+  const online = controllers.filter((controller) => controller.online).length;
+  return { total: controllers.length, online, survives_failure };
+}
+
+function nodeCounts(nodes: readonly NodeStatus[]): StatusView['nodes'] {
+  const counts = { total: 0, joining: 0, online: 0, suspect: 0, offline: 0, left: 0 };
+  for (const { state } of nodes) {
+    if (state === 'removed') continue;
+    counts.total += 1;
+    counts[state] += 1;
+  }
+  return counts;
+}
+
+/** Sums the capacity and the reservations of the online nodes. */
+function resourceSums(online: readonly NodeStatus[]): StatusView['resources'] {
+  const sum = (of: (node: NodeStatus) => number) => sumOf(online.map(of));
+  return {
+    cpus_total: sum(({ capacity }) => capacity.milliCpus) / 1000,
+    cpus_reserved: sum(({ reserved }) => reserved.milliCpus) / 1000,
+    memory_total_bytes: sum(({ capacity }) => capacity.memoryBytes),
+    memory_reserved_bytes: sum(({ reserved }) => reserved.memoryBytes),
+    gpus_total: sum(({ gpuCount }) => gpuCount),
+    gpus_reserved: sum(({ gpusHeld }) => gpusHeld),
+  };
+}
+
+function footprintOf(online: readonly NodeStatus[]): StatusView['footprint'] {
+  const footprints = online.map(({ metrics }) => metrics.muster);
+  return {
+    cpu_percent: Math.round(10 * sumOf(footprints.map((it) => it?.cpu_percent ?? 0))) / 10,
+    memory_bytes: sumOf(footprints.map((it) => it?.memory_bytes ?? 0)),
+    network_bytes_per_s: Math.round(sumOf(footprints.map((it) => it?.network_bytes_per_s ?? 0))),
+  };
+}
+
+export function sumOf(values: readonly number[]): number {
+  return values.reduce((sum, value) => sum + value, 0);
+}
+
+/** Builds the API view of the cluster, with the current controller addresses. */
+export function clusterView(
+  cluster: ClusterRecord,
+  controllers: readonly ControllerView[],
+): ClusterView {
+  return {
+    id: cluster.id,
+    name: cluster.name,
+    domain: cluster.domain,
+    created_at: isoTime(cluster.createdAt),
+    ca_fingerprint: cluster.caFingerprint,
+    controllers,
+  };
+}
+
+/** Returns a count for every task state, with 0 for missing states. */
+export function allCounts(
+  counts: Readonly<Partial<Record<TaskState, number>>>,
+): Record<TaskState, number> {
+  return {
+    pending: 0,
+    queued: 0,
+    assigned: 0,
+    running: 0,
+    completed: 0,
+    failed: 0,
+    cancelled: 0,
+    timeout: 0,
+    ...counts,
+  };
+}

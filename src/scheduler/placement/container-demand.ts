@@ -1,0 +1,54 @@
+/** Decides whether a node can apply a task's container settings, and may run it if it is privileged. */
+
+import { type ApiRole, hasRole } from '../../domain/roles.ts';
+import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
+import {
+  type OciFeature,
+  ociFeaturesOf,
+  ociRequirements,
+} from '../../domain/runtimes/oci-features.ts';
+import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { consentCommand, privilegedReasons } from '../../drivers/container/model/privileges.ts';
+import { runtimeFor } from '../../drivers/model/runtimes.ts';
+import type { Candidate } from './candidate.ts';
+import { chooseLevel } from './node-policy.ts';
+
+export interface ContainerDemand {
+  /** What a node needs if it runs the task without a container engine. */
+  readonly ociFeatures: readonly OciFeature[];
+  readonly isPrivileged: boolean;
+}
+
+interface Demanded {
+  readonly container: ContainerDemand | null;
+  readonly role: ApiRole;
+  readonly isolationLevels: readonly IsolationLevel[] | null;
+}
+
+/** Returns null if the task has no container settings and is not privileged. */
+export function containerDemandOf(spec: TaskSpec): ContainerDemand | null {
+  if (spec.image === undefined) return null;
+  const isPrivileged = privilegedReasons(spec).length > 0;
+  if (spec.container === undefined && !isPrivileged) return null;
+  return { ociFeatures: ociFeaturesOf(spec.container ?? {}), isPrivileged };
+}
+
+/** Returns why the node cannot apply the container settings, or null if it can. */
+export function containerRefusal(node: Candidate, demand: Demanded): string | null {
+  if (demand.container === null) return null;
+  const level = chooseLevel(node.isolationLevels, demand.isolationLevels);
+  if (runtimeFor(level).takesContainerSettings) return null;
+  // Otherwise the node needs an OCI runtime.
+  const { oci_features: available = [] } = node.policy;
+  const missing = demand.container.ociFeatures.find((name) => !available.includes(name));
+  if (missing === undefined) return null;
+  return `container settings need Docker, Podman or ${ociRequirements[missing]}: run muster doctor on the node`;
+}
+
+/** Returns why the task may not run on the node with its privileges, or null if it may. */
+export function privilegeRefusal(node: Candidate, { container, role }: Demanded): string | null {
+  if (!container?.isPrivileged) return null;
+  if (!hasRole(role, 'admin')) return 'the owner of a privileged workload must have the admin role';
+  if (node.allowsPrivileged) return null;
+  return `the node's owner has not allowed privileged workloads: run on that node: ${consentCommand}`;
+}

@@ -1,0 +1,415 @@
+/** The placement rules: the filters that a node must pass to run a task. */
+
+import type { GpuDemand } from '../../domain/nodes/resources.ts';
+import { missingShare } from '../../domain/nodes/shares.ts';
+import { formatLevels, isAtLeast } from '../../domain/runtimes/isolation.ts';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { formatDuration } from '../../lib/duration.ts';
+import {
+  isPortableSystem,
+  type PortableSystem,
+  portableSystems,
+} from '../../lib/operating-system.ts';
+import type { Candidate } from './candidate.ts';
+import { containerRefusal, privilegeRefusal } from './container-demand.ts';
+import type { Demand, Feature } from './demand.ts';
+import { networkRefusal, roleRefusal } from './node-policy.ts';
+
+/**
+ * One placement rule. A permanent rule checks static properties of a node, and the others check its
+ * current state. A task that fails a permanent rule on every node cannot run on the current
+ * cluster.
+ */
+export interface Rule {
+  readonly name: string;
+  readonly isPermanent: boolean;
+  passes(node: Candidate, demand: Demand): boolean;
+  /** Describes how the node compares with the demand, whether the rule passes or fails. */
+  describe(node: Candidate, demand: Demand): string;
+}
+
+const cpus = (milliCpus: number) => `${milliCpus / 1000} CPU${milliCpus === 1000 ? '' : 's'}`;
+const mebibytes = (bytes: number) => `${Math.round(bytes / 2 ** 20)} MiB`;
+const gpuRequestText = ({ count, memoryBytes, computeCapability }: GpuDemand) =>
+  [
+    count === 1 ? '1 GPU' : `${count} GPUs`,
+    ...(memoryBytes === null ? ['for exclusive use'] : [`with ${mebibytes(memoryBytes)} free`]),
+    ...(computeCapability === null ? [] : [`of compute capability ${computeCapability}`]),
+  ].join(' ');
+const list = (items: Iterable<string | number>) => [...items].join(', ') || 'none';
+
+export const hasCpus = ({ capacity, reserved }: Candidate, { resources }: Demand) =>
+  resources.milliCpus <= capacity.milliCpus - reserved.milliCpus;
+
+/** Returns the node's unreserved memory, capped by its measured free memory. */
+export const freeMemory = ({ capacity, reserved, memoryFreeBytes }: Candidate) =>
+  Math.max(0, Math.min(capacity.memoryBytes - reserved.memoryBytes, memoryFreeBytes));
+
+const firstMissingShare = ({ shares = {} }: Candidate, { mounts }: Demand) =>
+  mounts.find((mount) => missingShare(shares, mount) !== undefined);
+
+/** Whether a task needs more disk than a pool declares. Unlike a node's free space, that cannot grow. */
+const exceedsPoolDisk = ({ isPool, diskFreeBytes }: Candidate, { diskBytes }: Demand) =>
+  isPool === true && diskBytes > diskFreeBytes;
+
+export const rules: readonly Rule[] = [
+  {
+    name: 'node',
+    isPermanent: true,
+    passes: (node, { where }) => where?.missing(node, node.hasRegistered) === undefined,
+    describe: (node, { where }) => {
+      const missing = where?.missing(node, node.hasRegistered);
+      if (missing === undefined) return 'the task may run on this node';
+      // Muster itself selects nodes by id, for example for a project. Users would not recognise the id.
+      return /^[\da-f]{32}$/.test(missing)
+        ? 'the task is pinned to another node'
+        : `the node does not match ${missing}`;
+    },
+  },
+  {
+    name: 'trust',
+    isPermanent: true,
+    passes: ({ isUntrusted }, { trustNeed }) => isUntrusted !== true || trustNeed === null,
+    describe: ({ isUntrusted, isPool }, { trustNeed }) => {
+      if (isUntrusted !== true) return 'the node is trusted';
+      if (trustNeed === null) return 'the node is untrusted, and the task allows that';
+      if (trustNeed === 'default' && isPool)
+        return 'the pool is untrusted, and the task lacks --allow-untrusted';
+      if (trustNeed === 'default')
+        return 'the node is untrusted: use --allow-untrusted, or muster nodes trust';
+      return `the node is untrusted, and work with ${trustNeed} runs only on trusted nodes`;
+    },
+  },
+  {
+    name: 'reach',
+    isPermanent: true,
+    passes: ({ isOutbound }, demand) => isOutbound !== true || directReachNeed(demand) === null,
+    describe: ({ isOutbound }, demand) => {
+      if (isOutbound !== true) return 'the node accepts connections from other nodes';
+      const need = directReachNeed(demand);
+      return need === null
+        ? 'the node is outbound-only, which is enough for the task'
+        : `the node is outbound-only, and ${need} needs direct connections between nodes`;
+    },
+  },
+  {
+    name: 'lifetime',
+    isPermanent: true,
+    passes: (node, demand) => lifetimeRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      lifetimeRefusal(node, demand) ?? 'the node stays long enough for the task',
+  },
+  {
+    name: 'role',
+    isPermanent: true,
+    passes: ({ policy }, { role }) => roleRefusal(policy, role) === null,
+    describe: ({ policy }, { role }) =>
+      roleRefusal(policy, role) ?? `the node runs tasks of the ${role} role`,
+  },
+  {
+    name: 'driver',
+    isPermanent: true,
+    passes: (node, demand) => node.drivers.has(demand.driver),
+    describe: (node, demand) => `needs driver ${demand.driver}, the node has ${list(node.drivers)}`,
+  },
+  {
+    name: 'features',
+    isPermanent: true,
+    passes: (node, demand) => demand.features.every((name) => node.features.has(name)),
+    describe: (node, demand) => {
+      const missing = demand.features.filter((name) => !node.features.has(name));
+      if (missing.length === 0) return 'the node supports all requested features';
+      if (isPortableSystem(node.platform)) return notOnPortable(node.platform, list(missing));
+      // A node also omits the `links` feature if it cannot create network namespaces for tasks. An
+      // upgrade would not help then, so give different advice.
+      if (missing.includes('links'))
+        return 'links require a node that runs as root and has a sandbox: run muster doctor on it';
+      if (missing.includes('project_network'))
+        return 'project networks require a current node with a sandbox, slirp4netns and nftables: run muster doctor on it';
+      return `the Muster version on the node does not support ${list(missing)}: muster upgrade`;
+    },
+  },
+  {
+    name: 'isolation',
+    isPermanent: true,
+    // A node with no isolation level cannot run commands, because its driver did not start.
+    passes: ({ isolationLevels: levels }, { isolationLevels: needed }) =>
+      needed === null ? levels.size > 0 : needed.some((level) => levels.has(level)),
+    describe: ({ isolationLevels: levels }, { isolationLevels: needed }) => {
+      if (levels.size === 0) return 'the node cannot run commands: run muster doctor on it';
+      if (needed === null) return `needs any level, the node has ${formatLevels(levels)}`;
+      if (needed.includes('microvm'))
+        return 'the node cannot run microVMs: run muster doctor on it';
+      const isRefused = needed.every((one) => [...levels].every((level) => !isAtLeast(one, level)));
+      const setting = isRefused ? ' (worker.isolation_min on that node sets the minimum)' : '';
+      return `needs level ${formatLevels(needed, ' or ')}, the node has ${formatLevels(levels)}${setting}`;
+    },
+  },
+  {
+    name: 'container',
+    isPermanent: true,
+    passes: (node, demand) => containerRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      containerRefusal(node, demand) ?? 'the node supports all requested container settings',
+  },
+  {
+    name: 'privileged',
+    isPermanent: true,
+    passes: (node, demand) => privilegeRefusal(node, demand) === null,
+    describe: (node, demand) =>
+      privilegeRefusal(node, demand) ?? 'the node allows all requested privileges',
+  },
+  {
+    name: 'system port',
+    isPermanent: true,
+    // A task can listen on a port below 1024 only in its own network namespace. A container has
+    // one. So does a member of a project, and any task on a node that supports `links` unless the task
+    // uses the host network.
+    passes: ({ features, isolationLevels: levels }, demand) =>
+      !demand.hasSystemPort ||
+      demand.container?.isPrivileged === true ||
+      demand.network?.isInProject === true ||
+      (features.has('links') && !demand.network?.isHost) ||
+      (demand.isolationLevels?.includes('container') === true && levels.has('container')),
+    describe: (_node, { hasSystemPort }) =>
+      hasSystemPort
+        ? 'a port below 1024 requires a node that runs as root, and a sandbox cannot use it with --host-network'
+        : 'the task uses no port below 1024',
+  },
+  {
+    name: 'network',
+    isPermanent: true,
+    passes: (node, demand) => networkRefusal(node.policy, node.isolationLevels, demand) === null,
+    describe: (node, demand) =>
+      networkRefusal(node.policy, node.isolationLevels, demand) ??
+      'the node allows the requested network access',
+  },
+  {
+    name: 'platform',
+    isPermanent: true,
+    passes: (node, demand) =>
+      (demand.platform === null || demand.platform === node.platform) &&
+      portableRefusal(node, demand) === null &&
+      (demand.architecture === null || demand.architecture === node.architecture),
+    describe: (node, demand) =>
+      portableRefusal(node, demand) ??
+      `needs ${demand.platform ?? 'any'}/${demand.architecture ?? 'any'}, the node is ${node.platform}/${node.architecture}`,
+  },
+  {
+    name: 'tags',
+    isPermanent: true,
+    passes: (node, demand) => demand.tags.every((tag) => node.tags.has(tag)),
+    describe: (node, { tags }) => {
+      const missing = tags.filter((tag) => !node.tags.has(tag));
+      return missing.length === 0
+        ? 'the node has all required tags'
+        : `the node has no tag ${missing.join(', ')}`;
+    },
+  },
+  {
+    name: 'size',
+    isPermanent: true,
+    passes: (node, demand) =>
+      demand.resources.milliCpus <= node.capacity.milliCpus &&
+      demand.resources.memoryBytes <= node.capacity.memoryBytes &&
+      !exceedsPoolDisk(node, demand),
+    describe: (node, demand) => {
+      const { capacity, diskFreeBytes } = node;
+      const { resources, diskBytes } = demand;
+      if (exceedsPoolDisk(node, demand)) {
+        const declared =
+          diskFreeBytes > taskLimits.diskFreeBytesMin ? mebibytes(diskFreeBytes) : 'none';
+        return `needs ${mebibytes(diskBytes)} of disk, and the pool declares ${declared}: see --disk of muster pools add`;
+      }
+      return (
+        `needs ${cpus(resources.milliCpus)}, ${mebibytes(resources.memoryBytes)}; ` +
+        `the node lends ${cpus(capacity.milliCpus)}, ${mebibytes(capacity.memoryBytes)}`
+      );
+    },
+  },
+  {
+    name: 'gpu-kind',
+    isPermanent: true,
+    passes: ({ gpus }, demand) => demand.gpus === null || gpus.couldFit(demand.gpus),
+    describe: ({ gpus }, demand) =>
+      demand.gpus === null ? 'needs no GPU' : `needs ${gpuRequestText(demand.gpus)}; ${gpus.offer}`,
+  },
+  {
+    name: 'mounts',
+    isPermanent: true,
+    passes: (node, demand) => firstMissingShare(node, demand) === undefined,
+    describe: (node, demand) => {
+      const { shares = {} } = node;
+      const mount = firstMissingShare(node, demand);
+      if (mount === undefined) return 'the node shares all requested directories';
+      const needed = `${mount.source}${mount.writable ? ' for writing' : ''}`;
+      return `needs ${needed}, the node shares ${list(shares.directories ?? [])}: run ${missingShare(shares, mount)} on that node`;
+    },
+  },
+  {
+    name: 'volumes',
+    isPermanent: true,
+    passes: ({ id, volumes }, demand) => volumes?.findOnOtherNode(id, demand.volumes) === undefined,
+    describe: ({ id, volumes }, demand) => {
+      const name = volumes?.findOnOtherNode(id, demand.volumes);
+      if (name === undefined) return 'no requested volume is on another node';
+      return `volume ${name} is on another node: see muster volumes list`;
+    },
+  },
+  {
+    name: 'verify',
+    isPermanent: true,
+    passes: ({ id }, { voters }) => !voters.includes(id),
+    describe: ({ id }, { voters }) =>
+      voters.includes(id)
+        ? 'the node has already run the task, and another node must verify its result'
+        : 'the task has no result from this node to verify',
+  },
+  {
+    name: 'policy',
+    isPermanent: true,
+    passes: (node, { policy }) => !policy?.permanentRefusal(node),
+    describe: (node, { policy }) =>
+      policy?.permanentRefusal(node) ?? 'no policy rule excludes the node permanently',
+  },
+  {
+    // Every attempt of every task passes this rule, however the task was created. Checks at submission
+    // only report a violation earlier.
+    name: 'policy now',
+    isPermanent: false,
+    passes: (node, { policy }) => !(policy?.rejection ?? policy?.refusal(node)),
+    describe: (node, { policy }) =>
+      policy?.rejection ?? policy?.refusal(node) ?? 'the policies allow the task on this node',
+  },
+  {
+    name: 'online',
+    isPermanent: false,
+    passes: (node) => node.online,
+    describe: ({ online, isAsleep }) => {
+      if (isAsleep) return 'the node is asleep';
+      return online ? 'the node is connected' : 'the node is not connected';
+    },
+  },
+  {
+    name: 'lending',
+    isPermanent: false,
+    passes: (node) => node.closedReason === null,
+    describe: (node) => node.closedReason ?? 'the lending rules allow tasks',
+  },
+  {
+    name: 'drain',
+    isPermanent: false,
+    passes: (node) => !node.draining,
+    describe: (node) =>
+      node.draining ? 'the node is being drained' : 'the node accepts new tasks',
+  },
+  {
+    name: 'cpus',
+    isPermanent: false,
+    passes: hasCpus,
+    describe: ({ capacity, reserved }, { resources }) =>
+      `needs ${cpus(resources.milliCpus)}, ${(capacity.milliCpus - reserved.milliCpus) / 1000} of ${capacity.milliCpus / 1000} are free`,
+  },
+  {
+    name: 'memory',
+    isPermanent: false,
+    passes: (node, { resources }) => resources.memoryBytes <= freeMemory(node),
+    describe: (node, { resources }) =>
+      `needs ${mebibytes(resources.memoryBytes)}, ${mebibytes(freeMemory(node))} of ${mebibytes(node.capacity.memoryBytes)} are free`,
+  },
+  {
+    name: 'gpus',
+    isPermanent: false,
+    passes: ({ gpus }, demand) => demand.gpus === null || gpus.pick(demand.gpus) !== null,
+    describe: ({ gpus }, demand) =>
+      demand.gpus === null
+        ? 'needs no GPU'
+        : `needs ${gpuRequestText(demand.gpus)}: ${gpus.describe(demand.gpus)}`,
+  },
+  {
+    name: 'disk',
+    isPermanent: false,
+    passes: (node, demand) => demand.diskBytes <= node.diskFreeBytes,
+    describe: (node, demand) =>
+      `needs ${mebibytes(demand.diskBytes)} of disk, ${mebibytes(node.diskFreeBytes)} were free`,
+  },
+  {
+    name: 'outdated volumes',
+    isPermanent: false,
+    passes: ({ id, volumes }, demand) => volumes?.findStaleOn(id, demand.volumes) === undefined,
+    describe: ({ id, volumes }, demand) =>
+      `it is deleting the files of an earlier volume ${volumes?.findStaleOn(id, demand.volumes) ?? ''}`,
+  },
+  {
+    name: 'volumes in use',
+    isPermanent: false,
+    passes: ({ volumes }, demand) => volumes?.inUse(demand) === undefined,
+    describe: ({ volumes }, demand) => {
+      const { name, user } = volumes?.inUse(demand) ?? {};
+      return name === undefined
+        ? 'no requested volume is in use'
+        : `${user} is using volume ${name}`;
+    },
+  },
+  {
+    name: 'attempts',
+    isPermanent: false,
+    passes: (node) => node.attemptCount < taskLimits.attemptsPerNodeMax,
+    describe: (node) =>
+      `the node runs ${node.attemptCount} of at most ${taskLimits.attemptsPerNodeMax} attempts`,
+  },
+];
+
+function notOnPortable(system: PortableSystem, what: string): string {
+  return `a ${portableSystems[system]} node does not support ${what}: use Linux or WSL 2`;
+}
+
+/** Why a Windows or macOS node does not get a task, or null. Most commands assume Linux. */
+function portableRefusal(node: Candidate, { platform, where, linuxNeed }: Demand): string | null {
+  if (!isPortableSystem(node.platform)) return null;
+  if (linuxNeed !== null) return notOnPortable(node.platform, linuxNeed);
+  if (platform !== null || where?.names(node) || where?.namesPlatform) return null;
+  return `the node runs ${portableSystems[node.platform]}, which a task must request with --platform ${node.platform} or --on ${node.name}`;
+}
+
+/** The feature of a task that does not work on an outbound-only node, or null. */
+function directReachNeed({ features, nodeCount }: Demand): string | null {
+  if (nodeCount > 1) return 'a multi-node job';
+  const usesMemory = features.includes('memory_inputs') || features.includes('memory_outputs');
+  return usesMemory ? 'remote memory' : null;
+}
+
+/**
+ * Features that keep data on a node, or that other nodes depend on. A vote for `verify` counts only while
+ * its node is a member, and the workers of one pool are not independent voters.
+ */
+const lastingFeatures: readonly Feature[] = [
+  'volumes',
+  'ports',
+  'links',
+  'project_network',
+  'nodes',
+  'verify',
+];
+
+/** Returns why an ephemeral worker cannot run the task, or null if it can. */
+function lifetimeRefusal(
+  { isEphemeral, remainingMs = Number.POSITIVE_INFINITY }: Candidate,
+  { features, timeoutMs }: Demand,
+): string | null {
+  if (isEphemeral !== true) return null;
+  const feature = features.find((name) => lastingFeatures.includes(name));
+  if (feature !== undefined) return `an ephemeral worker runs no work with ${feature}`;
+  if (timeoutMs <= remainingMs) return null;
+  return `the timeout is ${formatDuration(timeoutMs)}, and the wall time leaves ${formatDuration(remainingMs)}`;
+}
+
+/** The rules that can be evaluated for a node that has not registered yet. */
+export const unregisteredNodeRules = rules.filter(
+  ({ name }) =>
+    name === 'node' ||
+    name === 'trust' ||
+    name === 'reach' ||
+    name === 'policy' ||
+    name === 'online',
+);

@@ -1,0 +1,267 @@
+/** Read-only queries of the dispatcher's tasks and nodes, and explanations of its placement decisions. */
+
+import type { TaskRecord } from '../domain/tasks/records.ts';
+import type { TaskSpec } from '../domain/tasks/spec.ts';
+import { isTerminal } from '../domain/tasks/states.ts';
+import type { ActiveTask, OwnerOf } from './active-task.ts';
+import type { ActiveTasks } from './active-tasks.ts';
+import type { Shares } from './fair-share.ts';
+import { chooseDistinct } from './gang.ts';
+import type { NodeSet } from './node-set.ts';
+import type { Outbox } from './outbox.ts';
+import { type Demand, demandKey, demandOf, placementRole, priorityOf } from './placement/demand.ts';
+import type { ElasticCapacity } from './placement/elastic-capacity.ts';
+import type { Explanation } from './placement/explanation.ts';
+import { couldEverFit, explain, nodesFor, place } from './placement/place.ts';
+import { type Estimate, kindOf } from './placement/run-history.ts';
+import { isTrustedFor } from './placement/trust.ts';
+import { mayPreempt, type Preemption } from './preemption.ts';
+import type { Reservation } from './reservation.ts';
+import type { SchedulerNode } from './scheduler-node.ts';
+import { explainPreemption, whyWaiting } from './wait-reason.ts';
+
+/** The dispatcher's live state, which the view never changes. */
+interface DispatcherState {
+  readonly tasks: ActiveTasks;
+  readonly nodeSet: NodeSet;
+  readonly shares: Shares;
+  readonly reservation: Reservation;
+  readonly preemption: Preemption;
+  readonly outbox: Pick<Outbox, 'undrained'>;
+  readonly ownerOf: OwnerOf;
+  elasticCapacity(): ElasticCapacity;
+}
+
+/** A live view of all unfinished tasks and all nodes. It includes changes that are not stored yet. */
+export class DispatcherView {
+  readonly #state: DispatcherState;
+
+  constructor(state: DispatcherState) {
+    this.#state = state;
+  }
+
+  get activeCount(): number {
+    return this.#state.tasks.size;
+  }
+
+  /** Number of queue slots in use. */
+  get usedSlots(): number {
+    return this.#state.tasks.usedSlots;
+  }
+
+  slotsUsedBy(owner: string): number {
+    return this.#state.tasks.slotsUsedBy(owner);
+  }
+
+  /** The live record of an unfinished task. */
+  task(taskId: string): Readonly<TaskRecord> | undefined {
+    return this.#state.tasks.get(taskId)?.record;
+  }
+
+  /** The ids of the nodes that a task with `verify` must not use again. */
+  votersOf(taskId: string): readonly string[] {
+    return this.#state.tasks.get(taskId)?.demand.voters ?? [];
+  }
+
+  activeTasks(): Iterable<Readonly<TaskRecord>> {
+    return this.#state.tasks.values().map((task) => task.record);
+  }
+
+  /** Returns the tasks that depend on a task or job array that has not ended. */
+  dependentsOf(id: string): Iterable<Readonly<TaskRecord>> {
+    return this.#state.tasks
+      .dependentsOf(id)
+      .values()
+      .map((task) => task.record);
+  }
+
+  /** Counts the queued tasks of each kind that wait only for a node, oldest kind first. */
+  waitingDemands(): readonly { readonly demand: Demand; readonly count: number }[] {
+    const kinds = new Map<string, { readonly demand: Demand; count: number }>();
+    for (const {
+      record,
+      account,
+      demand,
+      demandKey: key,
+      awaitsLookup,
+    } of this.#state.tasks.values()) {
+      if (record.state !== 'queued' || awaitsLookup) continue;
+      if (this.#state.shares.reachedLimitOf(account, demand) !== null) continue;
+      const kind = kinds.get(key) ?? { demand, count: 0 };
+      kind.count += 1;
+      kinds.set(key, kind);
+    }
+    return [...kinds.values()];
+  }
+
+  /** Returns the unfinished tasks of a group. */
+  tasksInGroup(groupId: string): readonly Readonly<ActiveTask>[] {
+    return [...this.#state.tasks.tasksInGroup(groupId)];
+  }
+
+  /** Returns the tasks that have ended and that the next `drain` will store. */
+  justEnded(): readonly TaskRecord[] {
+    return [...this.#state.outbox.undrained].flatMap(({ record }) =>
+      isTerminal(record.state) ? record : [],
+    );
+  }
+
+  nodes(): Iterable<Readonly<SchedulerNode>> {
+    return this.#state.nodeSet.values();
+  }
+
+  node(nodeId: string): Readonly<SchedulerNode> | undefined {
+    return this.#state.nodeSet.get(nodeId);
+  }
+
+  accountOf(owner: string): string {
+    return this.#state.ownerOf(owner).account;
+  }
+
+  /** Returns what placement would check for a task with this spec and owner, including the policies. */
+  demandFor(spec: TaskSpec, owner: string): Demand {
+    const known = this.#state.ownerOf(owner);
+    const policy = this.#state.tasks.policy?.forTask(spec, owner, placementRole(spec, known.role));
+    return demandOf(
+      spec,
+      null,
+      known,
+      policy,
+      this.#state.tasks.history.profileOf(known.account, spec),
+    );
+  }
+
+  /** Estimates a task's run time and memory from similar tasks. Null if none has completed. */
+  estimate(spec: TaskSpec, owner: string, nodeId: string | null): Estimate | null {
+    return this.#state.tasks.history.estimate(
+      kindOf(this.#state.ownerOf(owner).account, spec),
+      nodeId,
+    );
+  }
+
+  /** Returns why the task alone exceeds a quota of its owner's account, or null. */
+  exceededQuota(spec: TaskSpec, owner: string): string | null {
+    return this.#state.shares.exceededBy(this.#state.ownerOf(owner).account, () => demandOf(spec));
+  }
+
+  /** Whether the task must wait until other tasks of its account have ended. */
+  isHeldByQuota({ account, demand }: Readonly<ActiveTask>): boolean {
+    return this.#state.shares.reachedLimitOf(account, demand) !== null;
+  }
+
+  countRejectedByPolicy(): number {
+    return this.#state.tasks
+      .values()
+      .reduce((sum, { demand }) => sum + (demand.policy?.rejection ? 1 : 0), 0);
+  }
+
+  get hasPolicy(): boolean {
+    return this.#state.tasks.policy !== null;
+  }
+
+  /**
+   * Explains why no node could ever run the spec. Returns null if one could, or if a node that has
+   * not registered yet might.
+   */
+  explainUnsatisfiable(spec: TaskSpec, owner: string): Explanation | null {
+    const demand = this.demandFor(spec, owner);
+    if (couldEverFit(this.#state.nodeSet.values(), demand)) return null;
+    const shapes = this.#state.elasticCapacity().shapes();
+    if (couldEverFit(shapes, demand)) return null;
+    const nodes = [...this.#state.nodeSet.values()];
+    // For a node that has not registered yet, only its names, labels and trust are known. Assume
+    // that it can run the task unless one of those rules it out.
+    const mayYetFit = nodes.some(
+      (node) =>
+        !node.hasRegistered &&
+        isTrustedFor(node, spec) &&
+        !demand.policy?.permanentRefusal(node) &&
+        demand.where?.missing(node, false) === undefined,
+    );
+    return mayYetFit ? null : explain([...nodes, ...shapes], demand);
+  }
+
+  /** Counts the nodes that could run the spec, including those whose capabilities are still unknown. */
+  countCandidates(spec: TaskSpec, owner: string): number {
+    const enrolled = [...this.#state.nodeSet.values()].filter((node) => !node.removed);
+    const known = enrolled.filter((node) => node.hasRegistered);
+    return nodesFor(known, this.demandFor(spec, owner)).length + enrolled.length - known.length;
+  }
+
+  /** Returns the online nodes that could run the spec if they were empty. */
+  nodesFor(spec: TaskSpec, owner: string): readonly Readonly<SchedulerNode>[] {
+    const online = [...this.#state.nodeSet.values()].filter((node) => node.online && !node.removed);
+    return nodesFor(online, this.demandFor(spec, owner));
+  }
+
+  /** Explains why a task waits or would wait. `task` has no id if it has not been submitted. */
+  explain(
+    wallMs: number,
+    spec: TaskSpec,
+    task: Partial<Pick<TaskRecord, 'id' | 'owner'>> = {},
+  ): Explanation {
+    const found = this.#explainNodes(wallMs, spec, task);
+    const isHeldByAccount = found.nodes.some(({ rules }) => rules[0]?.rule === 'account');
+    if (isHeldByAccount || found.nodes.some(({ fits }) => fits)) return found;
+    const notes = this.#state.elasticCapacity().describe(this.demandFor(spec, task.owner ?? ''));
+    return { ...found, summary: [found.summary, ...notes].join('; ') };
+  }
+
+  #explainNodes(
+    wallMs: number,
+    spec: TaskSpec,
+    task: Partial<Pick<TaskRecord, 'id' | 'owner'>>,
+  ): Explanation {
+    const owner = this.#state.ownerOf(task.owner ?? '');
+    const active = this.#state.tasks.get(task.id ?? '');
+    const demand = this.demandFor(spec, task.owner ?? '');
+    const priority = priorityOf(spec);
+    const claimant = active ?? { ...owner, demand, demandKey: demandKey(demand, priority) };
+    const context = {
+      nodes: [...this.#state.nodeSet.values()],
+      reservation: this.#state.reservation,
+      claimOn: (node: SchedulerNode) => this.#state.preemption.blockerOf(claimant, node),
+      reachedLimit: this.#state.shares.reachedLimitOf(owner.account, demandOf(spec)),
+      taskOf: (id: string) => this.#state.tasks.get(id),
+      wallMs,
+    };
+    // An unfinished task is placed with the role that its owner had when it was created.
+    const { policy, voters } = active?.demand ?? demand;
+    const [leader = task] = active ? this.#state.tasks.gangOf(active) : [];
+    const found = whyWaiting(context, { ...demand, policy, voters }, leader.id);
+    const { reason = null } = active?.record ?? {};
+    if (active?.wasPreempted && reason !== null)
+      return { ...found, summary: `${reason}; ${found.summary}` };
+    const isWaiting = context.reachedLimit === null && !found.nodes.some(({ fits }) => fits);
+    const mayUse = (node: SchedulerNode) =>
+      !mayPreempt(this.#state.reservation.taskFor(node) ?? { priority: 0 });
+    const plan =
+      isWaiting && mayPreempt({ priority }) && this.#state.preemption.plan(claimant, mayUse);
+    if (!plan) return found;
+    if (spec.nodes !== undefined)
+      return { ...found, summary: `${found.summary}; a multi-node job does not preempt tasks` };
+    return {
+      ...found,
+      summary: explainPreemption(plan, this.#state.preemption.stoppingOn(plan.node)),
+    };
+  }
+
+  /**
+   * Dry run: returns the node that the spec would get now (null if it would wait), with an
+   * explanation. For a multi-node job, `ranks` has the node of each rank.
+   */
+  plan(
+    wallMs: number,
+    spec: TaskSpec,
+    owner: string,
+  ): Explanation & { readonly node: string | null; readonly ranks?: readonly string[] } {
+    const found = this.explain(wallMs, spec, { owner });
+    const open = [...this.#state.nodeSet.values()].filter((_, index) => found.nodes[index]?.fits);
+    const demand = this.demandFor(spec, owner);
+    const names = chooseDistinct(demand.nodeCount, (isUnused) =>
+      place(open.filter(isUnused), demand),
+    )?.map(({ name }) => name);
+    const ranks = spec.nodes === undefined ? {} : { ranks: names ?? [] };
+    return { ...found, node: names?.[0] ?? null, ...ranks };
+  }
+}

@@ -1,0 +1,186 @@
+/**
+ * Extracts a tar archive into a working directory, inside the confined process. It follows no symbolic link
+ * and replaces no file, so it is also safe on a node that cannot confine the process. The calls are
+ * synchronous, which is several times faster for small files.
+ */
+
+import { createHash, type Hash } from 'node:crypto';
+import {
+  closeSync,
+  fchmodSync,
+  ftruncateSync,
+  futimesSync,
+  linkSync,
+  lstatSync,
+  mkdirSync,
+  openSync,
+  symlinkSync,
+  writeSync,
+} from 'node:fs';
+import { posix } from 'node:path';
+import { taskLimits } from '../../domain/tasks/limits.ts';
+import { uploadsDirectory } from '../../domain/tasks/mount-points.ts';
+import { setupDependencyTest } from '../../domain/tasks/setup.ts';
+import { MusterError } from '../../lib/errors.ts';
+import { assertStorable } from '../../lib/operating-system.ts';
+import { readTar, type TarEntry } from '../../lib/tar-reader.ts';
+import type { Extracted, ExtractOptions } from '../ports/attempt-directories.ts';
+import { dataRanges } from '../sparse-files.ts';
+
+/** A file whose content is being written. */
+interface OpenFile {
+  readonly fd: number;
+  readonly entry: TarEntry;
+  readonly hash: Hash | undefined;
+  offsetBytes: number;
+  /** The end of the last write. It is less than the size if the file ends with a hole. */
+  writtenBytes: number;
+}
+
+/** @param modifiedAt The modification time for all files, in seconds since 1970. Default: their own. */
+export async function extractArchive(
+  root: string,
+  archive: AsyncIterable<Uint8Array>,
+  {
+    entriesMax,
+    setup,
+    modifiedAt,
+  }: Omit<ExtractOptions, 'kind'> & { readonly modifiedAt?: number },
+): Promise<Extracted> {
+  const tree = new Tree(root);
+  const isDependency = setup === undefined ? () => false : setupDependencyTest(setup);
+  let digest = 0n;
+  let entries = 0;
+  let dependsOnAll = false;
+  let file: OpenFile | undefined;
+  try {
+    for await (const part of readTar(archive, { requiresEnd: true })) {
+      if (!(part instanceof Uint8Array)) {
+        const path = relativePath(part.name);
+        const fd = path === '' ? undefined : tree.create(path, part);
+        entries += 1;
+        const isHashed = isDependency(textOf(path));
+        if (isHashed && (part.type === '1' || part.type === '2')) {
+          const target = posix.join(part.type === '2' ? posix.dirname(path) : '', part.link);
+          digest ^= BigInt(
+            `0x${createHash('sha256').update(`${path}\0\0${target}`).digest('hex')}`,
+          );
+          dependsOnAll ||= !isDependency(textOf(target));
+        } else if (fd !== undefined) {
+          const hash = isHashed ? createHash('sha256').update(`${path}\0`) : undefined;
+          file = { fd, entry: part, hash, offsetBytes: 0, writtenBytes: 0 };
+        }
+        if (entries + tree.implicitDirectories > entriesMax) throw tooManyEntries();
+      } else if (file) write(file, part);
+      if (file === undefined || file.offsetBytes < file.entry.sizeBytes) continue;
+      const { fd, entry, hash, writtenBytes } = file;
+      if (writtenBytes < entry.sizeBytes) ftruncateSync(fd, entry.sizeBytes);
+      fchmodSync(fd, entry.mode);
+      futimesSync(fd, modifiedAt ?? entry.changedAt, modifiedAt ?? entry.changedAt);
+      // XOR makes the result independent of how the files are divided into archives.
+      if (hash) digest ^= BigInt(`0x${hash.digest('hex')}`);
+      file = undefined;
+      closeSync(fd);
+    }
+  } catch (error) {
+    throw error instanceof Error && !('code' in error) ? invalidArchive(error.message) : error;
+  } finally {
+    if (file) closeSync(file.fd);
+  }
+  const dependencyDigest = digest.toString(16);
+  return { entries: entries + tree.implicitDirectories, dependencyDigest, dependsOnAll };
+}
+
+function write(file: OpenFile, chunk: Uint8Array): void {
+  for (const [from, to] of dataRanges(chunk, file.offsetBytes)) {
+    for (let done = from; done < to; )
+      done += writeSync(file.fd, chunk, done, to - done, file.offsetBytes + done);
+    file.writtenBytes = file.offsetBytes + to;
+  }
+  file.offsetBytes += chunk.length;
+  file.hash?.update(chunk);
+}
+
+/** Removes `.` and empty segments. Throws if the path is not allowed in a working directory. */
+function relativePath(name: string): string {
+  const segments = name.split('/').filter((segment) => segment !== '' && segment !== '.');
+  if (name.startsWith('/') || name.includes('\0') || segments.includes('..'))
+    throw invalidArchive(`${quoted(name)} is outside the working directory`);
+  if (segments[0] === uploadsDirectory) throw invalidArchive(`${uploadsDirectory} is reserved`);
+  return segments.join('/');
+}
+
+/** Creates entries below a root. Paths have one character per byte. */
+class Tree {
+  readonly #root: string;
+  /** The paths that are known to be directories, and not links to directories. */
+  readonly #directories = new Set(['']);
+  /** The number of directories that were created without an entry of their own. */
+  implicitDirectories = 0;
+
+  constructor(root: string) {
+    this.#root = root;
+  }
+
+  /** Returns the descriptor of a new regular file. An entry whose path is already taken is skipped. */
+  create(path: string, { type, link }: TarEntry): number | undefined {
+    this.#makeParents(path);
+    const target = this.#local(path);
+    try {
+      if (type === '0' || type === '\0' || type === '7') return openSync(target, 'wx', 0o600);
+      if (type === '5') this.#makeDirectory(path);
+      else if (type === '2') symlinkSync(Buffer.from(link, 'latin1'), target);
+      else if (type === '1') {
+        const source = relativePath(link);
+        this.#makeParents(source);
+        linkSync(this.#local(source), target);
+      } else throw invalidArchive(`${quoted(path)} is not a file, a directory or a link`);
+    } catch (error) {
+      if (!isTaken(error)) throw error;
+    }
+    return undefined;
+  }
+
+  #makeParents(path: string): void {
+    const parent = path.slice(0, Math.max(0, path.lastIndexOf('/')));
+    if (this.#directories.has(parent)) return;
+    this.#makeParents(parent);
+    if (this.#makeDirectory(parent)) this.implicitDirectories += 1;
+  }
+
+  /** Returns whether the directory is new. */
+  #makeDirectory(path: string): boolean {
+    const existing = lstatSync(this.#local(path), { throwIfNoEntry: false });
+    if (existing?.isDirectory() === false)
+      throw invalidArchive(`${quoted(path)} is both a directory and a file or link`);
+    if (existing === undefined) mkdirSync(this.#local(path), 0o755);
+    this.#directories.add(path);
+    return existing === undefined;
+  }
+
+  #local(path: string): Buffer {
+    const name = Buffer.from(path, 'latin1');
+    assertStorable(name.toString());
+    return Buffer.concat([Buffer.from(this.#root), name]);
+  }
+}
+
+function isTaken(error: unknown): boolean {
+  return error instanceof Error && 'code' in error && error.code === 'EEXIST';
+}
+
+function textOf(path: string): string {
+  return Buffer.from(path, 'latin1').toString();
+}
+
+function quoted(path: string): string {
+  return JSON.stringify(textOf(path.slice(0, 200)));
+}
+
+function invalidArchive(details: string): MusterError {
+  return new MusterError('INVALID_ARGUMENT', "the task's files cannot be extracted", { details });
+}
+
+function tooManyEntries(): MusterError {
+  return invalidArchive(`there are more than ${taskLimits.syncEntriesMax} files and directories`);
+}

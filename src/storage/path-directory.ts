@@ -1,0 +1,158 @@
+/**
+ * The `AttemptStorage` of Windows and macOS, which addresses files by path and handles them in the daemon.
+ * It gives no protection against a hostile task, which on these systems has the daemon's rights anyway.
+ */
+
+import * as fs from 'node:fs';
+import * as promises from 'node:fs/promises';
+import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
+import { setTimeout as delay } from 'node:timers/promises';
+import type { RelativePath } from '../lib/linux/directory.ts';
+import { needsLinux } from '../lib/operating-system.ts';
+import { RpcChannel } from '../lib/rpc/channel.ts';
+import { emptyDirectory, removeTree } from '../lib/system/remove-tree.ts';
+import { loadTarParser } from '../lib/tar-reader.ts';
+import type { AttemptStorage, DirectoryHandle } from './attempt-storage.ts';
+import { workOperations } from './confined/operations.ts';
+
+/** Windows cannot rename a directory while a log reader or a virus scanner has one of its files open. */
+const busyRetries = 50;
+const busyRetryMs = 100;
+
+export const pathStorage: AttemptStorage = {
+  open: (path) => new PathDirectory(path),
+  find: (path) => (fs.existsSync(path) ? new PathDirectory(path) : undefined),
+  async create(path, mode) {
+    await promises.mkdir(path, { recursive: true, mode });
+    return new PathDirectory(path);
+  },
+  async startInWork(directory) {
+    await loadTarParser();
+    const [requests, responses] = [new PassThrough(), new PassThrough()];
+    const dispatch = workOperations(`${directory}/work/`);
+    const server = new RpcChannel({
+      input: requests,
+      output: responses,
+      peer: 'the worker',
+      dispatch,
+    });
+    const client: Awaited<ReturnType<AttemptStorage['startInWork']>> = new RpcChannel({
+      input: responses,
+      output: requests,
+      peer: 'the file handler',
+    });
+    void client.closed.then(() => server.close());
+    return client;
+  },
+  openWork() {
+    throw needsLinux('reading the files of a running task');
+  },
+};
+
+class PathDirectory implements DirectoryHandle {
+  readonly #path: string;
+
+  constructor(path: string) {
+    this.#path = path;
+  }
+
+  [Symbol.dispose](): void {
+    // Nothing is held open.
+  }
+
+  #at(path: RelativePath): string {
+    return join(this.#path, Buffer.from(path).toString());
+  }
+
+  realPath(): string {
+    return fs.realpathSync(this.#path);
+  }
+
+  statfs(): fs.StatsFs {
+    return fs.statfsSync(this.#path);
+  }
+
+  stat(path: RelativePath = ''): fs.Stats | undefined {
+    try {
+      return fs.lstatSync(this.#at(path), { throwIfNoEntry: false });
+    } catch {
+      return undefined;
+    }
+  }
+
+  list(path: RelativePath = ''): Promise<string[]> {
+    return promises.readdir(this.#at(path));
+  }
+
+  async openFile(path: RelativePath): Promise<promises.FileHandle> {
+    // Opening a FIFO would block.
+    if (!this.stat(path)?.isFile()) throw new Error(`${this.#at(path)} is not a regular file`);
+    return await promises.open(this.#at(path));
+  }
+
+  openDescriptor(path: RelativePath, _type: unknown, flags: number): number {
+    return fs.openSync(this.#at(path), flags);
+  }
+
+  async read(path: RelativePath, bytesMax: number, part: number | 'end' = 0) {
+    await using file = await this.openFile(path).catch(() => undefined);
+    if (file === undefined) return undefined;
+    const stats = await file.stat();
+    const bytes = Buffer.alloc(Math.min(stats.size, bytesMax));
+    const position = part === 'end' ? stats.size - bytes.length : part;
+    const { bytesRead } = await file.read(bytes, 0, bytes.length, position);
+    return { bytes: bytes.subarray(0, bytesRead), stats };
+  }
+
+  async sync(path: RelativePath): Promise<void> {
+    await using file = await promises.open(this.#at(path), 'r+');
+    await file.sync();
+  }
+
+  createFile(path: RelativePath, mode: number): Promise<promises.FileHandle> {
+    return promises.open(this.#at(path), 'wx', mode);
+  }
+
+  writeFile(path: RelativePath, content: string | Uint8Array, mode: number): Promise<void> {
+    return promises.writeFile(this.#at(path), content, { mode });
+  }
+
+  async replaceFile(path: string, content: string, mode: number): Promise<void> {
+    await this.writeFile(`${path}.new`, content, mode);
+    await this.rename(`${path}.new`, path);
+  }
+
+  async makeDirectory(path: RelativePath, mode: number): Promise<void> {
+    await promises.mkdir(this.#at(path), { recursive: true, mode });
+  }
+
+  async rename(from: RelativePath, to: RelativePath): Promise<void> {
+    for (let retries = 0; ; retries++) {
+      try {
+        return await promises.rename(this.#at(from), this.#at(to));
+      } catch (error) {
+        const isBusy =
+          error instanceof Error && 'code' in error && /^(EPERM|EBUSY)$/.test(String(error.code));
+        if (!isBusy || retries === busyRetries) throw error;
+        await delay(busyRetryMs);
+      }
+    }
+  }
+
+  remove(path: RelativePath): Promise<void> {
+    return removeTree(this.#at(path));
+  }
+
+  empty(path: RelativePath): Promise<void> {
+    return emptyDirectory(this.#at(path));
+  }
+
+  chmod(path: RelativePath, mode: number): Promise<void> {
+    return promises.chmod(this.#at(path), mode);
+  }
+
+  watch(changed: (name: string | null) => void): fs.FSWatcher {
+    return fs.watch(this.#path, (_event, name) => changed(name));
+  }
+}

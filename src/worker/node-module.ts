@@ -1,0 +1,169 @@
+/** Node module that runs attempts and manages their retained files and the input cache. */
+
+import type { LendingState } from '../domain/nodes/lending-rules.ts';
+import { taskLimits } from '../domain/tasks/limits.ts';
+import type { WorkerDriver } from '../drivers/ports.ts';
+import { parseDuration } from '../lib/duration.ts';
+import { toMusterError } from '../lib/errors.ts';
+import type { MetricsSampler } from '../nodes/inventory/node/metrics-sampler.ts';
+import type { GpuProbe, SharedDirectories } from '../nodes/inventory/ports.ts';
+import type { Lending } from '../nodes/lending/node.ts';
+import { isEphemeral, textOf } from '../platform/config/model/config.ts';
+import type { LinkClient } from '../platform/link/node.ts';
+import type { ControllerClient } from '../platform/link/ports.ts';
+import type { NodeContext } from '../platform/node/context.ts';
+import type { NodeModule } from '../platform/node/module.ts';
+import type { AttemptDirectories } from '../storage/ports/attempt-directories.ts';
+import type { Blobs } from '../storage/ports/blobs.ts';
+import type { Environments } from '../storage/ports/environments.ts';
+import type { CurrentLending } from './model/executor.ts';
+import { allowedLevels } from './model/isolation-settings.ts';
+import type { AttemptHook } from './node/attempt-hook.ts';
+import { needsInput } from './node/hooks/inputs.ts';
+import { cacheOf } from './node/launch-spec.ts';
+import { LiveFiles } from './node/live-files.ts';
+import { RetainedFileSender } from './node/retained-files.ts';
+import { Worker } from './node/worker.ts';
+import type { ReplicaStore } from './ports.ts';
+import { policyOf } from './registration/node.ts';
+
+export interface WorkerModuleAdapters {
+  readonly driver: WorkerDriver;
+  readonly gpus: GpuProbe;
+  readonly directories: AttemptDirectories;
+  /** Downloaded input files. */
+  readonly cache: Blobs;
+  readonly environments: Environments;
+  readonly replicaStore: ReplicaStore;
+  readonly sharedDirectories: SharedDirectories;
+  /** Default environment variables of every attempt: PATH and LANG. */
+  readonly baseEnv: Readonly<Record<string, string>>;
+}
+
+/** Cached inputs are deleted after they have been unused for this long. */
+const cacheMs = 24 * 3600 * 1000;
+/** Replaces `cacheMs` while disk space is low. */
+const lowDiskCacheMs = 60_000;
+const cacheSweepMs = 3600 * 1000;
+const ephemeralFailureDelayMs = 250;
+
+interface TasksDeps {
+  readonly hooks: readonly AttemptHook[];
+  readonly link: LinkClient;
+  readonly client: ControllerClient;
+  readonly lending: Lending;
+  readonly metricsSampler: MetricsSampler;
+  /** Called when an attempt starts or stops accepting requests. */
+  onServingChanged(): void;
+}
+
+export function tasksModule(
+  { config, clock, log, membership }: NodeContext,
+  adapters: WorkerModuleAdapters,
+  { hooks, link, client, lending, metricsSampler, onServingChanged }: TasksDeps,
+) {
+  const { driver, gpus, directories, cache, environments } = adapters;
+  const worker = new Worker({
+    hooks,
+    driver,
+    gpus,
+    directories,
+    failureDelayMs: isEphemeral(config) ? ephemeralFailureDelayMs : 0,
+    replicaStore: adapters.replicaStore,
+    onServingChanged,
+    files: client,
+    clock,
+    log,
+    nodeName: () => membership().node.name,
+    baseEnv: adapters.baseEnv,
+    lend: (capabilities) => ({
+      ...lentNow(lending.state),
+      drivers: new Set([capabilities.driver]),
+      isolationLevels: new Set(allowedLevels(capabilities, config['worker.isolation_min'].text)),
+      policy: policyOf(config, capabilities, membership().node.roles),
+      graceMsMax: parseDuration(textOf(config, 'worker.grace_max')),
+    }),
+    sharedDirectory: (mount, isForEngine) =>
+      adapters.sharedDirectories.find(mount, lending.state.rules, isForEngine),
+    onDiskUnwritable: () => void metricsSampler.reportNow(),
+    register: () => link.renew(),
+    send: (message) => link.send(message),
+  });
+  const live = new LiveFiles({ directories, clock }, (key) => worker.directoryOf(key));
+  const retained = new RetainedFileSender({ directories, files: client, log }, live);
+  const applyLending = () => worker.updateLending(lentNow(lending.state));
+  const isNeeded = (sha256: string) => needsInput(worker.savedReplicas.all, sha256);
+  let cancelSweep: (() => void) | undefined;
+
+  function scheduleSweep(): void {
+    cancelSweep = clock.after(cacheSweepMs, () => {
+      void cache.sweep(clock.wallNow() - cacheMs, isNeeded).catch(() => {});
+      void environments.sweep(clock.wallNow() - taskLimits.environmentRetentionMs).catch(() => {});
+      scheduleSweep();
+    });
+  }
+
+  /**
+   * Deletes retained and cached files if the node has too little free disk space to be assigned
+   * tasks. Never rejects.
+   */
+  async function freeDiskSpace(): Promise<void> {
+    try {
+      if (await directories.reclaimSpace()) return;
+      await cache.sweep(clock.wallNow() - lowDiskCacheMs, isNeeded);
+      // Environments go last, because they take the longest to replace.
+      if (await directories.reclaimSpace()) return;
+      await environments.sweep(clock.wallNow() - lowDiskCacheMs);
+    } catch (error) {
+      log.debug('disk cleanup failed', { problem: toMusterError(error).message });
+    }
+  }
+
+  const module: NodeModule = {
+    async start() {
+      await cache.start();
+      await environments.start();
+      await worker.start();
+      applyLending();
+      scheduleSweep();
+    },
+    async stop() {
+      cancelSweep?.();
+      live.stop();
+      await worker.stop();
+    },
+    linkHandlers: {
+      attempt_deleted: ({ task_id: taskId, attempt }) => void worker.forget({ taskId, attempt }),
+      attempt_list_request: async () => ({ attempts: worker.summaries() }),
+      retained_list_request: (request) => retained.list(request),
+      retained_files_request: (request) => void retained.send(request),
+      log_request: (request) => void worker.sendOutput(request),
+      async cache_deleted({ account, name }) {
+        await driver.removeCache(cacheOf(account, name));
+        return {};
+      },
+    },
+    onConnected: () => worker.connected(),
+    onDisconnected: () => worker.disconnected(),
+    // Measure in the background and report the values with the next heartbeat, because a heartbeat
+    // must never wait for the disk.
+    onHeartbeat: () => void freeDiskSpace().then(() => metricsSampler.measure()),
+    endWorkloads: () => worker.endAll(),
+  };
+  return { ...module, worker, applyLending };
+}
+
+/** Converts the lending state to the form that the executor uses. */
+function lentNow({
+  is_open: isOpen,
+  reasons,
+  cpus,
+  memory_bytes,
+  rules,
+}: LendingState): CurrentLending {
+  return {
+    capacity: { milliCpus: Math.floor(cpus * 1000), memoryBytes: memory_bytes },
+    closedReason: isOpen ? null : reasons.join('; '),
+    whenClosed: rules.when_closed,
+  };
+}

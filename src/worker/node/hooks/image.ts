@@ -1,0 +1,53 @@
+/** Makes a task's image available to the driver, from an input file, a registry or another node. */
+
+import type { Assignment } from '../../../domain/tasks/assignment.ts';
+import type { Driver, ImageSource } from '../../../drivers/ports.ts';
+import { errorText, toMusterError } from '../../../lib/errors.ts';
+import type { TransferCap } from '../../../lib/transfer-cap.ts';
+import type { ControllerFiles } from '../../../platform/link/ports.ts';
+import type { AttemptHook } from '../attempt-hook.ts';
+import { unlessAborted } from '../waiting.ts';
+import { isImageArchive } from './inputs.ts';
+
+interface Deps {
+  readonly driver: Pick<Driver, 'pullImage'>;
+  readonly files: Pick<ControllerFiles, 'openBlob' | 'openImage'>;
+  /** Limits downloads from registries. `files` applies the same cap itself. */
+  readonly transferCap?: TransferCap | undefined;
+}
+
+export function imageHook({ driver, files, transferCap }: Deps): AttemptHook {
+  const capped = transferCap && { pace: (bytes: number) => transferCap.pace(bytes) };
+  return {
+    name: 'image',
+    async prepare({ assignment, isolationLevel, abort, timer, reportProgress }, prepared) {
+      const { account = '', spec } = assignment;
+      if (spec.image === undefined || prepared.image !== undefined) return undefined;
+      const origin = originOf(files, assignment);
+      const source = { name: spec.image, isolationLevel, abort, account, ...origin, ...capped };
+      const pull = () => unlessAborted(abort, driver.pullImage(source, reportProgress));
+      return { image: await timer.measure('image', pull) };
+    },
+  };
+}
+
+function originOf(
+  files: Deps['files'],
+  { taskId, attempt, spec }: Assignment,
+): Pick<ImageSource, 'archive' | 'build' | 'fetchFromPeerNode'> {
+  const input = spec.inputs?.findLast((file) => isImageArchive(spec, file));
+  if (input) {
+    const fetch = () => files.openBlob(input.sha256, input.size_bytes);
+    return { archive: { sha256: input.sha256, fetch }, ...(spec.build && { build: spec.build }) };
+  }
+  return {
+    async fetchFromPeerNode() {
+      try {
+        return await files.openImage(taskId, attempt);
+      } catch (error) {
+        if (toMusterError(error).code !== 'NOT_FOUND') throw error;
+        return errorText(error);
+      }
+    },
+  };
+}

@@ -1,0 +1,65 @@
+/** Node module that builds the `register` and `heartbeat` messages from the other modules' state. */
+
+import type { LendingState } from '../../domain/nodes/lending-rules.ts';
+import { isoTimeOrNull } from '../../lib/wall-time.ts';
+import type { MetricsSampler } from '../../nodes/inventory/node/metrics-sampler.ts';
+import type { DataOf } from '../../platform/link/model/messages.ts';
+import type { NodeContext } from '../../platform/node/context.ts';
+import type { NodeModule } from '../../platform/node/module.ts';
+import { allowedLevels } from '../model/isolation-settings.ts';
+import type { Worker } from '../node/worker.ts';
+import type { RegistrationAdapters } from './node.ts';
+import { exposureOf, policyOf, registration } from './node.ts';
+
+interface StatusDeps {
+  readonly worker: Worker;
+  readonly measuring: MetricsSampler;
+  readonly gateway: { readonly port: number };
+  /** Free disk space at startup. Null before that. */
+  diskBytes(): number | null;
+  lendingState(): LendingState;
+}
+
+export function statusModule(
+  context: NodeContext,
+  adapters: RegistrationAdapters,
+  deps: StatusDeps,
+) {
+  const { worker, measuring, gateway } = deps;
+  const isolationMin = context.config['worker.isolation_min'].text;
+
+  function register(): DataOf<'register'> {
+    const { capabilities } = worker;
+    const diskBytes = deps.diskBytes();
+    if (diskBytes === null || !capabilities)
+      throw new Error('the worker must start before its link');
+    return registration(context, adapters, {
+      lending: deps.lendingState(),
+      measured: measuring.latest,
+      diskBytes,
+      driver: capabilities.driver,
+      isolationLevels: allowedLevels(capabilities, isolationMin),
+      policy: policyOf(context.config, capabilities, context.membership().node.roles),
+      attempts: worker.attempts(),
+      gatewayPort: gateway.port,
+    });
+  }
+
+  function heartbeat(): DataOf<'heartbeat'> {
+    return {
+      ...measuring.latest,
+      status: 'online',
+      active_tasks: worker.activeCount,
+      last_activity: isoTimeOrNull(worker.lastActivityAt),
+    };
+  }
+
+  /** A warning for the owner about weak task isolation on this node, or null. */
+  function exposure(): string | null {
+    const { capabilities } = worker;
+    return capabilities && exposureOf(capabilities, isolationMin);
+  }
+
+  const module: NodeModule = {};
+  return { ...module, register, heartbeat, exposure };
+}

@@ -1,0 +1,30 @@
+/** Tests the isolation levels that a node offers, and its warning about unsandboxed tasks. */
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { allowedLevels } from '../model/isolation-settings.ts';
+import { exposureOf } from './node.ts';
+
+test('a node without separate uids offers only the sandbox, unless configured otherwise', () => {
+  const asRoot = { ownUid: true, isolationLevels: ['none', 'limits', 'sandbox'] } as const;
+  const asUser = { ownUid: false, isolationLevels: ['none', 'limits', 'sandbox'] } as const;
+  const onPhone = { ownUid: false, isolationLevels: ['none', 'limits'] } as const;
+  assert.deepEqual(allowedLevels(asRoot, null), ['none', 'limits', 'sandbox']);
+  assert.deepEqual(allowedLevels(asUser, null), ['sandbox']);
+  assert.deepEqual(allowedLevels(asUser, 'none'), ['none', 'limits', 'sandbox']);
+  assert.deepEqual(allowedLevels(asUser, 'limits'), ['limits', 'sandbox']);
+  assert.deepEqual(allowedLevels(onPhone, null), ['none', 'limits']);
+  assert.deepEqual(allowedLevels(onPhone, 'sandbox'), []);
+});
+
+test('warns when tasks run with the privileges of the daemon, unless the owner opted in', () => {
+  const notes = ['sandbox: bubblewrap is not installed; apt install bubblewrap'];
+  const machine = { driver: 'exec', limits: 'rlimit', notes } as const;
+  const exposed = { ...machine, ownUid: false, isolationLevels: ['none', 'limits'] } as const;
+  assert.match(exposureOf(exposed, null) ?? '', /read the keys .* \(bubblewrap is not installed/);
+  assert.equal(exposureOf(exposed, 'none'), null);
+  assert.equal(exposureOf({ ...exposed, ownUid: true }, null), null);
+  assert.equal(
+    exposureOf({ ...exposed, isolationLevels: ['none', 'limits', 'sandbox'] }, null),
+    null,
+  );
+});
