@@ -10,7 +10,7 @@ import { MusterError } from '../../lib/errors.ts';
 import { collectInputs, splitInput } from './inputs.ts';
 import { forgottenFiles, requeueNotice, taskExitCode } from './notices.ts';
 import { normalizeGlob, prepareDirectory, selectOutputs } from './outputs.ts';
-import { parseVariables, taskEnvironment, taskSpec } from './spec.ts';
+import { parseVariables, portsOf, taskEnvironment, taskSpec } from './spec.ts';
 
 async function makeDirectory(t: TestContext): Promise<string> {
   const directory = await mkdtemp(join(tmpdir(), 'cli-run-'));
@@ -87,6 +87,23 @@ test('mem: inputs need a handle and mem: outputs need a path', () => {
 test('variables come from files, from flags, and from the caller’s environment for a bare name', () => {
   const env = taskEnvironment(['A=x=y', 'HOME', 'B='], { A: 'file', C: '3' }, { HOME: '/root' });
   assert.deepEqual(env, { A: 'x=y', HOME: '/root', B: '', C: '3' });
+});
+
+test('a repeated flag with another value for the same name is rejected, instead of dropping one', () => {
+  const deps = { env: {}, inputs: [], stdin: false };
+  const conflicts = [
+    { secret: ['token=TOKEN', 'token=/run/secrets/token'] },
+    { after: ['a:ok', 'a:failed'] },
+    { link: ['db:5432', 'db:80'] },
+  ];
+  for (const options of conflicts)
+    assert.throws(() => taskSpec(['ls'], options, deps), {
+      details: /^an earlier --\w+ also names/,
+    });
+  assert.throws(() => portsOf(['admin=1', 'admin=2']), {
+    message: "--port: invalid value 'admin=2'",
+  });
+  assert.deepEqual(taskSpec(['ls'], { secret: ['A', 'A=A'] }, deps).secrets, { A: 'A' });
 });
 
 test('an invalid line in an environment file is rejected with its line number', () => {

@@ -1,7 +1,7 @@
 /** Converts the flags of `muster run` to a task spec. */
 
 import { basename } from 'node:path';
-import { parseEnv } from 'node:util';
+import { isDeepStrictEqual, parseEnv } from 'node:util';
 import { invalidFlagValue } from '../../cli/command.ts';
 import type { Environment } from '../../cli/environment.ts';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
@@ -180,12 +180,24 @@ export function taskEnvironment(
   return result;
 }
 
-/** Builds a record from repeated flags, each parsed to a key and a value. */
+/** Builds a record from the values of a repeated flag. Throws if two of them give a key different values. */
 function recordOf<Value>(
-  flags: readonly string[],
-  parse: (flag: string) => readonly [string, Value],
+  flag: string,
+  texts: readonly string[],
+  parse: (text: string) => readonly [string, Value],
 ): Record<string, Value> {
-  return Object.fromEntries(flags.map(parse));
+  const entries = new Map<string, Value>();
+  for (const text of texts) {
+    const [key, value] = parse(text);
+    if (entries.has(key) && !isDeepStrictEqual(entries.get(key), value)) {
+      throw invalidFlagValue(flag, text, {
+        details: `an earlier ${flag} also names ${key}, with another value`,
+        suggestion: `give ${flag} only once for each name`,
+      });
+    }
+    entries.set(key, value);
+  }
+  return Object.fromEntries(entries);
 }
 
 /**
@@ -193,7 +205,7 @@ function recordOf<Value>(
  * valid variable name, such as one with a dot or dash, is a file.
  */
 function secretsOf(flags: readonly string[]): Record<string, string> {
-  return recordOf(flags, (flag) => {
+  return recordOf('--secret', flags, (flag) => {
     const [, name = '', target = name] = /^([^=]*)(?:=(.*))?$/s.exec(flag) ?? [];
     if (/^[A-Za-z_]\w*$/.test(target) || target.startsWith('/')) return [name, target];
     return [name, `/run/secrets/${target}`];
@@ -202,7 +214,7 @@ function secretsOf(flags: readonly string[]): Record<string, string> {
 
 /** Parses `TASK` or `TASK:ok|any|failed`. The default is `ok`. */
 function afterOf(flags: readonly string[]): NonNullable<TaskSpec['after']> {
-  return recordOf(flags, (flag) => {
+  return recordOf('--after', flags, (flag) => {
     const [, id = flag, end = 'ok'] = /^(.+):(ok|any|failed)$/.exec(flag) ?? [];
     // The pattern matches only the values of `DependencyCondition`.
     return [id, end as DependencyCondition];
@@ -211,7 +223,7 @@ function afterOf(flags: readonly string[]): NonNullable<TaskSpec['after']> {
 
 /** Parses `db:5432`. The default port is 80. */
 function linksOf(texts: readonly string[]): Record<string, number> {
-  return recordOf(texts, (text) => {
+  return recordOf('--link', texts, (text) => {
     const [, name, digits = '80'] = /^([a-z0-9-]+)(?::(\d{1,5}))?$/.exec(text) ?? [];
     const port = Number(digits);
     if (name !== undefined && port >= 1 && port <= 65_535) return [name, port];
@@ -226,7 +238,7 @@ export function portsOf(
   texts: readonly string[],
   flag = '--port',
 ): Record<string, { number?: number }> {
-  return recordOf(texts, (text) => {
+  return recordOf(flag, texts, (text) => {
     const [, name, digits] = /^(?:([a-z][a-z0-9_]*)(?:=(?=\d))?)?(\d{1,5})?$/.exec(text) ?? [];
     const number = Number(digits);
     if ((name ?? digits) === undefined || number > 65_535 || number === 0) {
