@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { isolationNames, levelNumber, levelOfNumber } from '../../domain/runtimes/isolation.ts';
-import { runtimeFor } from './runtimes.ts';
+import { runtimeFor, runtimes } from './runtimes.ts';
 
 test('isolation levels keep the numbers that are stored and sent', () => {
   const levels = ['none', 'limits', 'sandbox', 'container', 'microvm'] as const;
@@ -17,4 +17,12 @@ test('every isolation level has a runtime, and only a sandbox depends on the kin
   const stronger = ['with a container engine', 'in microVMs'];
   assert.deepEqual(select(false), [...unsandboxed, 'in sandboxes', ...stronger]);
   assert.deepEqual(select(true), [...unsandboxed, 'with runc', ...stronger]);
+});
+
+test('no runtime is hidden by an earlier one in the list', () => {
+  const selected = isolationNames.flatMap((level) => [runtimeFor(level), runtimeFor(level, true)]);
+  assert.deepEqual(
+    runtimes.filter((runtime) => !selected.includes(runtime)).map(({ summary }) => summary),
+    [],
+  );
 });

@@ -9,7 +9,13 @@ import { bubblewrapTraits } from '../sandbox/model/traits.ts';
 import type { RuntimeTraits } from './runtime-traits.ts';
 
 /** In order of preference within an isolation level. */
-const runtimes = [hostProcessTraits, runcTraits, bubblewrapTraits, engineTraits, microvmTraits];
+export const runtimes = [
+  hostProcessTraits,
+  runcTraits,
+  bubblewrapTraits,
+  engineTraits,
+  microvmTraits,
+];
 
 /** @param isOciImage Whether the attempt has an image that was unpacked for an OCI runtime. */
 export function runtimeFor(level: IsolationLevel, isOciImage = false): RuntimeTraits {
