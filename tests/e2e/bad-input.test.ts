@@ -164,7 +164,7 @@ describe('a node under attack from unauthenticated clients and hostile members',
       const length = `Authorization: Bearer ${key}\r\nContent-Length: ${bytes.length}\r\n`;
       const response = await post(length, bytes);
       assert.match(response, /^HTTP\/1.1 4\d\d /, body.slice(0, 80));
-      assert.match(response, /"error_code":"[A-Z_]+","message":".{6,}/, body.slice(0, 80));
+      assert.match(response, /"error_code":"[A-Z_]+",.*"message":".{6,}/, body.slice(0, 80));
     }
   });
 
