@@ -102,4 +102,6 @@ export interface RunningNodeView {
   readonly controllerWarnings: readonly string[];
   /** The ids of the controllers that do not report to the leader. */
   readonly offlineControllerIds: readonly string[];
+  /** What recent upgrades have restricted. Only admins receive this list. */
+  readonly restrictions?: readonly { readonly summary: string; readonly suggestion: string }[];
 }

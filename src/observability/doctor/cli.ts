@@ -46,6 +46,7 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
   // Only the owner of the node may list its replicas.
   const replicasRequest = client.request('GET /node/replicas').catch(() => null);
   const controllersRequest = client.request('GET /controllers').catch(() => null);
+  const restrictionsRequest = client.request('GET /cluster/restrictions').catch(() => null);
   try {
     const requests = Promise.all([client.request('GET /members'), client.request('GET /network')]);
     const responses = await Promise.race([requests, timeout]);
@@ -62,6 +63,7 @@ async function queryNode(cli: Cli): Promise<RunningNodeView | null> {
         outage: null,
         controllerWarnings: warnings,
         offlineControllerIds: controllers.filter(({ online }) => !online).map(({ id }) => id),
+        restrictions: (await Promise.race([restrictionsRequest, timeout])) ?? [],
       };
     }
     const refusal = status?.code === 'UNAUTHENTICATED' ? status : null;

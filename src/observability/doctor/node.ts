@@ -136,6 +136,7 @@ export async function runDoctorChecks(
     network,
     outage: live?.outage ?? null,
     controllers,
+    restrictions: live?.restrictions ?? [],
     outbound: outboundOf(machine, joined),
   });
 }

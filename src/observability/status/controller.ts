@@ -11,7 +11,9 @@ import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ThisNode } from '../../platform/controller/module.ts';
+import { recentRestrictions } from '../../platform/controller/restrictions.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
+import type { Store } from '../../platform/store/ports.ts';
 import type { NodeStatus } from '../../scheduler/scheduler-node.ts';
 import type { Blobs } from '../../storage/ports/blobs.ts';
 import type { Retention } from '../../tasks/controller/retention.ts';
@@ -33,6 +35,7 @@ export interface ClusterOperationsDeps {
   readonly nodeDirectory: NodeDirectory;
   readonly tasks: TaskSummary;
   readonly clock: Clock;
+  readonly store: Store;
   readonly alerts: Alerts;
   readonly blobs: Blobs;
   readonly retention: Retention;
@@ -91,6 +94,7 @@ export function clusterOperations(
       };
     },
     show: () => clusterView({ ...cluster, caFingerprint: ca.fingerprint }, controllers()),
+    restrictions: () => recentRestrictions(deps),
   };
 }
 

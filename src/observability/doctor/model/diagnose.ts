@@ -30,6 +30,7 @@ export function diagnose({
   outage,
   controllers,
   outbound,
+  restrictions = [],
 }: Facts): DoctorReport {
   const isOtherUser = machine.identityProblem?.isForbidden === true;
   // On Windows and macOS, `muster up` fails until the machine has joined a cluster.
@@ -40,6 +41,9 @@ export function diagnose({
     ...diagnoseReach(outbound, machine, network),
     ...(controllers ? diagnoseControllers(controllers) : []),
     ...(outage ? [controllers ? noLeaderFinding(outage) : outageFinding(outage)] : []),
+    ...restrictions.map(({ summary, suggestion }) =>
+      issue('note', 'upgrade', `since the upgrade, ${summary}`, suggestion),
+    ),
   ].filter(({ check }) => !isOtherUser || !daemonUserChecks.has(check));
   return { healthy: findings.every(({ level }) => level !== 'blocker'), findings };
 }
