@@ -86,3 +86,30 @@ test('transfers with a replaced leader are repeated on the new one at once', asy
   assert.deepEqual(await readFile(await fetching), download);
   assert.equal(await storing, createHash('sha256').update(upload).digest('hex'));
 });
+
+test('concurrent tasks share one download of a blob, and a failed download is not remembered', async (t) => {
+  const authority = await createThrowawayAuthority();
+  const controller = await authority.certify('controller');
+  const { keyPem: key, certificatePem: cert } = controller.credentials;
+  let requests = 0;
+  const server = createHttpsServer({ key, cert }, (_request, response) => {
+    response.writeHead(++requests === 1 ? 404 : 200).end('input');
+  });
+  t.after(() => server.close().closeAllConnections());
+  await once(server.listen(0, '127.0.0.1'), 'listening');
+  const { port } = server.address() as AddressInfo;
+  const root = await mkdtemp(join(tmpdir(), 'controller-client-'));
+  t.after(() => rm(root, { recursive: true }));
+  const { credentials } = await authority.certify('worker');
+  const clock = createSystemClock();
+  const cache = new FileBlobs(root, clock);
+  await cache.start();
+  const target = () => ({ nodeId: controller.nodeId, host: '127.0.0.1', port });
+  const files = new HttpsControllerFiles({ clock, cache, credentials: () => credentials, target });
+  t.after(() => files.stop());
+  const fetch = () => files.fetchBlob(createHash('sha256').update('input').digest('hex'), 5);
+  await assert.rejects(fetch(), { code: 'NOT_FOUND' });
+  await Promise.all(Array.from({ length: 8 }, fetch));
+  assert.equal(await readFile(await fetch(), 'utf8'), 'input');
+  assert.equal(requests, 2);
+});

@@ -67,6 +67,8 @@ export class HttpsControllerFiles implements ControllerClient {
   readonly #options: ControllerFilesOptions;
   /** The requests in progress, with the node id of their controller. */
   readonly #calls = new Map<ClientRequest, string>();
+  /** The downloads in progress. Tasks that need the same blob share one. */
+  readonly #fetches = new Map<string, Promise<string>>();
   readonly #changed = new Notifier();
   #isStopped = false;
   #cachedAgent: { readonly key: string; readonly agent: Agent } | null = null;
@@ -95,7 +97,17 @@ export class HttpsControllerFiles implements ControllerClient {
     this.#cachedAgent = null;
   }
 
-  async fetchBlob(sha256: string, sizeBytes: number): Promise<string> {
+  fetchBlob(sha256: string, sizeBytes: number): Promise<string> {
+    // The size is part of the key, so that a task with a wrong size cannot fail the others.
+    const key = `${sha256} ${sizeBytes}`;
+    const fetch =
+      this.#fetches.get(key) ??
+      this.#fetchUnlessCached(sha256, sizeBytes).finally(() => this.#fetches.delete(key));
+    this.#fetches.set(key, fetch);
+    return fetch;
+  }
+
+  async #fetchUnlessCached(sha256: string, sizeBytes: number): Promise<string> {
     const { cache, linkOwnBlob } = this.#options;
     if ((await cache.stat(sha256)) === undefined && !(await linkOwnBlob?.(sha256))) {
       const download = async () => {
