@@ -61,7 +61,7 @@ function AccountSettings() {
   const { session } = identity;
   // Names such as `alice@nas` are operating system accounts, whose passwords Muster does not
   // manage.
-  const hasPassword = identity.user !== null && !identity.user.includes('@');
+  const hasPassword = identity.actor === `user:${identity.user}` && !identity.actor.includes('@');
   return (
     <section aria-label="Account">
       <PropertyList

@@ -1,9 +1,10 @@
 /** Controller module for users, API keys, sessions, host accounts and the audit log. */
 
 import type { NodeRecord } from '../domain/nodes/node-record.ts';
-import { type ApiRole, lesserRole, parseLinkActor } from '../domain/roles.ts';
+import { type ApiRole, lesserRole, parseLinkActor, userOfActor } from '../domain/roles.ts';
 import { canonicalAddress } from '../lib/ip-address.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import { type Restriction, recordRestrictions } from '../platform/controller/restrictions.ts';
 import { audit as auditEndpoints } from './api/audit.ts';
 import { keys as keyEndpoints } from './api/keys.ts';
 import { sessions as sessionEndpoints } from './api/sessions.ts';
@@ -19,7 +20,12 @@ import { RequestRates } from './controller/request-rates.ts';
 import { type SessionDeps, sessionOperations } from './controller/session-operations.ts';
 import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
-import { userOperations } from './controller/user-operations.ts';
+import {
+  describeWork,
+  type Legacy,
+  type UserDeps,
+  userOperations,
+} from './controller/user-operations.ts';
 import { Users } from './controller/users.ts';
 import type { OidcProvider, Passwords } from './ports.ts';
 
@@ -42,7 +48,7 @@ interface AccountsDeps {
   /** Returns the name of a service that admits this user by name. */
   serviceAdmitting(this: void, user: string): string | undefined;
   readonly onLimitsChanged: () => void;
-  later(): Pick<SessionDeps, 'access'>;
+  later(): Pick<SessionDeps, 'access'> & Pick<UserDeps, 'work'>;
 }
 
 export function accountsModule(
@@ -90,23 +96,50 @@ export function accountsModule(
     // Reserve the name of a host account, which could no longer sign in if a cluster user took its
     // name.
     if (await hostSignins?.hasAccount(name)) return 'a system account with a role has this name';
+    return legacyOf(name)?.details;
+  }
+
+  /** Services admit users by name, and running work has the role and the caches of its owner's name. */
+  function legacyOf(name: string): Legacy | undefined {
     const service = serviceAdmitting(name);
-    return service && `the service ${service} admits an earlier user of this name (--auth-user)`;
+    if (service !== undefined) {
+      return {
+        details: `the service ${service} admits an earlier user of this name (--auth-user)`,
+        suggestion: `choose another name, or admit other users: muster services update ${service} --auth-user NAME`,
+      };
+    }
+    const active = later().work.activeOf(`user:${name}`);
+    if (active.length === 0) return undefined;
+    return {
+      details: `an earlier user of this name has active work: ${describeWork(active)}`,
+      suggestion:
+        'choose another name, or end that work with muster tasks cancel, muster schedules pause and muster services stop',
+    };
+  }
+
+  /** Before this release, a key owned the work and used the secrets of the user who had created it. */
+  function keyRestrictions(): readonly Restriction[] {
+    return keys.list().flatMap(({ name, role, user, isPersonal }) =>
+      user === undefined || isPersonal
+        ? []
+        : {
+            summary: `the API key ${name} no longer has the work, secrets, caches and services of its creator ${user}`,
+            suggestion: `grant what it needs, as in muster secrets grant NAME key:${name}, or replace it: muster keys create --name NAME --role ${role} --user ${user}`,
+          },
+    );
   }
 
   /**
-   * Maps an owner such as `key:ci` to the id of its account. An API key that a user created maps to
-   * that user. The id includes a creation time or node id, so that a reused name is a new account.
+   * Maps an owner such as `key:ci` to the id of its account. The id includes a creation time or node id, so
+   * that a reused name is a new account.
    */
   function accountOf(owner: string): string {
     const [, kind, name = ''] = /^(user|key|node):(.*)$/s.exec(owner) ?? [];
     switch (kind) {
       case 'user':
         return `${owner}/${users.find(name)?.createdAt ?? 0}`;
-      case 'key': {
-        const { user = null, createdAt = 0 } = keys.findByName(name) ?? {};
-        return user === null ? `${owner}/${createdAt}` : accountOf(`user:${user}`);
-      }
+      case 'key':
+        return `${owner}/${keys.findByName(name)?.createdAt ?? 0}`;
       case 'node':
         return `node:${enrolment.listNodes().findLast((one) => one.name === name)?.id ?? name}`;
       default:
@@ -117,8 +150,7 @@ export function accountsModule(
   /** Returns the name of the user behind an owner, or '' if the owner belongs to no user. */
   function userNameOf(owner: string): string {
     const link = parseLinkActor(owner);
-    if (link) return userNameOf(link.creator);
-    return /^user:(.*)\/\d+$/s.exec(accountOf(owner))?.[1] ?? '';
+    return link ? userNameOf(link.creator) : (userOfActor(owner) ?? '');
   }
 
   /**
@@ -138,6 +170,7 @@ export function accountsModule(
       await users.start();
       await grants.start();
       await hostSignins?.start();
+      await recordRestrictions(context, 'key-principals', keyRestrictions);
     },
     stop: () => hostSignins?.stop(),
     linkHandlers: {
@@ -156,7 +189,10 @@ export function accountsModule(
           sessionEndpoints,
           sessionOperations({ ...later(), sessions, identities, consoleOrigin }),
         )
-        .add(userEndpoints, userOperations({ onLimitsChanged, users, sessions, identities })),
+        .add(
+          userEndpoints,
+          userOperations({ ...later(), legacyOf, onLimitsChanged, users, sessions, identities }),
+        ),
   };
   return {
     ...module,

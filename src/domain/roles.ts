@@ -36,9 +36,14 @@ export function lesserRole(a: ApiRole, b: ApiRole): ApiRole {
   return ranks[a] <= ranks[b] ? a : b;
 }
 
+/** Returns the name of the user in an actor such as `user:anna`, or null for any other actor. */
+export function userOfActor(actor: string): string | null {
+  return actor.startsWith('user:') ? actor.slice('user:'.length) : null;
+}
+
 /**
- * Returns the actor of a session that was opened with a sign-in link, such as `session:local`. A
- * role below admin is part of the name, so that such a session never owns an admin's work.
+ * Returns the name of a session that was opened with a sign-in link, such as `session:local`. A link with
+ * the admin role acts as its creator. Any other link is a principal of its own, whose name has the role.
  * @param creator The actor that created the link.
  */
 export function linkActor(creator: string, role: ApiRole): string {
@@ -145,6 +150,8 @@ export interface UserRecord {
   readonly oidc?: OidcSubject;
   readonly createdAt: number;
   readonly passwordChangedAt: number;
+  /** An earlier user had the same name. */
+  readonly isSuccessor?: boolean;
   /** A disabled account is retained but cannot authenticate. Default: false. */
   readonly disabled?: boolean;
   /** Fair-share weight: weight 2 is entitled to twice the resources of weight 1. Default: 1. */
@@ -158,6 +165,10 @@ export interface UserRecord {
   /** Request rate limit for all keys and sessions of the account together. Absent or null: no limit. */
   readonly requestsPerMinute?: number | null;
 }
+
+/** What happens to the active work of a user who is removed. */
+export const workOfRemovedUser = ['stop', 'keep'] as const;
+export type WorkOfRemovedUser = (typeof workOfRemovedUser)[number];
 
 /** The allowed range of fair-share weights. */
 export const accountWeights = { min: 0.01, max: 100 } as const;

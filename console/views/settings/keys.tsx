@@ -17,9 +17,8 @@ const columns: readonly PlainColumn<KeyView>[] = [
   { title: 'Role', cell: ({ role }) => role },
   { title: 'Scopes', cell: ({ scopes }) => scopes?.join(', ') ?? 'all' },
   {
-    title: 'Account',
-    cell: ({ user, is_personal: isPersonal }) =>
-      user === null ? '–' : `${sanitise(user)}${isPersonal ? ' (personal key)' : ''}`,
+    title: 'Acts as',
+    cell: ({ acts_as: actsAs }) => (actsAs === null ? 'itself' : sanitise(actsAs)),
   },
   {
     title: 'Requests/min',
@@ -112,6 +111,11 @@ const lifetimes = [
   ['365', 'in 1 year'],
   ['', 'never'],
 ] as const;
+const principals = [
+  ['itself', 'itself: has only its own work and its grants'],
+  ['caller', 'you: has your work, secrets and services'],
+  ['user', 'a user: has that user’s work, secrets and services'],
+] as const;
 /** The API's scopes, each with a description. */
 const scopes = [
   ['tasks', 'tasks, their files and logs'],
@@ -128,6 +132,7 @@ type Scope = (typeof scopes)[number][0];
 function NewKey({ onClose }: { readonly onClose: () => void }) {
   const name = useSignal('');
   const user = useSignal('');
+  const actsAs = useSignal<(typeof principals)[number][0]>('itself');
   const role = useSignal<ApiRole>('viewer');
   const lifetime = useSignal<(typeof lifetimes)[number][0]>('90');
   const selectedScopes = useSignal<readonly Scope[]>([]);
@@ -151,7 +156,8 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
         const input = {
           name: name.value,
           role: role.value,
-          ...(user.value !== '' && { user: user.value }),
+          ...(actsAs.value === 'user' && { user: user.value }),
+          ...(actsAs.value === 'caller' && { personal: true }),
           requests_per_minute: perMinuteOf(rateLimit.value),
           ...(selectedScopes.value.length > 0 && { scopes: selectedScopes.value }),
           ...(lifetime.value !== '' && { expires_in_ms: Number(lifetime.value) * dayMs }),
@@ -161,14 +167,10 @@ function NewKey({ onClose }: { readonly onClose: () => void }) {
     >
       <TextField label="Name" name="name" value={name} maxLength={64} hint="e.g. ci or grafana" />
       <SelectField label="Role" value={role} options={roleOptions} />
-      <TextField
-        label="Acts as user"
-        name="user"
-        value={user}
-        required={false}
-        maxLength={32}
-        hint="Optional. The work of a personal key belongs to this user."
-      />
+      <SelectField label="Acts as" value={actsAs} options={principals} />
+      {actsAs.value === 'user' ? (
+        <TextField label="User" name="user" value={user} maxLength={32} />
+      ) : null}
       <fieldset class="field">
         <legend>Scopes (select none to allow all)</legend>
         {scopes.map(([scope, description]) => (

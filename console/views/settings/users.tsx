@@ -113,6 +113,11 @@ function columnsFor(
   ];
 }
 
+const workOptions = [
+  ['stop', 'stop their tasks, schedules and services'],
+  ['keep', 'keep it running'],
+] as const;
+
 function UserActions({
   user: { name, disabled },
   isOwn,
@@ -123,6 +128,7 @@ function UserActions({
   readonly onClosed: () => void;
 }) {
   const displayName = sanitise(name);
+  const work = useSignal<(typeof workOptions)[number][0]>('stop');
   return (
     <>
       <DialogButton label="Set password…" onClosed={onClosed}>
@@ -150,12 +156,13 @@ function UserActions({
         action="Remove user"
         name={displayName}
         onClosed={onClosed}
-        onConfirm={() => request('DELETE /users/:name', { name })}
+        onConfirm={() => request('DELETE /users/:name', { name, work: work.value })}
       >
         <p>
-          The user’s sessions, sign-in links and API keys are revoked immediately. Their tasks keep
-          running. This cannot be undone.
+          The user’s sessions, sign-in links and API keys are revoked immediately. Their volumes and
+          secrets remain. This cannot be undone.
         </p>
+        <SelectField label="Active work" value={work} options={workOptions} />
       </ConfirmButton>
     </>
   );

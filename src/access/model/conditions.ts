@@ -11,12 +11,16 @@ export const admin: Condition = ({ role }) => hasRole(role, 'admin');
 export const auditScope: Condition = ({ scopes }) =>
   scopes === undefined || scopesAllow(scopes, 'audit');
 
-/** The principal owns the resource, itself or through its account. */
-export const owner: Condition<Owned> = ({ id, userId }, resource, owners) => {
-  const ownerId = owners.ownerIdOf(resource);
-  if (ownerId === id || ownerId === userId) return true;
-  return userId !== undefined && owners.mappedUserIdOf(resource) === userId;
-};
+/** The principal has created the resource, or has taken it over from a mapped node. */
+export const owner: Condition<Owned> = ({ id }, resource, owners) =>
+  owners.ownerIdOf(resource) === id || owners.mappedUserIdOf(resource) === id;
+
+/** The principal owns a region, whose memory server knows its owner by `Owners.memoryNameOf`. */
+export const regionOwner: Condition<{ readonly owner: string | null }> = (
+  { actor },
+  region,
+  owners,
+) => region.owner === owners.memoryNameOf(actor);
 
 /** The owner has the principal's name. It may be an earlier holder of that name. */
 export const sameName: Condition<{ readonly owner: string | null }> = ({ actor }, resource) =>

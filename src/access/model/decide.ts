@@ -6,7 +6,6 @@ import type { Owned } from '../../lib/principals.ts';
 /** The fields of a principal that rules can read. */
 export interface Subject {
   readonly id: string;
-  readonly userId?: string;
   readonly actor: string;
   readonly role: ApiRole | null;
   /** The scopes that an API key is limited to. Absent means all. */
@@ -18,7 +17,9 @@ export interface Owners {
   ownerIdOf(resource: Owned): string;
   /** The id of the user who has taken over the resource because its owner's node was mapped. */
   mappedUserIdOf(resource: Owned): string | undefined;
-  /** Whether two owners have the same name or belong to the same account. */
+  /** The name under which memory servers know the current holder of a name. */
+  memoryNameOf(owner: string): string;
+  /** Whether two owners have the same name, or one is a node that is mapped to the other. */
   isSamePerson(owner: string, other: string): boolean;
   /** Null if the owner no longer exists or has no role. */
   roleOfAnyOwner(owner: string): ApiRole | null;

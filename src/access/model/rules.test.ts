@@ -13,24 +13,25 @@ const roles: Readonly<Record<string, ApiRole>> = {
   'user:anna': 'submitter',
   'key:of-anna': 'submitter',
   'node:rig': 'submitter',
+  'session:user:anna': 'submitter',
   'user:ben': 'submitter',
   'user:olga': 'operator',
   'user:ada': 'admin',
 };
 const annaId = principalId('user:anna', since);
-/** Anna has created the key `of-anna`, and the node `rig` is mapped to her. */
-const personOf = (owner: string) =>
-  owner === 'key:of-anna' || owner === 'node:rig' ? 'user:anna' : owner;
+/** The node `rig` is mapped to Anna. She has created the key `of-anna`, which is its own principal. */
+const personOf = (owner: string) => (owner === 'node:rig' ? 'user:anna' : owner);
 const owners: Owners = {
-  ownerIdOf: (resource) => ownerIdAtCreation(resource, roles[resource.owner] && since),
+  ownerIdOf: (resource) =>
+    resource.ownerId ?? ownerIdAtCreation(resource, roles[resource.owner] && since),
   mappedUserIdOf: ({ owner }) => (owner === 'node:rig' ? annaId : undefined),
+  memoryNameOf: (owner) => owner,
   isSamePerson: (owner, other) => personOf(owner) === personOf(other),
   roleOfAnyOwner: (owner) => roles[owner] ?? null,
 };
 
 function principal(actor: string): Subject {
-  const userId = principalId(personOf(actor), since);
-  return { id: principalId(actor, since), userId, actor, role: roles[actor] ?? null };
+  return { id: principalId(actor, since), actor, role: roles[actor] ?? null };
 }
 
 const anna = principal('user:anna');
@@ -42,6 +43,9 @@ const admin = principal('user:ada');
 const of = ({ actor }: Pick<Subject, 'actor'>): Owned => ({ owner: actor, createdAt: since });
 const ofFormerAnna: Owned = { owner: anna.actor, createdAt: since - 1 };
 const ofMappedNode = of({ actor: 'node:rig' });
+const mappedNode = principal('node:rig');
+/** Work of a sign-in link in an earlier release has the link's name, and resolves to its creator. */
+const ofAnnasLink = { ...of({ actor: 'session:user:anna' }), ownerId: annaId };
 const ofRemovedUser = of({ actor: 'user:removed' });
 
 type Case<Facts> = readonly [Subject, 'may' | 'may not', Facts];
@@ -49,7 +53,7 @@ type Case<Facts> = readonly [Subject, 'may' | 'may not', Facts];
 const ownerOnly: readonly Case<Owned>[] = [
   [anna, 'may', of(anna)],
   [annasKey, 'may', of(annasKey)],
-  [annasKey, 'may', of(anna)],
+  [annasKey, 'may not', of(anna)],
   [anna, 'may', ofMappedNode],
   [anna, 'may not', of(annasKey)],
   [anna, 'may not', ofFormerAnna],
@@ -90,8 +94,6 @@ const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
   ...more,
 });
 
-/** A session that a sign-in link started has its own name, but belongs to the account. */
-const annasLink = { ...anna, id: 'session:user:anna/100', actor: 'session:user:anna' };
 const noProject = { work: undefined, founder: undefined };
 
 const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
@@ -123,8 +125,9 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'grant.skipAcceptance': operatorsOnly,
   'data.entrust': [
     [anna, 'may', of(anna)],
-    [annasLink, 'may', of(anna)],
-    [anna, 'may', of(annasKey)],
+    [annasKey, 'may not', of(anna)],
+    [anna, 'may', ofAnnasLink],
+    [mappedNode, 'may', of(anna)],
     [anna, 'may', of(operator)],
     [anna, 'may', ofRemovedUser],
     [anna, 'may not', of(ben)],
@@ -146,15 +149,15 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'service.link': [
     ...withFacts(ownerOrOperator, newUse),
     [ben, 'may', use(of(anna), { isGranted: true })],
-    [ben, 'may', use(of(anna), { work: of(annasKey) })],
+    [ben, 'may', use(of(anna), { work: ofMappedNode })],
     [ben, 'may', use(of(anna), { work: of(operator) })],
     [ben, 'may not', use(of(operator), { work: of(anna) })],
-    [anna, 'may not', use(of(annasKey), { work: of(anna) })],
+    [mappedNode, 'may not', use(of(anna), { work: ofMappedNode })],
     [{ ...operator, role: 'submitter' }, 'may not', use(of(anna), { work: of(operator) })],
   ],
   'service.claimName': [
     [anna, 'may', of(anna)],
-    [anna, 'may', of(annasKey)],
+    [mappedNode, 'may', of(anna)],
     [anna, 'may not', ofFormerAnna],
     [anna, 'may not', of(ben)],
     [anna, 'may not', of(operator)],
@@ -189,7 +192,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   ],
   'grant.ignoreRevocation': [
     [operator, 'may', of(anna)],
-    [annasKey, 'may', of(anna)],
+    [mappedNode, 'may', of(anna)],
     [anna, 'may not', ofFormerAnna],
     [ben, 'may not', of(anna)],
   ],
@@ -203,7 +206,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'workload.receive': [
     [admin, 'may', use(of(anna))],
     [admin, 'may', use(of(anna), { work: of(operator) })],
-    [admin, 'may', use(of(anna), { work: of(annasKey) })],
+    [admin, 'may', use(of(anna), { work: ofMappedNode })],
     [admin, 'may not', use(of(anna), { work: of(ben) })],
     [admin, 'may', use(of(anna), { work: of(ben), isGranted: true })],
     [admin, 'may', use(of(anna), { work: of(ben), isAlreadyUsed: true })],

@@ -128,8 +128,7 @@ const table = {
   /** Run a command in a workload without showing that the principal could have started it there. */
   'workload.enter': anyOf<is.RoleCap>(is.uncapped, is.cappedAtOperator),
 
-  /** A memory server knows the owner of a region only by name. */
-  'region.readHandle': anyOf<{ readonly owner: string | null }>(is.sameName, is.operator),
+  'region.readHandle': anyOf<{ readonly owner: string | null }>(is.regionOwner, is.operator),
   'pool.readOutput': anyOf<undefined>(is.operator),
   /** List or end a session. */
   'session.manage': anyOf<is.SessionFacts>(is.currentSession, is.sessionOfUser, is.admin),

@@ -27,10 +27,14 @@ const key = {
   ),
   user: nullable(
     Type.String({
-      description: 'account that the key belongs to; removing the account revokes the key',
+      description:
+        'the account that created the key or that it acts as; removing it revokes the key',
     }),
   ),
   is_personal: Type.Boolean({ description: 'whether the key acts as that account' }),
+  acts_as: nullable(
+    Type.String({ description: 'the owner of a personal key’s work, such as user:anna or local' }),
+  ),
   requests_per_minute: RequestsPerMinute,
   created_at: Time,
   expires_at: nullable(Time),
@@ -71,6 +75,7 @@ export const keys = defineEndpoints('keys', {
           description:
             'makes a personal key, which acts as this user and has at most the user’s role',
         }),
+        personal: Type.Boolean({ description: 'makes a personal key that acts as the caller' }),
         scopes: Type.Array(Type.Enum([...scopes]), {
           minItems: 1,
           uniqueItems: true,
@@ -86,10 +91,17 @@ export const keys = defineEndpoints('keys', {
     },
     output: refTo(CreatedKey),
     creates: true,
-    audit: ({ name, role, user, scopes: parts = ['all'], requests_per_minute: perMinute }) => ({
+    audit: ({
+      name,
+      role,
+      user,
+      personal,
+      scopes: parts = ['all'],
+      requests_per_minute: perMinute,
+    }) => ({
       action: 'key.create',
       subject: name,
-      details: `role ${role}, for ${parts.join(', ')}${user === undefined ? '' : `, as user ${user}`}${perMinute ? `, requests_per_minute ${perMinute}` : ''}`,
+      details: `role ${role}, for ${parts.join(', ')}${user === undefined ? '' : `, as user ${user}`}${personal ? ', personal' : ''}${perMinute ? `, requests_per_minute ${perMinute}` : ''}`,
     }),
   }),
   setLimits: endpoint({

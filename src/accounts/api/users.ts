@@ -1,6 +1,6 @@
 /** API schemas and endpoints for user accounts. */
 
-import { accountWeights, userNamePattern } from '../../domain/roles.ts';
+import { accountWeights, userNamePattern, workOfRemovedUser } from '../../domain/roles.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { Count, nullable, optional, Time, Type, type Wire } from '../../lib/schema.ts';
 import { defineEndpoints, endpoint, namedObject, refTo } from '../../platform/http/api/endpoint.ts';
@@ -153,10 +153,24 @@ export const users = defineEndpoints('users', {
   remove: endpoint({
     route: 'DELETE /users/:name',
     summary: 'Remove an account',
-    description: 'Revokes its sessions, sign-in links and API keys. Its tasks keep running.',
+    description:
+      'Revokes its sessions, sign-in links and API keys. Its volumes, secrets and memory regions remain. ' +
+      'Fails with `CONFLICT` if the account has active work and `work` is omitted.',
     role: 'admin',
-    input: { name },
+    input: {
+      name,
+      work: Type.Optional(
+        Type.Enum([...workOfRemovedUser], {
+          description:
+            '`stop` cancels its tasks and job arrays, pauses its schedules and stops its services',
+        }),
+      ),
+    },
     output: refTo(User),
-    audit: ({ name: subject }) => ({ action: 'user.remove', subject }),
+    audit: ({ name: subject, work }) => ({
+      action: 'user.remove',
+      subject,
+      ...(work && { details: `${work} its work` }),
+    }),
   }),
 });

@@ -1,10 +1,15 @@
 /** Handlers for the `keys`, `signin-link`, `audit`, `users` and `sessions` commands. */
 
 import { type Cli, listing, showing } from '../../cli/cli.ts';
-import { readNewPassword, readOwnPassword } from '../../cli/prompt.ts';
+import { canPrompt, promptLine, readNewPassword, readOwnPassword } from '../../cli/prompt.ts';
 import { type Fields, fromNow, viewOf, yesNo } from '../../cli/render/column.ts';
-import type { ApiRole, Scope } from '../../domain/roles.ts';
-import { MusterError } from '../../lib/errors.ts';
+import {
+  type ApiRole,
+  type Scope,
+  type WorkOfRemovedUser,
+  workOfRemovedUser,
+} from '../../domain/roles.ts';
+import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { formatSize } from '../../lib/size.ts';
 import type { AuditView } from '../api/audit.ts';
 import type { CreatedKeyView, KeyView } from '../api/keys.ts';
@@ -23,6 +28,7 @@ export async function createKey(
     name: string;
     role: ApiRole;
     user?: string;
+    personal?: boolean;
     scope?: readonly Scope[];
     expires?: number;
   },
@@ -32,6 +38,7 @@ export async function createKey(
     name,
     role,
     user: options.user,
+    personal: options.personal,
     ...(scope && { scopes: scope }),
     ...(rateLimit !== undefined && { requests_per_minute: limit(rateLimit) }),
     ...(expires === undefined ? {} : { expires_in_ms: expires }),
@@ -94,11 +101,8 @@ const keyFields: Fields<KeyView> = {
   created_at: {},
   expires_at: { title: 'expires', as: fromNow, none: 'never' },
   user: [],
-  is_personal: {
-    title: 'acts as',
-    isDroppable: true,
-    value: (key) => (key.is_personal ? key.user : null),
-  },
+  is_personal: [],
+  acts_as: { title: 'acts as', isDroppable: true },
 };
 const keyView = viewOf<KeyView>('id', keyFields);
 
@@ -220,9 +224,26 @@ export const listUsers = listing(
   (cli) => cli.request('GET /users'),
   'no users; create one with: muster users create NAME --role admin',
 );
-export const removeUser = showing(userView, (cli, name) =>
-  cli.request('DELETE /users/:name', { name }),
-);
+
+/** Removes a user. If the user has active work and `--work` is absent, prompts for what to do with it. */
+export async function removeUser(
+  cli: Cli,
+  [name = '']: Arguments,
+  options: { readonly work?: WorkOfRemovedUser },
+): Promise<void> {
+  const remove = async (work: WorkOfRemovedUser | undefined) =>
+    await cli.showOne(userView, await cli.request('DELETE /users/:name', { name, work }));
+  try {
+    await remove(options.work);
+  } catch (error) {
+    const { code, message, details } = toMusterError(error);
+    if (code !== 'CONFLICT' || !canPrompt(cli)) throw error;
+    await cli.note(`${message}: ${details}`);
+    const answer = await promptLine('Stop this work, or keep it running? [stop/keep] ');
+    const work = workOfRemovedUser.find((one) => one === answer.trim().toLowerCase());
+    await (work ? remove(work) : cli.note('cancelled; no changes were made'));
+  }
+}
 
 const sessionView = viewOf<SessionView>('id', {
   id: {},

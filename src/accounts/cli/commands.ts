@@ -8,7 +8,7 @@ import {
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
-import { accountWeights, apiRoles, scopes } from '../../domain/roles.ts';
+import { accountWeights, apiRoles, scopes, workOfRemovedUser } from '../../domain/roles.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { parseSize } from '../../lib/size.ts';
 import { accountLimits } from '../limits.ts';
@@ -29,15 +29,14 @@ export function define(program: MusterCommand, run: Run): void {
       'muster keys create --name grafana --role viewer --scope metrics',
       'limit the key to one scope',
     ],
-    [
-      'muster keys create --name laptop --role submitter --user anna',
-      'a personal key for muster login',
-    ],
-    ['muster keys create --name guest --role viewer --expires 90d', 'expire after 90 days'],
+    ['muster keys create --name laptop --role admin --personal', 'your own key for muster login'],
+    ['muster keys create --name anna --role submitter --user anna', 'a personal key for a user'],
+    ['muster keys create --name trial --role viewer --expires 90d', 'expire after 90 days'],
     ['export MUSTER_API_KEY=$(muster keys create --name me --role admin -q)', 'print only the key'],
   ])
     .requiredOption('--name <name>', 'name of the key')
     .addOption(choiceOption('--role <role>', 'role of the key', apiRoles).makeOptionMandatory())
+    .option('--personal', 'create a personal key, whose work belongs to you')
     .option('--user <name>', 'create a personal key, whose work belongs to this user')
     .choices('--scope <scope>', 'restrict the key to this API scope (default: all)', [...scopes])
     .duration('--expires <duration>', 'time until the key expires (default: never)')
@@ -152,8 +151,11 @@ function defineAccounts(program: MusterCommand, run: Run): void {
     .action(run(async () => (await actions()).limitUser));
 
   leaf(users, 'remove <name>', 'remove a user with their sessions and API keys', [
-    ['muster users remove bob', "the user's tasks keep running"],
-  ]).remoteAction(run(async () => (await actions()).removeUser));
+    ['muster users remove bob', 'prompts if the user has active work'],
+    ['muster users remove bob --work stop', 'stop their work, and keep their data'],
+  ])
+    .choice('--work <action>', "what to do with the user's active work", workOfRemovedUser)
+    .remoteAction(run(async () => (await actions()).removeUser));
 
   const sessions = group(program, 'sessions', 'manage console sessions');
 

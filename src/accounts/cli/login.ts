@@ -32,7 +32,7 @@ export async function login(cli: Cli, [server = '']: Arguments): Promise<void> {
     await cli.note(`signed in to ${name} as ${actor} (${role})${use}`);
     if (actor.startsWith('key:')) {
       await cli.note(
-        'this key owns its work separately; to own the same work on every machine, use a personal key: muster keys create --user NAME',
+        'this key owns its work separately; to own the same work on every machine, use a personal key: muster keys create --personal',
       );
     }
   } finally {

@@ -5,6 +5,7 @@ import { type Owned, principalId } from '../../lib/principals.ts';
 import { type AuditedCommit, Collection } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { accountLimits } from '../limits.ts';
+import type { ApiKeyRecord } from '../model/api-key.ts';
 import {
   type Access,
   type GrantRecord,
@@ -111,7 +112,7 @@ export class Grants {
 
   #account(
     grantee: string,
-  ): { readonly createdAt: number; readonly isPersonal?: boolean } | undefined {
+  ): Pick<ApiKeyRecord, 'createdAt' | 'isPersonal' | 'isLocal'> | undefined {
     const [kind, name = ''] = grantee.split(/:(.*)/s);
     if (kind === 'user') return this.#deps.users.find(name);
     return kind === 'key' ? this.#deps.keys.findByName(name) : undefined;
@@ -125,7 +126,7 @@ export class Grants {
         suggestion: 'name an existing user as user:NAME, or an API key as key:NAME',
       });
     }
-    if (account.isPersonal) {
+    if (account.isPersonal ?? account.isLocal) {
       throw new MusterError(
         'INVALID_ARGUMENT',
         `${grantee} is a personal key, which owns no work`,

@@ -12,6 +12,7 @@ import {
   linkActor,
   parseLinkActor,
   type UserRecord,
+  userOfActor,
 } from '../../domain/roles.ts';
 import { type Owned, ownerIdAtCreation, principalId } from '../../lib/principals.ts';
 import type {
@@ -22,6 +23,7 @@ import type {
   SessionIdentity,
 } from '../../platform/http/ports.ts';
 import type { Step } from '../../platform/store/controller/collection.ts';
+import { type ApiKeyRecord, principalOfKey } from '../model/api-key.ts';
 import type { HostSignins } from './host-signins.ts';
 import type { Keys } from './keys.ts';
 import type { Sessions } from './sessions.ts';
@@ -65,7 +67,7 @@ export class Identities implements IdentitySource {
     if (key === undefined) return undefined;
     const { id: keyId, name, user = null, scopes } = key;
     const role = this.roleOf({ user, role: key.role });
-    return role && { name, user, role, keyId, isPersonal: key.isPersonal, scopes };
+    return role && { name, user, role, keyId, actsAs: this.actorOfKey(key), scopes };
   }
 
   findBySession(secret: string): SessionIdentity | undefined {
@@ -73,7 +75,35 @@ export class Identities implements IdentitySource {
     if (session === undefined) return undefined;
     const { name, user, maker = null } = session.record;
     const role = this.roleOf(session.record);
-    return role && { name, user, role, sessionId: session.id, maker };
+    const actsAs = name !== user && role === 'admin' ? this.#afterMapping(name) : undefined;
+    return role && { name, user, role, sessionId: session.id, maker, actsAs };
+  }
+
+  /** Returns the principal that a personal key acts as, or undefined if the key is its own principal. */
+  actorOfKey(key: ApiKeyRecord): string | undefined {
+    const actor = principalOfKey(key);
+    return actor && this.#afterMapping(actor);
+  }
+
+  /** Credentials that act as `local` follow the controller's mapping, like its local users. */
+  #afterMapping(actor: string): string {
+    const user = actor === 'local' ? this.localUserOf() : undefined;
+    return user ? `user:${user.name}` : actor;
+  }
+
+  /**
+   * Returns the name under which memory servers know a principal. They compare only names, so a user who
+   * succeeds a removed user of the same name is known by id.
+   */
+  memoryNameOf(actor: string): string {
+    const user = this.#users.find(userOfActor(actor) ?? '');
+    return user?.isSuccessor ? principalId(actor, user.createdAt) : actor;
+  }
+
+  /** Returns the role of the principal that memory servers know by this name, or null if it is gone. */
+  roleOfMemoryName(name: string): ApiRole | null {
+    const [actor = ''] = userOfActor(name) === null ? [name] : name.split('/');
+    return this.memoryNameOf(actor) === name ? this.roleOfAnyOwner(actor) : null;
   }
 
   /**
@@ -96,7 +126,9 @@ export class Identities implements IdentitySource {
 
   /** Returns the id of the principal that owns a resource. */
   ownerIdOf(resource: Owned): string {
-    return resource.ownerId ?? ownerIdAtCreation(resource, this.heldSince(resource.owner));
+    const id = resource.ownerId ?? ownerIdAtCreation(resource, this.heldSince(resource.owner));
+    // In earlier releases, an admin's sign-in link owned its work separately from its creator.
+    return parseLinkActor(resource.owner)?.role === 'admin' ? id.replace(/^(session:)+/, '') : id;
   }
 
   /**
@@ -193,18 +225,14 @@ export class Identities implements IdentitySource {
     return this.#users.find(name) !== undefined;
   }
 
-  /** Whether two owners are identical or belong to the same account. */
+  /** Whether two owners are identical, or are or act as the same user. */
   isSamePerson(owner: string, other: string): boolean {
     const user = this.#userOf(owner);
     return owner === other || (user !== null && user === this.#userOf(other));
   }
 
-  /** Returns the account that an owner belongs to, or null if there is none. */
   #userOf(owner: string): string | null {
-    const [kind, name = ''] = owner.split(/:(.*)/s);
-    if (kind === 'user') return name;
-    const key = kind === 'key' ? this.#keys.findByName(name) : undefined;
-    return key?.user ?? this.#mappedUserOf(owner);
+    return userOfActor(owner) ?? this.#mappedUserOf(owner);
   }
 
   /**

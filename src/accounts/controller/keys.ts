@@ -52,6 +52,8 @@ export interface NewKey {
   readonly user?: string | null;
   /** Whether the key acts as `user`, who need not be its creator. */
   readonly isPersonal?: boolean;
+  /** Whether the key acts as the local users of the controllers. */
+  readonly isLocal?: boolean;
   /**
    * The key, user or node that creates the key. Null or absent for a local user of a controller.
    */
@@ -129,6 +131,7 @@ export class Keys {
       ...(request.scopes !== undefined && { scopes: request.scopes }),
       ...(typeof request.user === 'string' && { user: request.user }),
       ...(request.isPersonal && { isPersonal: true }),
+      ...(request.isLocal && { isLocal: true }),
       ...(request.maker && { maker: request.maker }),
       ...(request.requestsPerMinute && { requestsPerMinute: request.requestsPerMinute }),
       hash: hash('sha256', secret, 'hex'),

@@ -1,4 +1,5 @@
 /** Handlers for the session endpoints. */
+import { userOfActor } from '../../domain/roles.ts';
 import { isoTime } from '../../lib/wall-time.ts';
 import type { Call } from '../../platform/controller/module.ts';
 import {
@@ -83,7 +84,8 @@ export function sessionOperations({
     /** Creates a single-use link that signs a browser in with the given role. */
     async createLink({ role = 'admin' }, { caller, commit }) {
       const { actor: name } = caller.principal;
-      const holder = { name, user: userOf(caller), role, maker: creatorOfCaller(caller) };
+      const user = userOfActor(name) ?? userOf(caller);
+      const holder = { name, user, role, maker: creatorOfCaller(caller) };
       const link = await sessions.createLink(holder, commit);
       return {
         url: `${consoleOrigin()}/signin?token=${link.secret}`,

@@ -11,7 +11,17 @@ import type { Identities } from './identities.ts';
 import type { Sessions } from './sessions.ts';
 import type { Users } from './users.ts';
 
+/** The tasks, job arrays, schedules and services of an owner such as `user:anna`. */
+export interface OwnedWork {
+  /** Describes each piece of work that runs or will run, such as `service web`. */
+  activeOf(owner: string): readonly string[];
+  stop(owner: string, reason: string): Promise<void>;
+}
+
 export interface UserDeps {
+  readonly work: OwnedWork;
+  /** Returns what a new user of this name would inherit, or undefined if the name is free. */
+  readonly legacyOf: (name: string) => Legacy | undefined;
   readonly users: Users;
   readonly sessions: Sessions;
   readonly identities: Identities;
@@ -19,10 +29,24 @@ export interface UserDeps {
   readonly onLimitsChanged: () => void;
 }
 
-/**
- * The user endpoints. Removing a user does not stop the user's tasks, which belong to the cluster.
- */
+/** Something that refers to a removed user by name. */
+export interface Legacy {
+  readonly details: string;
+  readonly suggestion: string;
+}
+
+/** Number of pieces of work that an error lists. */
+const listedWorkMax = 10;
+
+export function describeWork(active: readonly string[]): string {
+  const rest = active.length - listedWorkMax;
+  return `${active.slice(0, listedWorkMax).join(', ')}${rest > 0 ? ` and ${rest} more` : ''}`;
+}
+
+/** Returns the handlers of the user endpoints. */
 export function userOperations({
+  work,
+  legacyOf,
   users,
   sessions,
   identities,
@@ -31,7 +55,12 @@ export function userOperations({
   const viewOf = (user: UserRecord) => userView(user, sessions);
   return {
     list: () => users.list().map(viewOf),
-    create: async (fields, { commit }) => viewOf(await users.create(fields, commit)),
+    async create(fields, { commit }) {
+      const { name } = fields;
+      const legacy = users.find(name) === undefined ? legacyOf(name) : undefined;
+      if (legacy) throw new MusterError('CONFLICT', `the name ${name} is still in use`, legacy);
+      return viewOf(await users.create(fields, commit));
+    },
     /** The new role applies to the user's sessions and API keys from their next request. */
     async setRole({ name, role }, { commit }) {
       rejectExternal(
@@ -93,10 +122,19 @@ export function userOperations({
      * Removes a user, and revokes the user's sessions, sign-in links and API keys, and all
      * credentials created with them.
      */
-    async remove({ name }, { commit }) {
+    async remove({ name, work: action }, { commit }) {
+      const owner = `user:${users.get(name).name}`;
+      const active = work.activeOf(owner);
+      if (active.length > 0 && action === undefined) {
+        throw new MusterError('CONFLICT', `${name} has active work`, {
+          details: describeWork(active),
+          suggestion: `run muster users remove ${name} with --work stop or --work keep`,
+        });
+      }
       const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });
       const user = await users.remove(name, commit.with(revocations));
       onLimitsChanged();
+      if (action === 'stop') await work.stop(owner, `the user ${name} was removed`);
       return viewOf(user);
     },
   };

@@ -32,6 +32,8 @@ export interface NewUser {
 export class Users {
   readonly #deps: UsersDeps;
   readonly #records = new Collection<UserRecord>('users', () => this.#deps.onChange?.());
+  /** The names of removed users. */
+  readonly #formerNames = new Collection<object>('former_users');
 
   constructor(deps: UsersDeps) {
     this.#deps = deps;
@@ -40,6 +42,7 @@ export class Users {
   /** Loads the users from the store. */
   async start(): Promise<void> {
     await this.#records.load(this.#deps.store);
+    await this.#formerNames.load(this.#deps.store);
   }
 
   /** Sorted by name. */
@@ -89,7 +92,8 @@ export class Users {
   ): Promise<UserRecord> {
     this.#checkNewName(user.name);
     const now = this.#deps.clock.wallNow();
-    const record = { ...user, createdAt: now, passwordChangedAt: now };
+    const succession = this.#formerNames.get(user.name) && { isSuccessor: true };
+    const record = { ...user, ...succession, createdAt: now, passwordChangedAt: now };
     await this.#put(record, audit);
     return record;
   }
@@ -174,7 +178,8 @@ export class Users {
   /** Deletes the account with immediate effect. */
   async remove(name: string, audit: AuditedCommit): Promise<UserRecord> {
     const record = this.get(name);
-    await audit.commit(this.#deps.store, [], [this.#records.delete(name)]);
+    const steps = [this.#records.delete(name), this.#formerNames.put(name, {})];
+    await audit.commit(this.#deps.store, [], steps);
     return record;
   }
 

@@ -25,7 +25,10 @@ export interface ApiKeyRecord {
   readonly role: ApiRole;
   /** The parts of the API that the key can use. Absent: the whole API. */
   readonly scopes?: readonly Scope[];
-  /** The account that created the key, if any. Removing the account revokes the key. */
+  /**
+   * The account that a personal key acts as, or else the account that created the key. It limits the key's
+   * role, and removing it revokes the key.
+   */
   readonly user?: string;
   /**
    * The key, user or node that created the key. Absent if it was created locally on a controller.
@@ -33,6 +36,8 @@ export interface ApiKeyRecord {
   readonly maker?: Creator;
   /** A personal key acts as its `user`, who owns the work that it creates. */
   readonly isPersonal?: boolean;
+  /** The key acts as `local`, the local users of the controllers. */
+  readonly isLocal?: boolean;
   /** Request rate limit. Absent or null: no limit. */
   readonly requestsPerMinute?: number | null;
   /** SHA-256 of the secret, lower-case hex. */
@@ -40,6 +45,12 @@ export interface ApiKeyRecord {
   readonly createdAt: number;
   /** Null if the key never expires. */
   readonly expiresAt: number | null;
+}
+
+/** Returns the principal that a personal key acts as, or undefined if the key is its own principal. */
+export function principalOfKey({ user, isPersonal, isLocal }: ApiKeyRecord): string | undefined {
+  if (isLocal) return 'local';
+  return isPersonal && user !== undefined ? `user:${user}` : undefined;
 }
 
 /** Number of random bytes in a key id. */

@@ -23,6 +23,9 @@ await put('users', 'anna', {
   createdAt: 100,
   passwordChangedAt: 100,
 });
+const storedKey = { role: 'viewer', user: 'anna', hash: '', createdAt: 100, expiresAt: null };
+await put('api_keys', 'a', { ...storedKey, id: 'a', name: 'chat' });
+await put('api_keys', 'b', { ...storedKey, id: 'b', name: 'personal', isPersonal: true });
 const secrets = [
   { name: 'CURRENT', owner: 'user:anna', createdAt: 100 },
   { name: 'FORMER', owner: 'user:anna', createdAt: 99 },
@@ -58,6 +61,12 @@ test('the first start gives stored records the id of the principal that created 
   assert.equal((await anna('secrets', { name: 'CURRENT', value: 'x' })).status, 200);
   assert.equal((await anna('secrets', { name: 'FORMER', value: 'x' })).status, 403);
   assert.equal((await ci('secrets', { name: 'REMOVED', value: 'x' })).status, 403);
+});
+
+test("the upgrade lists the keys that have lost their creator's work", async () => {
+  const key = await cluster.key('admin');
+  const { text } = await client.call('GET', '/api/v1/cluster/restrictions', { key });
+  assert.deepEqual(text.match(/the API key \w+/g), ['the API key chat']);
 });
 
 test('a record that an older controller writes after the migration keeps its owner', async () => {

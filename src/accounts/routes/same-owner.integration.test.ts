@@ -219,3 +219,80 @@ test("a submitter's key reaches no node that is reserved for the role of its use
   await low(403, `PUT tasks/${id}/stdin`, {});
   await low(200, `POST tasks/${id}/cancel`, {});
 });
+
+async function keyFrom(creator: Caller, fields: object): Promise<Caller> {
+  const { key }: { key: string } = await creator(201, 'POST keys', fields);
+  return callerOf(client, key);
+}
+
+test('a key has nothing of the user who created it, unless it is personal', async () => {
+  await newUser('ines', 'admin');
+  const ines = await newKey('of-ines', 'ines', 'admin');
+  await ines(200, 'POST secrets', { name: 'INES', value: 'x' });
+  const spec = { ...task, ports: { http: {} } };
+  await ines(200, 'POST services', { name: 'lab', spec, auth: { users: ['ines'] } });
+  const ci = await keyFrom(ines, { name: 'ines-ci', role: 'submitter' });
+  const own = await keyFrom(ines, { name: 'ines-own', role: 'submitter', personal: true });
+  const use = { ...task, secrets: { INES: 'INES' } };
+  await ci(403, 'POST tasks', use);
+  await ci(403, 'POST services/lab/stop', {});
+  await ci(403, 'POST users/ines/password', {
+    password: 'a new password',
+    current_password: password,
+  });
+  await own(201, 'POST tasks', use);
+  const { accountOf } = cluster.modules.accounts;
+  assert.notEqual(accountOf('key:ines-ci'), accountOf('user:ines'));
+  const admitted = cluster.modules.gateway.access.currentTable().credentials;
+  assert.deepEqual(admitted.map(({ key }) => key ?? '').toSorted(), [
+    'key:ines-own',
+    'key:of-ines',
+  ]);
+  await admin(400, 'POST keys', { name: 'of-a-key', role: 'viewer', personal: true });
+  await admin(200, 'POST users/ines/disabled', { disabled: true });
+  await ci(401, 'GET session');
+});
+
+test("the cluster's creator is one principal locally, in the console and with a personal key", async () => {
+  await map(200, 'first', null);
+  const laptop = await keyFrom(controller, { name: 'mine', role: 'submitter', personal: true });
+  const { id }: { id: string } = await laptop(201, 'POST tasks', task);
+  const ownsTask = async (role: string) => {
+    const { url }: { url: string } = await controller(201, 'POST signin-links', { role });
+    const { pathname, search } = new URL(url);
+    const { headers } = await client.call('GET', pathname + search);
+    const [cookie = ''] = String(headers['set-cookie']).split(';');
+    const shown = await client.call('GET', `/api/v1/tasks/${id}`, { headers: { cookie } });
+    const { is_owner: isOwner }: { is_owner: boolean } = shown.json.data;
+    return isOwner;
+  };
+  assert.equal(await identityOf(laptop), 'local submitter');
+  assert.deepEqual([await ownsTask('admin'), await ownsTask('operator')], [true, false]);
+  const { identities } = cluster.modules.accounts;
+  const earlier = { owner: 'session:local', ownerId: 'session:local/0', createdAt: 1 };
+  assert.equal(identities.ownerIdOf(earlier), identities.principalIdOf('local'));
+});
+
+test('removing a user requires a decision about their work, which their successor does not get', async () => {
+  const { identities } = cluster.modules.accounts;
+  await newUser('jon');
+  const jon = await newKey('of-jon', 'jon');
+  const { id }: { id: string } = await jon(201, 'POST tasks', task);
+  await jon(200, 'POST services', { name: 'jons', spec: task });
+  await jon(201, 'POST schedules', { cron: '0 3 1 1 *', spec: task });
+  const refused = await runCli(['users', 'remove', 'jon'], { home: cluster.home });
+  assert.match(refused.stderr, /service jons, schedule \w+, task \w+.*--work stop/s);
+  await admin(200, 'DELETE users/jon?work=stop');
+  const { state }: { state: string } = await admin(200, `GET tasks/${id}`);
+  assert.equal(state, 'cancelled');
+  assert.equal(cluster.services.find('jons')?.isStopped, true);
+  await newUser('jon');
+  const memoryName = identities.memoryNameOf('user:jon');
+  assert.equal(identities.roleOfMemoryName(memoryName), 'submitter');
+  assert.equal(identities.roleOfMemoryName('user:jon'), null);
+  const successor = await newKey('of-jon', 'jon');
+  await successor(403, 'POST services/jons/start', {});
+  await successor(201, 'POST tasks', task);
+  await admin(200, 'DELETE users/jon?work=keep');
+  await admin(409, 'POST users', { name: 'jon', role: 'submitter', password });
+});

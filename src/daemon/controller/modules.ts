@@ -2,6 +2,7 @@
 
 import { Authoriser } from '../../access/controller.ts';
 import { migrateOwnerIds } from '../../accounts/controller/migrate-owner-ids.ts';
+import type { OwnedWork } from '../../accounts/controller/user-operations.ts';
 import { type AccountsAdapters, accountsModule } from '../../accounts/controller-module.ts';
 import {
   type EnrolmentAdapters,
@@ -49,6 +50,7 @@ import type { ControllerContext, ControllerModule } from '../../platform/control
 import { type LinkAdapters, linkModule } from '../../platform/link/controller-module.ts';
 import { policyModule } from '../../policy/controller-module.ts';
 import { poolsModule } from '../../pools/controller-module.ts';
+import { ownedWork } from '../../services/controller/owned-work.ts';
 import { type ServicesAdapters, servicesModule } from '../../services/controller-module.ts';
 import { failurePlanModule } from '../../services/failure-plan/controller-module.ts';
 import { GrantedAccess } from '../../services/grants/controller.ts';
@@ -150,7 +152,7 @@ export function createControllerModules(
     serviceAdmitting: (user): string | undefined =>
       services.services.all.find((one) => one.gateway?.auth?.users?.includes(user))?.name,
     onLimitsChanged: (): void => queue.setAccountLimits(accounts.users.limits()),
-    later: () => ({ access }),
+    later: () => ({ access, work }),
   });
   const { audit, identities, accountOf, workloadRoleOf } = accounts;
   const access: Authoriser = new Authoriser(identities);
@@ -214,6 +216,7 @@ export function createControllerModules(
   });
   const { queue } = scheduler;
   const { dispatcher } = queue;
+  const work: OwnedWork = ownedWork({ ...taskCreators, queue });
   const secrets = secretsModule(context, { taskCreators, dispatcher, access });
   const resources = { ...taskCreators, secrets: secrets.secrets, volumes: volumes.volumes };
   const granted: GrantedAccess = new GrantedAccess({

@@ -4,7 +4,7 @@ import type { Identities } from '../../accounts/controller/identities.ts';
 import type { Keys } from '../../accounts/controller/keys.ts';
 import type { ListedSession, Sessions } from '../../accounts/controller/sessions.ts';
 import type { SecretBox } from '../../cluster/identity/ports.ts';
-import { linkActor } from '../../domain/roles.ts';
+import { linkActor, userOfActor } from '../../domain/roles.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log } from '../../lib/ports/log.ts';
@@ -134,10 +134,12 @@ export class ServiceAccess {
 
   #keyCredentials(): readonly Credential[] {
     const { keys, identities } = this.#deps;
-    return keys.list().flatMap(({ id, name, hash, user = null, scopes, expiresAt, ...key }) => {
+    return keys.list().flatMap((key) => {
+      const { id, name, hash, user = null, scopes, expiresAt } = key;
       const role = identities.roleOf({ user, role: key.role });
       if (role === undefined || scopes?.includes('gateway') === false) return [];
-      const names = { name: user ?? `key:${name}`, key: `key:${name}` };
+      const actsAs = userOfActor(identities.actorOfKey(key) ?? '');
+      const names = { name: actsAs ?? `key:${name}`, key: `key:${name}` };
       return { id, verifier: hash, ...names, role, ...(expiresAt && { expires_at: expiresAt }) };
     });
   }

@@ -106,6 +106,7 @@ test('replicas avoid a sole controller if two other nodes have room', async () =
       nodeDirectory: { list: () => nodes },
       links: { request: send },
       replicas: { get: () => null },
+      identities: { memoryNameOf: (actor: string) => actor },
       caPem: () => '',
       soleController: () => controllerId,
     };

@@ -47,7 +47,7 @@ interface MemoryDeps {
   readonly tasks: Pick<DispatcherView, 'task' | 'node'>;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Pick<Links, 'request'>;
-  readonly identities: Pick<Identities, 'findByKey' | 'roleOfAnyOwner'>;
+  readonly identities: Pick<Identities, 'findByKey' | 'memoryNameOf' | 'roleOfMemoryName'>;
   readonly replicas: ReplicaRecords;
   readonly clock: Clock;
   record(nodeId: string): NodeRecord | undefined;
@@ -105,12 +105,12 @@ export class Memory {
     const primary = name?.startsWith(replicaPrefix) ? name.slice(replicaPrefix.length) : '';
     const source = this.#deps.record(primary);
     if (name !== undefined && source?.state === 'active' && !source.isUntrusted) return { name };
-    if (name !== undefined && hasRole(identities.roleOfAnyOwner(name), 'submitter'))
+    if (name !== undefined && hasRole(identities.roleOfMemoryName(name), 'submitter'))
       return { name };
     const identity = key === undefined ? undefined : identities.findByKey(key);
     const isInScope = identity?.scopes === undefined || scopesAllow(identity.scopes, 'memory');
     if (identity && isInScope && hasRole(identity.role, 'submitter')) {
-      const owner = identity.isPersonal ? `user:${identity.user}` : `key:${identity.name}`;
+      const owner = identities.memoryNameOf(identity.actsAs ?? `key:${identity.name}`);
       this.#admit(owner, at);
       return { name: owner };
     }
@@ -165,7 +165,7 @@ export class Memory {
     const isRunning = task?.nodeId === nodeId && task.attempt === attempt;
     if (!isRunning || !isNamed || !isTrustedFor(this.#deps.record(nodeId) ?? {}, task.spec))
       throw new MusterError('PERMISSION_DENIED', 'the attempt is not running on this node');
-    const principal = `${task.owner}\n${handle ?? ''}`;
+    const principal = `${this.#deps.identities.memoryNameOf(task.owner)}\n${handle ?? ''}`;
     return this.#accessTo(
       await this.find(handle ?? null, size, null, principal, { isGpu: isOnGpu(handle) }),
     );
@@ -528,7 +528,7 @@ export class Memory {
           throw new MusterError('INVALID_ARGUMENT', 'gpu_id requires gpu to be true');
         const region = handle?.toLowerCase() ?? null;
         const only = this.#matching(selector);
-        const { actor } = caller.principal;
+        const actor = this.#deps.identities.memoryNameOf(caller.principal.actor);
         const isGpu = handle === undefined ? gpu : isOnGpu(handle);
         const gpuTest = gpuTestOf(selector, input.gpu_id);
         const options = { isGpu, allowUntrusted: input.allow_untrusted, gpuTest };

@@ -11,7 +11,7 @@ import { MusterError } from '../../lib/errors.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { principalId } from '../../lib/principals.ts';
 import { tlsError } from '../../lib/tls-errors.ts';
-import { type Caller, type CredentialKind, type NamedPrincipal, userOf } from './api/caller.ts';
+import { type Caller, type CredentialKind, type NamedPrincipal } from './api/caller.ts';
 import type { App } from './app-types.ts';
 import { requireSameOrigin } from './browser-security.ts';
 import { forwardedForHeader, localRoleHeader } from './forwarder.ts';
@@ -65,19 +65,14 @@ export class Authenticator {
     if (assigned !== undefined) return assigned;
     const { principal, source } = this.#namedCaller(request);
     if (principal === null) return { principal, source };
-    const { identities } = this.#deps;
-    const id = identities.principalIdOf(principal.actor);
-    if (principal.credential !== undefined)
-      return { principal: { ...principal, id, userId: id }, source };
-    const user = userOf({ principal });
-    const account = user !== null && { userId: identities.principalIdOf(`user:${user}`) };
-    return { principal: { ...principal, id, ...account }, source };
+    const id = this.#deps.identities.principalIdOf(principal.actor);
+    return { principal: { ...principal, id }, source };
   }
 
   #namedCaller(request: IncomingMessage): NamedCaller {
     if (!(request.socket instanceof TLSSocket)) {
       const user = this.#deps.identities.localUserOf?.();
-      return { principal: user ? actingAs(user.name, local) : local, source: 'local' };
+      return { principal: actingAs(user && `user:${user.name}`, local), source: 'local' };
     }
     const { headers } = request;
     const key = keyOf(headers);
@@ -98,7 +93,7 @@ export class Authenticator {
         sessionId: found.sessionId,
         maker: found.maker,
       } as const;
-      return { principal, source };
+      return { principal: actingAs(found.actsAs, principal), source };
     }
     if (session !== undefined) this.#deps.refused(source, 'session');
     if (forwarder !== null) {
@@ -113,8 +108,7 @@ export class Authenticator {
     if (found !== undefined) {
       const { name, keyId, role, user, scopes } = found;
       const principal = { kind: 'key', actor: `key:${name}`, keyId, role, user, scopes } as const;
-      const isPersonal = found.isPersonal === true && user !== null;
-      return { principal: isPersonal ? actingAs(user, principal) : principal, source };
+      return { principal: actingAs(found.actsAs, principal), source };
     }
     this.#deps.refused(source, 'key');
     this.#deps.failedSignins.count(source);
@@ -189,8 +183,8 @@ function untrustedForwarder({ name }: NodeRecord): MusterError {
   );
 }
 
-function actingAs(user: string, principal: NamedPrincipal): NamedPrincipal {
-  return { ...principal, actor: `user:${user}`, credential: principal.actor };
+function actingAs(actor: string | undefined, principal: NamedPrincipal): NamedPrincipal {
+  return actor === undefined ? principal : { ...principal, actor, credential: principal.actor };
 }
 
 function forwardedPrincipal(
@@ -226,7 +220,7 @@ function forwardedPrincipal(
     nodeId: forwarder.id,
   } as const;
   if (user === undefined || isGroup) return principal;
-  if (isController) return actingAs(user.name, principal);
+  if (isController) return actingAs(`user:${user.name}`, principal);
   if (user.role === null) {
     throw new MusterError(
       'PERMISSION_DENIED',
@@ -235,7 +229,7 @@ function forwardedPrincipal(
     );
   }
   const limited = { ...principal, user: user.name, role: lesserRole(principal.role, user.role) };
-  return actingAs(user.name, limited);
+  return actingAs(`user:${user.name}`, limited);
 }
 
 /** Reads the API key from `Authorization: Bearer KEY` or `X-API-Key: KEY`. */

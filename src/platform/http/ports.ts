@@ -12,14 +12,16 @@ export interface Identity {
 /** The identity behind an API key, which can be limited to parts of the API. */
 export interface KeyIdentity extends Identity {
   readonly keyId: string;
-  /** Whether the key acts as its account. */
-  readonly isPersonal?: boolean | undefined;
+  /** The principal of a personal key, such as `user:anna`. Absent if the key is its own principal. */
+  readonly actsAs?: string | undefined;
   /** Absent if the key can use the whole API. */
   readonly scopes?: readonly Scope[] | undefined;
 }
 
 export interface SessionIdentity extends Identity {
   readonly sessionId: string;
+  /** The creator of a sign-in link with the admin role. Absent for other sessions. */
+  readonly actsAs?: string | undefined;
   /** The principal that created the session. Null if it was created locally on a controller. */
   readonly maker: Creator | null;
 }

@@ -262,8 +262,10 @@ test('a grant does not survive the re-creation of its grantee or resource', asyn
     'POST tasks',
     withSecret('D'),
   );
-  await asAdmin(200, 'DELETE users/carl');
-  await newUser('carl');
+  await asAdmin(200, 'DELETE users/carl?work=keep');
+  // The API rejects the name while the earlier user's task is active, but an earlier release did not.
+  const carl = { name: 'carl', role: 'submitter', password: 'a long password' } as const;
+  await cluster.modules.accounts.users.create(carl, commitWith());
   const successor = callerOf(await newKey('carl-2', 'carl'));
   await successor(403, 'POST tasks', withSecret('D'));
   await successor(404, 'POST grants/accept', { kind: 'secret', name: 'D' });

@@ -6,15 +6,13 @@ import type { Grants } from '../../accounts/controller/grants.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { type GrantKind, type Resource } from '../../accounts/model/grants.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
-import { MusterError, toMusterError } from '../../lib/errors.ts';
+import { MusterError } from '../../lib/errors.ts';
 import type { Owned } from '../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { placementRole } from '../../scheduler/placement/demand.ts';
 import { type AdmissionRequest, workOf } from '../../tasks/admission/admission.ts';
-import type { JobArrays } from '../../tasks/arrays/controller/arrays.ts';
-import type { Queue } from '../../tasks/controller/queue.ts';
-import type { Schedules } from '../../tasks/schedules/controller.ts';
+import { stopBatchWork, type WorkSources } from '../controller/owned-work.ts';
 import type { Services } from '../controller/services.ts';
 import { type Reference, referencesOf } from '../controller/spec-references.ts';
 import { replicaSpecs, type ServiceRecord } from '../model/service.ts';
@@ -100,11 +98,7 @@ export class GrantedAccess {
   }
 }
 
-export interface Workloads {
-  readonly services: Services;
-  readonly arrays: JobArrays;
-  readonly schedules: Schedules;
-  readonly queue: Pick<Queue, 'dispatcher' | 'cancel'>;
+export interface Workloads extends WorkSources {
   readonly granted: GrantedAccess;
 }
 
@@ -133,9 +127,10 @@ export function withoutRevokedVersions(
  * on a revoked grant. Resolves with their names or ids. It is idempotent.
  */
 export async function stopRevokedWork(
-  { services, arrays, schedules, queue, granted }: Workloads,
+  workloads: Workloads,
   owners: ReadonlySet<string>,
 ): Promise<string[]> {
+  const { services, granted } = workloads;
   const reasonFor = (work: Owned & { readonly spec: TaskSpec }) => {
     const revoked = owners.has(work.owner) ? granted.revokedReference(work, work.spec) : undefined;
     return revoked && `the grant on the ${revoked.kind} ${revoked.name} was revoked`;
@@ -150,27 +145,6 @@ export async function stopRevokedWork(
     if (stops || next !== service)
       saves.push(services.save({ ...next, isStopped: service.isStopped || stops }, commitWith()));
   }
-  for (const schedule of schedules.all) {
-    if (schedule.isPaused || reasonFor(schedule) === undefined) continue;
-    stopped.push(schedule.id);
-    saves.push(schedules.save({ ...schedule, isPaused: true }, commitWith()));
-  }
-  for (const array of arrays.unfinished()) {
-    const cancelReason = reasonFor(array);
-    if (array.cancelReason !== null || cancelReason === undefined) continue;
-    stopped.push(array.id);
-    saves.push(arrays.save({ ...array, cancelReason }, commitWith()));
-  }
-  await Promise.all(saves);
-  const cancellations = [...queue.dispatcher.activeTasks()].flatMap((task) => {
-    const reason = task.cancelReason === null ? reasonFor(task) : undefined;
-    if (reason === undefined) return [];
-    if (task.group === null) stopped.push(task.id);
-    return queue.cancel(task.id, reason).catch((error: unknown) => {
-      // CONFLICT means that the task has ended in the meantime.
-      if (toMusterError(error).code !== 'CONFLICT') throw error;
-    });
-  });
-  await Promise.all(cancellations);
-  return stopped;
+  const [others] = await Promise.all([stopBatchWork(workloads, reasonFor), ...saves]);
+  return [...stopped, ...others];
 }

@@ -6,7 +6,7 @@ import type { TaskRecord } from '../../domain/tasks/records.ts';
 import { activeStates, type TaskState } from '../../domain/tasks/states.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { elementOf, isTaskId } from '../../lib/ids.ts';
-import { type AuthenticatedCaller, userOf } from '../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import type { Store, TaskFilter } from '../../platform/store/ports.ts';
 import type { JobArrays } from '../arrays/controller/arrays.ts';
 import { newestNamed } from '../arrays/model/array.ts';
@@ -104,15 +104,7 @@ async function ownTask(
   states: readonly TaskState[],
 ): Promise<TaskRecord | undefined> {
   const { actor: owner } = caller.principal;
-  const user = userOf(caller);
-  if (text !== last) {
-    const own = await taskNamed(queue, { name: text, owner }, states);
-    if (user === null || (own && states.includes(own.state))) return own;
-    // If the caller uses an API key, also search the tasks that the key's user submitted in the
-    // console.
-    const account = await taskNamed(queue, { name: text, owner: `user:${user}` }, states);
-    return own && !(account && states.includes(account.state)) ? own : account;
-  }
+  if (text !== last) return await taskNamed(queue, { name: text, owner }, states);
   // Service replicas do not count as the caller's most recent task.
   const page = { offset: 0, limit: taskLimits.pageSizeMax };
   const { items } = await queue.tasks({ owner, group: null }, page);

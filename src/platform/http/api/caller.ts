@@ -7,6 +7,7 @@ import {
   lesserRole,
   type Scope,
   scopesAllow,
+  userOfActor,
 } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { RequestContext } from '../../../lib/request-context.ts';
@@ -15,15 +16,13 @@ import type { RequestContext } from '../../../lib/request-context.ts';
 export type Principal = NamedPrincipal & {
   /** Identifies the holder of the name `actor`. It never changes, and a later holder has another id. */
   readonly id: string;
-  /** The id of the account that the principal acts as or belongs to, if any. */
-  readonly userId?: string;
 };
 
 /** A principal whose ids have not been looked up yet. */
 export type NamedPrincipal = {
   /**
-   * Set if a personal key or a mapped node acts as an account. `actor` is then `user:NAME`, and this is the
-   * key or node, such as `key:laptop`.
+   * Set if a personal key, a mapped node or an admin's sign-in link acts as another principal. `actor` is
+   * then that principal, such as `user:NAME`, and this is the credential, such as `key:laptop`.
    */
   readonly credential?: string;
   /** The role before `cappedCaller` lowered it. */
@@ -39,7 +38,7 @@ type Credential =
       readonly actor: string;
       readonly keyId: string;
       readonly role: ApiRole;
-      /** The account that created the key, or null if there is none. */
+      /** The account that limits the key, or null if there is none. See `userOf`. */
       readonly user: string | null;
       /** The API scopes that the key can access. Absent means all. */
       readonly scopes?: readonly Scope[] | undefined;
@@ -98,8 +97,11 @@ export interface AuthenticatedCaller extends Caller {
 }
 
 /**
- * Returns the account that limits the caller, or null if there is none. No account limits the local users
- * of a controller, even if they are mapped to one, because they must be able to reset its password.
+ * Returns the account that limits the caller's role and request rate, or null if there is none. The account
+ * gives the caller no rights: a key is limited by its creator, but owns only what its `actor` owns.
+ *
+ * No account limits the local users of a controller, even if they are mapped to one, because they must be
+ * able to reset its password.
  */
 export function userOf({
   principal,
@@ -115,7 +117,8 @@ export function userOf({
  * because an API key or sign-in link may have been given to someone else.
  */
 export function isPasswordSession(principal: Principal): boolean {
-  return principal.kind === 'session' && principal.actor === `user:${principal.user}`;
+  const { kind, actor, credential } = principal;
+  return kind === 'session' && credential === undefined && userOfActor(actor) !== null;
 }
 
 /** Throws UNAUTHENTICATED. */

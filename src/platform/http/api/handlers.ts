@@ -9,7 +9,6 @@ import {
   requireNode,
   requireRole,
   requireSignedIn,
-  userOf,
 } from './caller.ts';
 import type { ApiEndpoint, ApiEndpoints, Operations, RoleRequirement } from './endpoint.ts';
 
@@ -133,7 +132,9 @@ export function roleFor(
       // The handler checks ownership.
       return 'submitter';
     case 'admin or self':
-      return 'name' in input && userOf(caller) === input.name ? 'viewer' : 'admin';
+      return 'name' in input && caller.principal?.actor === `user:${String(input.name)}`
+        ? 'viewer'
+        : 'admin';
     case 'local':
       requireLocal(caller);
       return 'admin';

@@ -3,7 +3,7 @@
 import { createHash } from 'node:crypto';
 import { Readable } from 'node:stream';
 import { isDeepStrictEqual } from 'node:util';
-import { type ApiRole } from '../../../domain/roles.ts';
+import { type ApiRole, userOfActor } from '../../../domain/roles.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { mountedVolumesOf, volumesOf, writesToShare } from '../../../domain/tasks/storage-spec.ts';
 import { privilegedReasons } from '../../../drivers/container/model/privileges.ts';
@@ -11,7 +11,7 @@ import { gatewayLimits } from '../../../gateway/limits.ts';
 import { defaultGatewaySettings } from '../../../gateway/model/settings.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { ownedBy } from '../../../lib/principals.ts';
-import { type AuthenticatedCaller, userOf } from '../../../platform/http/api/caller.ts';
+import type { AuthenticatedCaller } from '../../../platform/http/api/caller.ts';
 import type { Input } from '../../../platform/http/api/endpoint.ts';
 import {
   type AuditedCommit,
@@ -320,7 +320,7 @@ export class Deployment {
   }
 
   #roleGrant(reason: string, role: ApiRole): Permission {
-    const user = userOf(this.#caller);
+    const user = userOfActor(this.#caller.principal.actor);
     const command =
       user === null
         ? `muster keys create --name deploy --role ${role}`

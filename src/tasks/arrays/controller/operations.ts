@@ -99,10 +99,9 @@ export class ArrayOperations {
       return { ...this.#view(array), is_owner: this.#deps.access.owns(caller, array) };
     },
     submit: async (submission, { caller, commit }) => {
-      const { arrays } = this.#deps;
-      const { actor } = caller.principal;
+      const { arrays, access } = this.#deps;
       const { idempotency_key: key = null } = submission;
-      const existing = arrays.all.find((one) => one.key === key && one.owner === actor);
+      const existing = arrays.all.find((one) => one.key === key && access.owns(caller, one));
       if (key !== null && existing !== undefined) return this.#view(existing);
       const { request } = caller;
       const array = { ...(await this.#newRecord(caller, submission)), ...(request && { request }) };
