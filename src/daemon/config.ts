@@ -29,12 +29,16 @@ export interface DaemonArguments {
   readonly acceptsLoss: boolean;
 }
 
+/** Accepted and ignored, because the daemon of the previous release passes it on during an upgrade. */
+const removedFlag = '--agent-rpc';
+
 /** Throws INVALID_ARGUMENT. */
 export function readArguments(argv: readonly string[]): DaemonArguments {
   const known = settings.flatMap(({ flag }) => flag ?? []);
   const switches = ['moved', 'join', 'new-identity', 'accept-loss'];
   const options: Record<string, { type: 'string' | 'boolean' }> = {};
-  for (const flag of ['--config', ...known]) options[flag.slice(2)] = { type: 'string' };
+  for (const flag of ['--config', removedFlag, ...known])
+    options[flag.slice(2)] = { type: 'string' };
   for (const name of switches) options[name] = { type: 'boolean' };
   try {
     const { values } = parseArgs({ args: [...argv], options, strict: true });
