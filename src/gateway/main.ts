@@ -1,4 +1,5 @@
 /** Entry point of the gateway process, the reverse proxy in front of services. */
+
 import type { Socket } from 'node:net';
 import { MachineLoopback } from '../drivers/network/connect-loopback.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
@@ -7,6 +8,7 @@ import type { NetworkAccess } from '../drivers/network/network-namespaces.ts';
 import { MusterError, toMusterError } from '../lib/errors.ts';
 import { addressGroup } from '../lib/fair-share.ts';
 import { limits } from '../lib/limits.ts';
+import { restrictServerSyscalls } from '../lib/linux/restrict-syscalls.ts';
 import { handOverPorts } from '../lib/net/reuse-port.ts';
 import { SourceRates } from '../lib/rate-limit.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
@@ -42,6 +44,7 @@ const defaultPorts = [443, 8443, 0] as const;
  * is down.
  */
 export async function runGateway(home: string): Promise<void> {
+  restrictServerSyscalls();
   const clock = createSystemClock();
   returnIdleMemory(clock);
   watchMemoryLimit(

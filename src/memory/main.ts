@@ -2,6 +2,7 @@
  * Entry point of the memory process, which holds a node's regions and serves the remote memory
  * protocol.
  */
+
 import { createHash } from 'node:crypto';
 import type { Socket } from 'node:net';
 import { freemem, totalmem } from 'node:os';
@@ -10,6 +11,7 @@ import type { AccessCriteria } from '../client/remote-memory.ts';
 import { memoryLimits } from '../domain/memory/limits.ts';
 import { isPortTaken } from '../drivers/network/free-port.ts';
 import { toMusterError } from '../lib/errors.ts';
+import { restrictServerSyscalls } from '../lib/linux/restrict-syscalls.ts';
 import type { RandomSource } from '../lib/ports/random.ts';
 import { createSystemClock } from '../lib/system/clock.ts';
 import { openFilesMax, returnIdleMemory, watchMemoryLimit } from '../lib/system/current-process.ts';
@@ -264,6 +266,8 @@ class RunningMemory {
       await this.#fail(error);
       return;
     }
+    // Not at startup, because the GPU driver may run a program that creates its device files.
+    restrictServerSyscalls();
     regions.lentBytes = message.lentBytes;
     if (message.hasLost || this.#lossMarker?.wasFound) regions.unknown = memoryErrors.CORRUPT;
     const memoryServer = new MemoryServer({

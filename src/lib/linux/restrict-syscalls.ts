@@ -11,9 +11,11 @@ const architectures = {
     clone: 56,
     socket: 41,
     ioctl: 16,
-    // execve, execveat, kill, ptrace, process_vm_readv, process_vm_writev, chroot, pivot_root, mount,
-    // unshare, setns, fork, vfork
-    denied: [59, 322, 62, 101, 310, 311, 161, 155, 165, 272, 308, 57, 58],
+    kill: 62,
+    setns: 308,
+    // execve, execveat, ptrace, process_vm_readv, process_vm_writev, chroot, pivot_root, mount, unshare,
+    // bpf, perf_event_open, userfaultfd, add_key, request_key, keyctl, fork, vfork
+    denied: [59, 322, 101, 310, 311, 161, 155, 165, 272, 321, 298, 323, 248, 249, 250, 57, 58],
   },
   arm64: {
     audit: 0xc00000b7,
@@ -21,8 +23,10 @@ const architectures = {
     clone: 220,
     socket: 198,
     ioctl: 29,
+    kill: 129,
+    setns: 268,
     // The same calls as for x64, except fork and vfork, which this architecture lacks.
-    denied: [221, 281, 129, 117, 270, 271, 51, 41, 40, 97, 268],
+    denied: [221, 281, 117, 270, 271, 51, 41, 40, 97, 280, 241, 282, 217, 218, 219],
   },
 } as const;
 
@@ -63,15 +67,40 @@ export function prepareSyscallFilter({
   readonly allowsSockets: boolean;
 }): () => void {
   if (process.arch !== 'x64' && process.arch !== 'arm64') return () => {};
-  const { clone, socket, denied } = architectures[process.arch];
+  const { socket, kill, setns } = architectures[process.arch];
   return prepareFilter(process.arch, [
-    ...refuse(allowsSockets ? denied : [...denied, socket], eperm),
+    ...refuse([kill, setns, ...(allowsSockets ? [] : [socket])], eperm),
+    ...singleProcessRules(process.arch),
+  ]);
+}
+
+/**
+ * Installs the filter of the gateway and the memory servers. It is that of `prepareSyscallFilter`, with two
+ * exceptions: signal 0, which tests whether a process exists, and setns(2), which needs a capability.
+ */
+export function restrictServerSyscalls(): void {
+  if (process.arch !== 'x64' && process.arch !== 'arm64') return;
+  prepareFilter(process.arch, [
+    [jumpIfEqual, 0, 4, architectures[process.arch].kill],
+    [load, 0, 0, 24],
+    [jumpIfEqual, 1, 0, 0],
+    [finish, 0, 0, eperm],
+    [finish, 0, 0, allow],
+    ...singleProcessRules(process.arch),
+  ])();
+}
+
+/** These rules must come last, because they replace the loaded system call number. */
+function singleProcessRules(architecture: keyof typeof architectures): readonly Instruction[] {
+  const { clone, denied } = architectures[architecture];
+  return [
+    ...refuse(denied, eperm),
     ...refuse(unimplemented, enosys),
     [jumpIfEqual, 0, 3, clone],
     [load, 0, 0, 16],
     [jumpIfSet, 1, 0, cloneThread],
     [finish, 0, 0, eperm],
-  ]);
+  ];
 }
 
 /**
