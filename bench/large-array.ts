@@ -1,8 +1,10 @@
 /** Benchmark of a very large job array. */
+
 import { fork } from 'node:child_process';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { processKeysOf } from '../src/cluster/identity/process-keys.ts';
 import type { JoinAnswer } from '../src/domain/cluster/join-messages.ts';
 import type { NoopWorker } from './noop-worker.ts';
 import { type BenchNode, residentMegabytes, startNode } from './support/node.ts';
@@ -66,7 +68,11 @@ function identityOf({ home }: BenchNode): NoopWorker {
   const read = (name: string) => readFileSync(join(home, 'identity', name), 'utf8');
   // The node has just written this file, so it needs no validation.
   const { certificate_pem, ca_pem, node } = JSON.parse(read('membership.json')) as JoinAnswer;
-  const credentials = { keyPem: read('tls.key'), certificatePem: certificate_pem, caPem: ca_pem };
+  const credentials = {
+    keyPem: processKeysOf(read('identity.key')).daemon,
+    certificatePem: certificate_pem,
+    caPem: ca_pem,
+  };
   return { nodeId: node.id, credentials, host, port: 7947 };
 }
 

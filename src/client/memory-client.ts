@@ -95,7 +95,7 @@ export class MemoryClient {
       rejectUnauthorized: pin === undefined,
       // Identify the node by ID rather than host name, because addresses change.
       checkServerIdentity: (_, certificate) => {
-        const peer = readPeerCertificate(certificate);
+        const peer = readPeerCertificate(certificate, ['memory']);
         return peer.ok && peer.value.nodeId === nodeId ? undefined : new Error('node ID mismatch');
       },
     });

@@ -20,8 +20,8 @@ function statementOf(tlsKey: KeyObject): Buffer {
 }
 
 /** Returns this node's proof. It is not secret, because it is useless without the TLS key. */
-export function identityProof(identity: NodeIdentity): Buffer {
-  const statement = statementOf(createPublicKey(identity.tlsKeyPem));
+export function identityProof(identity: NodeIdentity, tlsKeyPem: string): Buffer {
+  const statement = statementOf(createPublicKey(tlsKeyPem));
   return Buffer.concat([identity.publicKey, identity.sign(statement)]);
 }
 

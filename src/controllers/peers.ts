@@ -32,12 +32,14 @@ export class Peers {
   readonly #deps: PeersDeps;
   /** The open connections, with the node id of their peer. */
   readonly #sockets = new Map<TLSSocket, string>();
-  readonly #proof: Buffer;
   #isClosed = false;
 
   constructor(deps: PeersDeps) {
     this.#deps = deps;
-    this.#proof = identityProof(deps.identity);
+  }
+
+  get #proof(): Buffer {
+    return identityProof(this.#deps.identity, this.#deps.credentials().keyPem);
   }
 
   /** Tries all known addresses of the controller at once. Rejects with UNAVAILABLE. */
@@ -73,8 +75,10 @@ export class Peers {
   admit(socket: TLSSocket, serve: (nodeId: string) => void): boolean {
     const peer = readPeerCertificate(socket.getPeerCertificate());
     if (this.#isClosed || !socket.authorized || !peer.ok) return false;
-    const { nodeId } = peer.value;
-    if (this.#deps.credentials().removedNodes?.includes(nodeId)) return false;
+    const { nodeId, isSharedKey } = peer.value;
+    const { removedNodes, rekeyedControllers } = this.#deps.credentials();
+    if (removedNodes?.includes(nodeId)) return false;
+    if (isSharedKey && rekeyedControllers?.includes(nodeId)) return false;
     const isOpenToMembers = socket.alpnProtocol === peerProtocols.controllerSet;
     if (!isOpenToMembers && !this.#mayConnect(nodeId)) return false;
     const expire = () => socket.destroy();

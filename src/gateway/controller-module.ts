@@ -6,7 +6,6 @@ import type { Sessions } from '../accounts/controller/sessions.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../cluster/identity/ports.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
-import { readPeerCertificate } from '../domain/cluster/certificates.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { LanProbe } from '../lib/ports/network.ts';
@@ -126,9 +125,12 @@ export function gatewayModule(
 
   const relay = context.createRelay({
     authenticateNode(certificate) {
-      const peer = readPeerCertificate(certificate);
-      const isEnrolled = peer.ok && enrolment.authoriseLink(peer.value);
-      return isEnrolled ? enrolment.node(peer.value.nodeId) : undefined;
+      try {
+        // A gateway initiates a relayed tunnel, and the daemon of the other node accepts it.
+        return enrolment.authenticateNode(certificate, ['gateway', 'daemon']);
+      } catch {
+        return undefined;
+      }
     },
     newId: () => toHex(context.random.bytes(16)),
     request(nodeId, relayId) {

@@ -74,7 +74,7 @@ export function gatewayModule(
     clock,
     log,
     version,
-    credentials,
+    credentials: () => credentials('gateway'),
     processes: gateways,
     nodeId: identity.nodeId,
     listenAddress: {

@@ -5,7 +5,7 @@
 
 import { generateKeyPairSync, X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import { credentialsOf, validityOf } from '../cluster/identity/node/membership.ts';
+import { certificatesOf, chainOf, validityOf } from '../cluster/identity/node/membership.ts';
 import { isValidAt, renewalDue } from '../domain/cluster/certificates.ts';
 import type { TlsCredentials } from '../domain/cluster/credentials.ts';
 import type { ProjectRoute } from '../domain/runtimes/project-network.ts';
@@ -476,10 +476,6 @@ function isOfCurrentCa({ membership }: NodeContext, pem: string): boolean {
  * clients which trust only a previous CA also accept it.
  */
 function withChain({ membership }: NodeContext, keyPem: string, pem: string): ServiceCertificate {
-  const credentials = credentialsOf(
-    { tlsKeyPem: keyPem },
-    { ...membership(), certificate_pem: pem },
-  );
-  const { named, certificatePem } = credentials;
+  const { named, certificatePem } = chainOf(certificatesOf(pem), membership());
   return { keyPem, certificatePem: named?.certificatePem ?? certificatePem };
 }

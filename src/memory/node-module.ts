@@ -49,7 +49,7 @@ export function memoryModule(
       clock,
       log,
       version,
-      credentials,
+      credentials: () => credentials('memory'),
       processes,
       ...(gpu && { gpu }),
       nodeId: identity.nodeId,
@@ -100,7 +100,7 @@ export function memoryModule(
         if (port === 0) throw memory.isLending ? notRunning() : notLent();
         const ticket = memory.ticketFor(principal);
         const holding = handle === undefined ? {} : { holding: await memory.roleOf(handle) };
-        const { raw } = new X509Certificate(credentials().certificatePem);
+        const { raw } = new X509Certificate(credentials('memory').certificatePem);
         const pin = createHash('sha256').update(raw).digest('hex');
         return {
           port,

@@ -78,9 +78,12 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       ...fieldsOf(deps.controllerSet()),
       gossip_key: key,
       other_gossip_keys: others,
+      rekeyed_controllers: controllerIds().filter((id) => enrolment.node(id)?.hasProcessKeys),
       ...ca.facts,
     };
   }
+
+  const controllerIds = () => deps.controllerSet().controllers.map(({ node_id: id }) => id);
 
   /** The lists that the connected nodes have, with their hash. Null until a node registers. */
   let sent: { readonly lists: RestrictedNodes; readonly sha256: string } | null = null;
@@ -137,6 +140,9 @@ export function nodesModule(context: ControllerContext & NodesAdapters, deps: No
       if (isRemoved || isTrustChanged) publishRestrictedNodes();
       // The message makes the node renew a certificate that no longer matches its name or trust.
       if (isChanged || isTrustChanged) links.get(node.id)?.send(clusterInfoFor(node.id));
+      // Any change of a controller's record may have changed `rekeyed_controllers`.
+      if (node.hasProcessKeys && node.roles.includes('controller'))
+        for (const id of controllerIds()) links.get(id)?.send(clusterInfoFor(id));
       if (isRemoved) metrics.forget(node.id);
     },
   };

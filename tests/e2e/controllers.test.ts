@@ -50,7 +50,8 @@ async function submitWithFiles(node: MusterNode, input: string): Promise<string>
 }
 
 async function proofOf({ home }: MusterNode): Promise<Buffer> {
-  return identityProof((await openIdentity(home, await readMachineIds({}))).identity);
+  const { identity } = await openIdentity(home, await readMachineIds({}));
+  return identityProof(identity, identity.tlsKeys.daemon);
 }
 
 const runsEtcd = ({ machine }: MusterNode) =>
@@ -113,6 +114,7 @@ describe('three controllers', () => {
     assert.equal((await openProtocols(controller.tlsCredentials(), stolen)).length, 2);
     assert.deepEqual(await openProtocols(worker.tlsCredentials(), own), []);
     assert.deepEqual(await openProtocols(worker.tlsCredentials(), stolen), []);
+    assert.deepEqual(await openProtocols(controller.tlsCredentials('gateway'), stolen), []);
     assert.deepEqual(await openProtocols({}, stolen), []);
   });
 
@@ -122,7 +124,8 @@ describe('three controllers', () => {
     const ca = openAuthority({ ...files, domain: 'muster.internal', wallNow: () => Date.now() });
     const { key } = worker.tlsCredentials();
     const subject = { nodeId: controller.tlsCredentials().nodeId, name: 'two', addresses: [] };
-    const { pem: cert } = await ca.issue((await createCertificateRequest(key)).pem, subject);
+    const request = await createCertificateRequest({ daemon: key, gateway: key, memory: key });
+    const { pem: cert } = await ca.issue(request.pem, subject);
     for (const node of [worker, controller])
       assert.deepEqual(await openProtocols({ key, cert }, await proofOf(node)), []);
   });

@@ -275,7 +275,7 @@ describe('hostile clients', () => {
       runBytes: 1 << 20,
     };
     const tls = {
-      key: readFileSync(join(node.home, 'identity/tls.key'), 'utf8'),
+      key: node.tlsCredentials().key,
       cert: membership.certificate_pem,
     };
     await withstand(context, { tcp }, () => request(ports.link, '{}\n', '"error"', { tls }));

@@ -229,7 +229,7 @@ try:
     peer.send(sys.argv[2].encode() + b'\\n'); print(peer.recv(2))
 except OSError: print(b'')`;
     const reply = async (protocol: string, line: string, node?: MusterNode) => {
-      const { key = '', cert = '' } = node?.tlsCredentials() ?? {};
+      const { key = '', cert = '' } = node?.tlsCredentials('gateway') ?? {};
       const file = join(hub.machine.directory, 'client.pem');
       writeFileSync(file, key + cert, { mode: 0o600 });
       const args = ['-c', probe, protocol, line, node ? file : ''];

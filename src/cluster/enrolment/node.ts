@@ -242,7 +242,7 @@ async function buildApplication(
   applicant: Applicant,
 ): Promise<{ application: JoinApplication; requestDigest: Uint8Array }> {
   const { identity, name, addresses } = applicant;
-  const { pem, digest } = await applicant.makeRequest(identity.tlsKeyPem);
+  const { pem, digest } = await applicant.makeRequest(identity.tlsKeys);
   const signature = identity.sign(joinStatement(digest, name, addresses));
   const application = {
     ...applicant.reach,

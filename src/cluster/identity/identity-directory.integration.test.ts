@@ -31,7 +31,8 @@ test('the identity is created once and then reused', async () => {
   const second = await openIdentity(home, thisMachine);
   assert.equal(second.kind, 'ready');
   assert.equal(second.identity.nodeId, first.identity.nodeId);
-  assert.equal(second.identity.tlsKeyPem, first.identity.tlsKeyPem);
+  assert.deepEqual(second.identity.tlsKeys, first.identity.tlsKeys);
+  assert.equal(new Set(Object.values(first.identity.tlsKeys)).size, 3);
   assert.match(first.identity.nodeId, /^[0-9a-f]{32}$/);
 });
 
@@ -46,12 +47,12 @@ test('key files are private, and loose permissions are repaired', async () => {
   await openIdentity(home, thisMachine);
   const directory = identityDirectory(home);
   assert.equal(await modeOf(directory), '700');
-  assert.deepEqual((await readdir(directory)).toSorted(), ['identity.key', 'machine', 'tls.key']);
+  assert.deepEqual((await readdir(directory)).toSorted(), ['identity.key', 'machine']);
   for (const name of await readdir(directory))
     assert.equal(await modeOf(join(directory, name)), '600');
-  await chmod(join(directory, 'tls.key'), 0o644);
+  await chmod(join(directory, 'identity.key'), 0o644);
   await openIdentity(home, thisMachine);
-  assert.equal(await modeOf(join(directory, 'tls.key')), '600');
+  assert.equal(await modeOf(join(directory, 'identity.key')), '600');
 });
 
 test('concurrent opens agree on one identity and leave no temporary files', async () => {
@@ -102,9 +103,9 @@ test('the machine file does not contain the raw machine id', async () => {
 });
 
 test('a corrupt or missing key is reported with its directory', async () => {
-  await openIdentity(home, thisMachine);
+  const { identity } = await openIdentity(home, thisMachine);
   const path = join(identityDirectory(home), 'identity.key');
-  const tlsKey = await readFile(join(identityDirectory(home), 'tls.key'), 'utf8');
+  const tlsKey = identity.tlsKeys.daemon;
   for (const text of ['', 'damaged', tlsKey]) {
     await writeFile(path, text);
     await assert.rejects(openIdentity(home, thisMachine), (error) => {

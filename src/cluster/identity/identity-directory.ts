@@ -18,6 +18,7 @@ import { Type } from '../../lib/schema.ts';
 import { readPrivateFile, syncPath, writePrivateFile } from '../../lib/system/private-files.ts';
 import { matches } from '../../lib/validate.ts';
 import { isSameMachine, type MachineIds } from './model/machine-ids.ts';
+import { processKeysOf } from './process-keys.ts';
 
 /**
  * The result of `openIdentity`. `moved` means that the directory came from another machine, which
@@ -30,7 +31,8 @@ interface OpenedIdentity {
 
 const directoryName = 'identity';
 const identityKeyName = 'identity.key';
-const tlsKeyName = 'tls.key';
+/** Exists only on a node that an earlier version created. */
+const sharedKeyName = 'tls.key';
 
 /** The directory that holds this node's keys and membership file. */
 export function identityDirectory(home: string): string {
@@ -84,9 +86,7 @@ async function createIdentity(home: string, machineIds: MachineIds): Promise<boo
   try {
     const pem = { type: 'pkcs8', format: 'pem' } as const;
     const identityKey = generateKeyPairSync('ed25519').privateKey;
-    const tlsKey = generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey;
     await writePrivateFile(join(temporary, identityKeyName), String(identityKey.export(pem)));
-    await writePrivateFile(join(temporary, tlsKeyName), String(tlsKey.export(pem)));
     await writeMachineFile(temporary, machineIds);
     await rename(temporary, identityDirectory(home));
   } catch (error) {
@@ -101,8 +101,8 @@ async function createIdentity(home: string, machineIds: MachineIds): Promise<boo
 async function readIdentity(directory: string): Promise<NodeIdentity> {
   try {
     const identityKeyPem = await readPrivateFile(join(directory, identityKeyName));
-    const tlsKeyPem = await readPrivateFile(join(directory, tlsKeyName));
-    if (identityKeyPem && tlsKeyPem) return loadIdentity(identityKeyPem, tlsKeyPem);
+    const sharedKeyPem = await readPrivateFile(join(directory, sharedKeyName));
+    if (identityKeyPem) return loadIdentity(identityKeyPem, sharedKeyPem);
   } catch (cause) {
     throw damaged(directory, 'a key cannot be read', cause);
   }
@@ -118,13 +118,16 @@ function damaged(directory: string, details: string, cause?: unknown): MusterErr
 }
 
 /**
- * Loads an identity from two PKCS#8 PEM keys. Throws unless they are an Ed25519 and a P-256 key.
+ * Loads an identity from PKCS#8 PEM keys. Throws unless they are an Ed25519 and a P-256 key.
  */
-export function loadIdentity(identityKeyPem: string, tlsKeyPem: string): NodeIdentity {
+export function loadIdentity(identityKeyPem: string, sharedKeyPem?: string): NodeIdentity {
   const key = createPrivateKey(identityKeyPem);
   const { crv, x } = createPublicKey(key).export({ format: 'jwk' });
   if (crv !== 'Ed25519' || x === undefined) throw new Error('the identity key is not Ed25519');
-  if (createPrivateKey(tlsKeyPem).asymmetricKeyDetails?.namedCurve !== 'prime256v1') {
+  if (
+    sharedKeyPem !== undefined &&
+    createPrivateKey(sharedKeyPem).asymmetricKeyDetails?.namedCurve !== 'prime256v1'
+  ) {
     throw new Error('the TLS key is not P-256');
   }
   const publicKey = Buffer.from(x, 'base64url');
@@ -133,7 +136,8 @@ export function loadIdentity(identityKeyPem: string, tlsKeyPem: string): NodeIde
     nodeId: nodeIdOfKey(sha256, publicKey),
     publicKey,
     sign: (message) => sign(null, message, key),
-    tlsKeyPem,
+    tlsKeys: processKeysOf(identityKeyPem),
+    sharedKeyPem,
   };
 }
 

@@ -19,7 +19,7 @@ beforeEach(async () => {
   home = await mkdtemp(join(tmpdir(), 'trust-membership-'));
   ({ identity } = await openIdentity(home, {}));
   const { authority } = await testAuthority();
-  const { pem } = await createCertificateRequest(identity.tlsKeyPem);
+  const { pem } = await createCertificateRequest(identity.tlsKeys);
   const { nodeId } = identity;
   const issued = await authority.issue(pem, { nodeId, name: 'nas', addresses: [] });
   membership = {
@@ -45,7 +45,7 @@ test('a membership that is invalid for this node is rejected, and the existing o
   await saveMembership(home, identity, membership);
   const other = await testAuthority();
   const otherNode = await testNode(other.authority);
-  const { pem } = await createCertificateRequest(identity.tlsKeyPem);
+  const { pem } = await createCertificateRequest(identity.tlsKeys);
   const otherSubject = { nodeId: 'cd'.repeat(16), name: 'x', addresses: [] };
   const bad: JoinAnswer[] = [
     { ...membership, certificate_pem: otherNode.certificate.pem },

@@ -46,6 +46,7 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
     controllers_version: version,
     removed_nodes: removed,
     untrusted_nodes: untrusted,
+    rekeyed_controllers: rekeyed,
     ...info
   }: DataOf<'cluster_info'>): Promise<void> {
     // Apply the lists before the first `await`, so that they cannot overwrite a later change. Do not
@@ -55,7 +56,10 @@ export function identityModule(context: NodeContext, deps: IdentityDeps) {
       applyRestrictedNodes(() => lists).catch(logError);
     }
     const set = controllerSetOf({ controllers, ...(version && { controllers_version: version }) });
-    await changeMembership((current) => withControllerSet(current, set));
+    await changeMembership((current) => ({
+      ...withControllerSet(current, set),
+      ...(rekeyed && { rekeyed_controllers: rekeyed }),
+    }));
     deps.onControllersChanged();
     if (name !== undefined) await applyName(name);
     if (controller()) return;

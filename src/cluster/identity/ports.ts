@@ -19,9 +19,9 @@ export interface CertificateSubject {
 }
 
 export interface IssuedCertificate extends Validity {
-  /** The leaf certificate, optionally followed by a chain to a CA that peers trust. */
+  /** One leaf certificate for each key, optionally followed by a chain to a CA that peers trust. */
   readonly pem: string;
-  /** The serial number, in the format of `normalSerial`. */
+  /** The serial number of the first certificate, in the format of `normalSerial`. */
   readonly serial: string;
 }
 
@@ -38,7 +38,7 @@ export interface Authority {
    */
   checkRequest(requestPem: string): Promise<Uint8Array>;
   /**
-   * Issues a certificate. Only the public key is taken from the request. Rejects with
+   * Issues a certificate. Only the public keys are taken from the request. Rejects with
    * INVALID_ARGUMENT if `checkRequest` would.
    */
   issue(requestPem: string, subject: CertificateSubject): Promise<IssuedCertificate>;

@@ -1,4 +1,5 @@
 /** Tests CA rotation on the controller, including crashes between its steps. */
+
 import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import { test } from 'node:test';
@@ -16,6 +17,7 @@ import {
   testController,
   testServer,
 } from '../enrolment/testing/cluster.ts';
+import { certificatesOf } from '../identity/node/membership.ts';
 import { MemoryAuthorityKeys, testClusterCa } from './testing/ca.ts';
 
 const dayMs = 86_400_000;
@@ -109,8 +111,8 @@ async function join(controller: Running, name: string) {
 
 /** Returns true if the certificates in `pem` form a chain to this CA. */
 function leadsTo(pem: string, caPem: string): boolean {
-  const blocks = pem.match(/-----BEGIN[^-]+-----[^-]+-----END[^-]+-----/g) ?? [];
-  const chain = [...blocks, caPem].map((block) => new X509Certificate(block));
+  const { own, links } = certificatesOf(pem);
+  const chain = [...own, ...links, caPem].map((block) => new X509Certificate(block));
   return chain.every((one, at) => one.verify((chain[at + 1] ?? one).publicKey));
 }
 

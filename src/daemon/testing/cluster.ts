@@ -253,7 +253,7 @@ async function joined(
   if (!decoded.ok) return raise(decoded.problem);
   const membership = await joinByCode(applicant, decoded.value, testServer(controller));
   const credentials = {
-    keyPem: applicant.identity.tlsKeyPem,
+    keyPem: applicant.identity.tlsKeys.daemon,
     certificatePem: membership.certificate_pem,
     caPem: membership.ca_pem,
   };

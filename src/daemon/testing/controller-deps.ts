@@ -163,7 +163,11 @@ async function newCluster(store: Store, clock: Clock) {
       https: '127.0.0.1:7443',
     },
   );
-  return { membership, authority: made ?? raise('no CA was made'), keyPem: identity.tlsKeyPem };
+  return {
+    membership,
+    authority: made ?? raise('no CA was made'),
+    keyPem: identity.tlsKeys.daemon,
+  };
 }
 
 /** A daemon log with one line of each level. */

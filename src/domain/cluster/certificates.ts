@@ -4,6 +4,7 @@
 import { MusterError, type Parsed, parseFailure } from '../../lib/errors.ts';
 import { printable } from '../../lib/printable.ts';
 import { nodeIdOfUri } from '../nodes/node-id.ts';
+import type { KeyPurpose } from './credentials.ts';
 import { clusterLimits } from './limits.ts';
 
 /**
@@ -12,7 +13,7 @@ import { clusterLimits } from './limits.ts';
  * or nothing.
  */
 export interface PeerCertificate {
-  readonly subject?: { readonly CN?: unknown };
+  readonly subject?: { readonly CN?: unknown; readonly OU?: unknown };
   readonly subjectaltname?: string | undefined;
   readonly serialNumber?: string;
 }
@@ -21,6 +22,8 @@ export interface PeerIdentity {
   readonly nodeId: string;
   /** Serial number of the certificate, normalised by `normalSerial`. */
   readonly serial: string;
+  /** True if the certificate has no purpose, because it is for a key that all processes shared. */
+  readonly isSharedKey?: true;
 }
 
 /** Normalises a serial number to lower-case hex without leading zeros, for comparison. */
@@ -31,9 +34,12 @@ export function normalSerial(serial: string): string {
 /**
  * Extracts the node identity from a certificate. Never throws. It does not check the signature: the
  * caller must verify the chain (`TLSSocket.authorized`) and consult the revocation list.
+ * @param purposes The processes that the caller accepts. A certificate without a purpose also passes,
+ *   because nodes of the previous release have no other.
  */
 export function readPeerCertificate(
   certificate: PeerCertificate | null | undefined,
+  purposes: readonly KeyPurpose[] = ['daemon'],
 ): Parsed<PeerIdentity> {
   if (!certificate?.subject) return parseFailure('the peer presented no certificate');
   const { subjectaltname = '', serialNumber = '' } = certificate;
@@ -49,7 +55,11 @@ export function readPeerCertificate(
     return parseFailure('the certificate has conflicting node ids');
   if (!/^[0-9A-Fa-f]+$/.test(serialNumber))
     return parseFailure('the certificate has no serial number');
-  return { ok: true, value: { nodeId, serial: normalSerial(serialNumber) } };
+  const peer = { nodeId, serial: normalSerial(serialNumber) };
+  const { OU: purpose } = certificate.subject;
+  if (purpose === undefined) return { ok: true, value: { ...peer, isSharedKey: true } };
+  if (purposes.some((accepted) => accepted === purpose)) return { ok: true, value: peer };
+  return parseFailure(`the certificate is not for the ${purposes.join(' or ')} of a node`);
 }
 
 /**
@@ -59,9 +69,10 @@ export function readPeerCertificate(
  */
 export function checkNodeIdentity(
   expectedNodeId: string,
+  purpose: KeyPurpose = 'daemon',
 ): (host: string, certificate: PeerCertificate) => MusterError | undefined {
   return (host, certificate) => {
-    const peer = readPeerCertificate(certificate);
+    const peer = readPeerCertificate(certificate, [purpose]);
     if (peer.ok && peer.value.nodeId === expectedNodeId) return undefined;
     return new MusterError('UNAUTHENTICATED', `unexpected node at ${printable(host)}`, {
       details: peer.ok

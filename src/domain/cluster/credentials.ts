@@ -1,16 +1,25 @@
 /** A node's keys and TLS credentials. */
 
-/**
- * A node's keys: an Ed25519 identity key, from which its id is derived, and an ECDSA P-256 TLS key.
- */
+/** The processes of a node that have a TLS key. A certificate names one as its organisational unit. */
+export const keyPurposes = ['daemon', 'gateway', 'memory'] as const;
+export type KeyPurpose = (typeof keyPurposes)[number];
+
+/** One ECDSA P-256 key for each process, as PKCS#8 PEM. Secret. */
+export type ProcessKeys = Readonly<Record<KeyPurpose, string>>;
+
+/** A node's Ed25519 identity key, and the id and TLS keys that are derived from it. */
 export interface NodeIdentity {
   readonly nodeId: string;
   /** Raw Ed25519 public key, 32 bytes. */
   readonly publicKey: Uint8Array;
   /** Ed25519 signature (64 bytes) by the identity key. */
   sign(message: Uint8Array): Uint8Array;
-  /** PKCS#8 PEM, for `tls.createSecureContext`. Secret. */
-  readonly tlsKeyPem: string;
+  readonly tlsKeys: ProcessKeys;
+  /**
+   * The TLS key that all processes shared in earlier versions. An upgraded node uses it until the
+   * controller has certified `tlsKeys`. Secret.
+   */
+  readonly sharedKeyPem?: string | undefined;
 }
 
 export interface CertificateRequest {
@@ -20,8 +29,8 @@ export interface CertificateRequest {
   readonly digest: Uint8Array;
 }
 
-/** Creates a certificate signing request for a TLS key (PKCS#8 PEM). */
-export type MakeCertificateRequest = (tlsKeyPem: string) => Promise<CertificateRequest>;
+/** Creates a certificate signing request for one TLS key (PKCS#8 PEM), or for all keys of a node. */
+export type MakeCertificateRequest = (keys: string | ProcessKeys) => Promise<CertificateRequest>;
 
 /**
  * The credentials of a TLS endpoint. They are replaced at run time when the certificate is renewed.
@@ -42,4 +51,6 @@ export interface TlsCredentials {
   readonly removedNodes?: readonly string[];
   /** Ids of untrusted nodes. A node that has lost trust may still have a certificate for servers. */
   readonly untrustedNodes?: readonly string[];
+  /** Ids of the controllers whose shared key must no longer be accepted. */
+  readonly rekeyedControllers?: readonly string[];
 }

@@ -19,6 +19,8 @@ import { clusterLimits } from './limits.ts';
 const hex = (bytes: number, description: string) =>
   Type.String({ pattern: `^[0-9a-f]{${2 * bytes}}$`, description });
 const pem = (description: string) => Type.String({ minLength: 1, maxLength: 8192, description });
+/** The certificates of all of a node's processes. A CA rotation can double them, and adds the chain. */
+const nodeCertificates = (description: string) => ({ ...pem(description), maxLength: 32_768 });
 const text = (max: number) => Type.String({ minLength: 1, maxLength: max });
 const ServerAddress = Type.String({ maxLength: 262, description: 'host:port' });
 
@@ -121,7 +123,9 @@ export const NodeRenewal = Type.Object({
 });
 export type NodeRenewal = Static<typeof NodeRenewal>;
 
-export const NodeRenewed = Type.Object({ certificate_pem: pem('certificate of the node') });
+export const NodeRenewed = Type.Object({
+  certificate_pem: nodeCertificates('certificates of the node’s processes'),
+});
 export type NodeRenewed = Static<typeof NodeRenewed>;
 
 /** The listening addresses of a controller, as `host:port`. */
@@ -188,6 +192,8 @@ export const ClusterFacts = Type.Object({
   ),
   /** Ids of untrusted nodes, which get no tunnels to replicas and no copies of memory regions. */
   untrusted_nodes: Type.Optional(Type.Array(text(64), { maxItems: clusterLimits.nodesMax })),
+  /** Ids of the controllers that have a key for each process. The others then reject their shared key. */
+  rekeyed_controllers: Type.Optional(Type.Array(text(64), { maxItems: 64 })),
 });
 export type ClusterFacts = Static<typeof ClusterFacts>;
 
@@ -205,8 +211,8 @@ export function factsFor(
  */
 export const JoinAnswer = Type.Object({
   ...ClusterFacts.properties,
-  certificate_pem: pem(
-    'certificate of the node, followed by the chain to previous CAs that peers may trust',
+  certificate_pem: nodeCertificates(
+    'certificates of the node’s processes, followed by the chain to previous CAs that peers may trust',
   ),
   ca_pem: pem('certificate of the cluster CA'),
   /** The local address from which the node joined. Gossip prefers it to the node's other addresses. */

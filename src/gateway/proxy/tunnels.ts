@@ -118,7 +118,7 @@ export class Tunnels {
   }
 
   #isAllowed(socket: TLSSocket): boolean {
-    const peer = readPeerCertificate(socket.getPeerCertificate());
+    const peer = readPeerCertificate(socket.getPeerCertificate(), ['gateway']);
     const { removedNodes = [], untrustedNodes = [] } = this.#credentials;
     if (!peer.ok || removedNodes.includes(peer.value.nodeId)) return false;
     if (!this.#incoming.has(socket)) return true;
@@ -138,7 +138,8 @@ export class Tunnels {
  * so the issuer and validity of such a certificate are verified here.
  */
 function isNode(socket: TLSSocket, nodeId: string, caPem: string, wallMs: number): boolean {
-  if (checkNodeIdentity(nodeId)('', socket.getPeerCertificate()) !== undefined) return false;
+  if (checkNodeIdentity(nodeId, 'gateway')('', socket.getPeerCertificate()) !== undefined)
+    return false;
   if (socket.authorized) return true;
   const certificate = socket.getPeerX509Certificate();
   if (certificate === undefined || !isSignedBy(certificate, pemsIn(caPem))) return false;
@@ -162,7 +163,7 @@ async function openTunnel(
     ALPNProtocols: [tunnelProtocol],
     // `isNode` verifies the server before any data is sent.
     rejectUnauthorized: false,
-    checkServerIdentity: checkNodeIdentity(nodeId),
+    checkServerIdentity: checkNodeIdentity(nodeId, 'gateway'),
   });
   socket.setNoDelay(true);
   await opened(socket, 'secureConnect', timeoutMs);

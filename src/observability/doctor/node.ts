@@ -44,7 +44,7 @@ const unknown: ProbeResult = {
 
 /** This node's identity and cluster membership, as read from the data directory. */
 interface JoinedNode {
-  readonly identity: Pick<NodeIdentity, 'nodeId' | 'tlsKeyPem'>;
+  readonly identity: Pick<NodeIdentity, 'nodeId' | 'tlsKeys' | 'sharedKeyPem'>;
   readonly membership: JoinAnswer;
 }
 
@@ -230,7 +230,7 @@ async function probeUntilSettled(
   // The snapshot may be readable only by the daemon's user.
   const snapshotText = await snapshot.read().catch(() => '');
   const joined = stored && {
-    identity: { nodeId: stored.identity.nodeId, tlsKeyPem: stored.identity.tlsKeyPem },
+    identity: stored.identity,
     membership: stored.membership,
   };
   const deadline = clock.now() + multicastWaitMs;

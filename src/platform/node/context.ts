@@ -1,6 +1,7 @@
 /** The adapters and shared state that the daemon provides to node modules. */
 
 import type {
+  KeyPurpose,
   MakeCertificateRequest,
   NodeIdentity,
   TlsCredentials,
@@ -59,7 +60,8 @@ export interface NodeContext extends NodeDeps {
   readonly telemetry: Telemetry;
   /** Returns this node's cluster membership data, which changes when its certificate is renewed. */
   membership(): JoinAnswer;
-  credentials(): TlsCredentials;
+  /** Returns the credentials of one process, by default the daemon. Give each process only its own. */
+  credentials(purpose?: KeyPurpose): TlsCredentials;
   /** Resolves when the change is durable. A failure to save it is logged, not thrown. */
   changeMembership(change: (membership: JoinAnswer) => JoinAnswer): Promise<void>;
   /** The actual listening ports. They differ from the configured ports when those are 0. */

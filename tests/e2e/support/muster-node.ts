@@ -1,4 +1,5 @@
 /** Controls a real Muster daemon and its CLI on a test machine. */
+
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { once } from 'node:events';
@@ -8,7 +9,10 @@ import { createInterface } from 'node:readline';
 import type { Readable } from 'node:stream';
 import type { MusterClient } from '../../../src/client/client.ts';
 import { connect } from '../../../src/client/connect.ts';
+import { certificatesOf } from '../../../src/cluster/identity/node/membership.ts';
+import { processKeysOf } from '../../../src/cluster/identity/process-keys.ts';
 import type { DaemonReport } from '../../../src/daemon/model/start-report.ts';
+import type { KeyPurpose } from '../../../src/domain/cluster/credentials.ts';
 import { nodeSocketPath } from '../../../src/lib/data-directory.ts';
 import { fromErrorData } from '../../../src/lib/errors.ts';
 import type { NodeView } from '../../../src/nodes/api.ts';
@@ -242,11 +246,17 @@ export class MusterNode {
     return this.#client;
   }
 
-  /** Reads the node's certificate and private key, as an attacker who stole them would. */
-  tlsCredentials(): { readonly nodeId: string; readonly key: string; readonly cert: string } {
+  /** Reads the certificate and private key of a process, as an attacker who stole them would. */
+  tlsCredentials(purpose: KeyPurpose = 'daemon'): {
+    readonly nodeId: string;
+    readonly key: string;
+    readonly cert: string;
+  } {
     const read = (file: string) => readFileSync(join(this.home, 'identity', file), 'utf8');
     const membership = JSON.parse(read('membership.json'));
-    return { nodeId: membership.node.id, key: read('tls.key'), cert: membership.certificate_pem };
+    const { own, links } = certificatesOf(membership.certificate_pem, purpose);
+    const key = processKeysOf(read('identity.key'))[purpose];
+    return { nodeId: membership.node.id, key, cert: [own[0], ...links].join('') };
   }
 
   /** Returns the last lines of the daemon's log. */

@@ -72,7 +72,7 @@ export async function createCluster(
   const stored = await deps.store.documents('nodes');
   if (stored.some(({ id }) => id !== nodeId)) throw alreadyACluster();
   const authority = await deps.makeAuthority(name, domain);
-  const request = await deps.makeRequest(deps.identity.tlsKeyPem);
+  const request = await deps.makeRequest(deps.identity.tlsKeys);
   const nodeName = cleanNodeName(options.nodeName);
   const addresses = unclaimedAddresses(options.addresses, []);
   const names = lanNames(nodeName, options.networkDomain ?? null);

@@ -1,8 +1,10 @@
 /** Tests cluster creation, node naming, certificate renewal and node removal. */
+
 import assert from 'node:assert/strict';
-import { X509Certificate } from 'node:crypto';
+import { createPrivateKey, X509Certificate } from 'node:crypto';
 import test from 'node:test';
 import { readPeerCertificate, renewalDue } from '../../../domain/cluster/certificates.ts';
+import { keyPurposes } from '../../../domain/cluster/credentials.ts';
 import { decodeJoinCode } from '../../../domain/cluster/join-code.ts';
 import type { JoinAnswer } from '../../../domain/cluster/join-messages.ts';
 import { clusterLimits } from '../../../domain/cluster/limits.ts';
@@ -10,7 +12,7 @@ import { MusterError } from '../../../lib/errors.ts';
 import { canonicalAddress } from '../../../lib/ip-address.ts';
 import { Mutex } from '../../../lib/mutex.ts';
 import { createMemoryStore } from '../../../platform/store/testing/memory-store.ts';
-import { validityOf } from '../../identity/node/membership.ts';
+import { credentialsOf, validityOf } from '../../identity/node/membership.ts';
 import { renewalStatement } from '../model/approval.ts';
 import { type Applicant, joinByCode } from '../node.ts';
 import {
@@ -43,7 +45,7 @@ function legacy(joined: JoinAnswer) {
 }
 
 async function renewalRequest({ identity, makeRequest }: Applicant) {
-  const { pem, digest } = await makeRequest(identity.tlsKeyPem);
+  const { pem, digest } = await makeRequest(identity.tlsKeys);
   const signature = Buffer.from(identity.sign(renewalStatement(digest))).toString('base64');
   return { csr_pem: pem, signature };
 }
@@ -52,6 +54,41 @@ async function renew(controller: TestController, applicant: Applicant, addresses
   const request = await renewalRequest(applicant);
   return controller.enrolment.renew(applicant.identity.nodeId, request, addresses);
 }
+
+test('each process has its own key, and only that of the daemon authenticates the node', async () => {
+  const controller = await testController();
+  const applicant = testApplicant('nas');
+  const joined = await join(controller, applicant);
+  for (const purpose of keyPurposes) {
+    const { keyPem, certificatePem } = credentialsOf(applicant.identity, joined, purpose);
+    const certificate = new X509Certificate(certificatePem);
+    assert.equal(keyPem, applicant.identity.tlsKeys[purpose]);
+    assert.ok(certificate.checkPrivateKey(createPrivateKey(keyPem)));
+    const authenticate = () => controller.enrolment.authenticateNode(certificate.toLegacyObject());
+    if (purpose === 'daemon') assert.equal(authenticate().name, 'nas');
+    else assert.throws(authenticate, { code: 'UNAUTHENTICATED', message: /not for the daemon/ });
+  }
+});
+
+test('a shared key is rejected once the daemon has connected with its own', async () => {
+  const controller = await testController();
+  const { enrolment } = controller;
+  const applicant = testApplicant('nas');
+  const { sharedKeyPem = '' } = applicant.identity;
+  const makeRequest = () => applicant.makeRequest(sharedKeyPem);
+  const old = await join(controller, { ...applicant, makeRequest });
+  assert.equal(credentialsOf(applicant.identity, old, 'gateway').keyPem, sharedKeyPem);
+  const connects = (membership: JoinAnswer) => {
+    const peer = readPeerCertificate(legacy(membership));
+    return peer.ok && enrolment.authoriseLink(peer.value);
+  };
+  const renewed = await renew(controller, applicant);
+  assert.ok(connects(old), 'the response to the renewal may have been lost');
+  assert.ok(connects(renewed));
+  await enrolment.stop();
+  assert.ok(!connects(old));
+  assert.throws(() => enrolment.authenticateNode(legacy(old)), /has replaced this key/);
+});
 
 test('the first node has every role, and its local user is an admin', async () => {
   const { enrolment, membership } = await testController();

@@ -7,7 +7,11 @@ import { X509Certificate } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import { trustedCas } from '../../../domain/cluster/ca-rotation.ts';
 import type { Validity } from '../../../domain/cluster/certificates.ts';
-import type { NodeIdentity, TlsCredentials } from '../../../domain/cluster/credentials.ts';
+import type {
+  KeyPurpose,
+  NodeIdentity,
+  TlsCredentials,
+} from '../../../domain/cluster/credentials.ts';
 import { codeAddressesMax } from '../../../domain/cluster/join-code.ts';
 import type { ControllerAddress, JoinAnswer } from '../../../domain/cluster/join-messages.ts';
 import { toMusterError } from '../../../lib/errors.ts';
@@ -30,7 +34,7 @@ export function createMembershipState(
   let saving: Promise<void> = Promise.resolve();
   return {
     membership: () => current,
-    credentials: () => credentialsOf(identity, current),
+    credentials: (purpose) => credentialsOf(identity, current, purpose),
     // Changes run sequentially, and each takes effect only after it is saved, with one exception below.
     changeMembership(change) {
       saving = saving.then(async () => {
@@ -113,43 +117,70 @@ export function joinAddressOf({
   return localAddresses.advertised().filter((address) => address === from);
 }
 
-/** Derives the certificates that a node presents and the CAs that it trusts. */
+/** Derives the certificates that one of a node's processes presents, and the CAs that it trusts. */
 export function credentialsOf(
-  { tlsKeyPem: keyPem }: Pick<NodeIdentity, 'tlsKeyPem'>,
+  { tlsKeys, sharedKeyPem = '' }: Pick<NodeIdentity, 'tlsKeys' | 'sharedKeyPem'>,
   membership: JoinAnswer,
+  purpose: KeyPurpose = 'daemon',
 ): TlsCredentials {
-  const cas = trustedCas(membership);
+  const { certificate_pem: pem, rekeyed_controllers: rekeyedControllers = [] } = membership;
   const { removed_nodes: removedNodes = [], untrusted_nodes: untrustedNodes = [] } = membership;
-  const { own, links } = certificatesOf(membership.certificate_pem);
+  return {
+    keyPem: isForSharedKey(pem) ? sharedKeyPem : tlsKeys[purpose],
+    ...chainOf(certificatesOf(pem, purpose), membership),
+    removedNodes,
+    untrustedNodes,
+    rekeyedControllers,
+  };
+}
+
+/** Selects the certificates to present, given the CAs that the cluster trusts. */
+export function chainOf(
+  { own, links }: ReturnType<typeof certificatesOf>,
+  membership: JoinAnswer,
+): Pick<TlsCredentials, 'certificatePem' | 'caPem' | 'named'> {
+  const cas = trustedCas(membership);
   const [first = '', last = first] = own;
   // If no previous CA is trusted, stop sending the cross-certificates that chain to one. The
   // previous CA then stops working for all clients at the same time.
-  if (cas.length === 1) {
-    return { keyPem, certificatePem: last, caPem: cas.join('\n'), removedNodes, untrustedNodes };
-  }
+  if (cas.length === 1) return { certificatePem: last, caPem: cas.join('\n') };
   const known = namesIn(first);
   const names = namesIn(last).filter((name) => !known.includes(name));
   return {
-    keyPem,
     certificatePem: [first, ...links].join(''),
     caPem: cas.join('\n'),
-    removedNodes,
-    untrustedNodes,
     ...(names.length > 0 && { named: { certificatePem: last, names } }),
   };
 }
 
 /**
- * Splits a PEM bundle into leaf certificates (`own`) and CA cross-certificates (`links`). A second
- * leaf exists if the node has names that a previous CA may not certify.
+ * Splits a PEM bundle into the leaf certificates of one process (`own`) and CA cross-certificates
+ * (`links`). A second leaf exists if the node has names that a previous CA may not certify.
  */
-export function certificatesOf(pem: string): {
+export function certificatesOf(
+  pem: string,
+  purpose: KeyPurpose = 'daemon',
+): {
   readonly own: readonly string[];
   readonly links: readonly string[];
 } {
-  const all = pemsIn(pem);
-  const isLink = all.map((each) => new X509Certificate(each).ca);
-  return { own: all.filter((_, at) => !isLink[at]), links: all.filter((_, at) => isLink[at]) };
+  const own: string[] = [];
+  const links: string[] = [];
+  for (const each of pemsIn(pem)) {
+    const certificate = new X509Certificate(each);
+    if (certificate.ca) links.push(each);
+    else if ((purposeOf(certificate) ?? purpose) === purpose) own.push(each);
+  }
+  return { own, links };
+}
+
+/** Whether a node's bundle is from an earlier version, whose processes shared one key. */
+export function isForSharedKey(pem: string): boolean {
+  return purposeOf(new X509Certificate(pem)) === undefined;
+}
+
+function purposeOf({ subject }: X509Certificate): string | undefined {
+  return /^OU=(.*)$/m.exec(subject)?.[1];
 }
 
 /** Splits PEM text into its certificates. */

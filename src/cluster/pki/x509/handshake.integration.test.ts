@@ -62,7 +62,10 @@ test('two nodes authenticate each other by id, regardless of address', async () 
   assert.equal(result.clientError, null);
   assert.equal(result.authorized, true);
   const { nodeId, certificate } = client;
-  assert.deepEqual(result.seen, { ok: true, value: { nodeId, serial: certificate.serial } });
+  assert.deepEqual(result.seen, {
+    ok: true,
+    value: { nodeId, serial: certificate.serial, isSharedKey: true },
+  });
 });
 
 test('a client that trusts the CA accepts a node at its address and by its name', async () => {
@@ -111,7 +114,10 @@ test('a removed node passes TLS verification but is on the revocation list', asy
   const trusting = { ...identityOf(removed), checkServerIdentity: () => undefined };
   const { seen, authorized } = await handshake(server, authority.certificatePem, trusting);
   assert.equal(authorized, true);
-  assert.deepEqual(seen, { ok: true, value: { nodeId: removed.nodeId, serial } });
+  assert.deepEqual(seen, {
+    ok: true,
+    value: { nodeId: removed.nodeId, serial, isSharedKey: true },
+  });
   assert.equal(list.isRevoked({ nodeId: removed.nodeId, serial }), true);
 });
 

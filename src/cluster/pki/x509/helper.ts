@@ -7,6 +7,7 @@ import {
   caPermitsName,
   nodeCertificateMs,
 } from '../../../domain/cluster/certificates.ts';
+import type { KeyPurpose, ProcessKeys } from '../../../domain/cluster/credentials.ts';
 import { nodeUri } from '../../../domain/nodes/node-id.ts';
 import { type ProtocolOf, serveParent } from '../../../lib/rpc/subprocess.ts';
 import type {
@@ -24,8 +25,8 @@ const handlers = {
   makeAuthority,
   linkAuthorities: (input: { signer: AuthorityFiles; certificatePem: string }) =>
     linkAuthorities(input.signer, input.certificatePem),
-  async createRequest(tlsKeyPem: string) {
-    const { pem, digest } = await createRequest(tlsKeyPem);
+  async createRequest(keys: string | ProcessKeys) {
+    const { pem, digest } = await createRequest(keys);
     return { pem, digest: Buffer.from(digest).toString('hex') };
   },
   checkRequest: async (pem: string) => Buffer.from(await checkRequest(pem)).toString('hex'),
@@ -82,35 +83,47 @@ async function issueCertificate(
   subject: CertificateSubject,
 ): Promise<IssuedCertificate> {
   const x509 = await x509Library();
-  const { publicKey } = await readCertificateRequest(requestPem);
+  const request = await readCertificateRequest(requestPem);
   const issuer = new x509.X509Certificate(certificatePem);
   const caKeys = await importKeyPair(keyPem);
   const notBefore = new Date(now - backdateMs);
   const notAfter = new Date(Math.min(now + nodeCertificateMs, issuer.notAfter.getTime()));
   const serial = newSerial();
-  const certificate = await x509.X509CertificateGenerator.create({
-    serialNumber: serial,
-    subject: [{ CN: [subject.nodeId ?? subject.name] }],
-    issuer: issuer.subjectName,
-    notBefore,
-    notAfter,
-    publicKey,
-    signingKey: caKeys.privateKey,
-    signingAlgorithm: signatureAlgorithm,
-    extensions: [
-      new x509.BasicConstraintsExtension(false, undefined, true),
-      new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
-      new x509.ExtendedKeyUsageExtension([
-        ...(subject.isClientOnly ? [] : [x509.ExtendedKeyUsage.serverAuth]),
-        ...(subject.nodeId === null ? [] : [x509.ExtendedKeyUsage.clientAuth]),
-      ]),
-      new x509.SubjectAlternativeNameExtension(alternativeNames(subject, domain, certificatePem)),
-      await x509.SubjectKeyIdentifierExtension.create(publicKey),
-      await x509.AuthorityKeyIdentifierExtension.create(caKeys.publicKey),
-    ],
-  });
+  const certify = async (
+    publicKey: typeof request.publicKey,
+    serialNumber: string,
+    purpose?: KeyPurpose,
+  ) => {
+    const certificate = await x509.X509CertificateGenerator.create({
+      serialNumber,
+      subject: [...(purpose ? [{ OU: [purpose] }] : []), { CN: [subject.nodeId ?? subject.name] }],
+      issuer: issuer.subjectName,
+      notBefore,
+      notAfter,
+      publicKey,
+      signingKey: caKeys.privateKey,
+      signingAlgorithm: signatureAlgorithm,
+      extensions: [
+        new x509.BasicConstraintsExtension(false, undefined, true),
+        new x509.KeyUsagesExtension(x509.KeyUsageFlags.digitalSignature, true),
+        new x509.ExtendedKeyUsageExtension([
+          ...(subject.isClientOnly ? [] : [x509.ExtendedKeyUsage.serverAuth]),
+          ...(subject.nodeId === null ? [] : [x509.ExtendedKeyUsage.clientAuth]),
+        ]),
+        new x509.SubjectAlternativeNameExtension(alternativeNames(subject, domain, certificatePem)),
+        await x509.SubjectKeyIdentifierExtension.create(publicKey),
+        await x509.AuthorityKeyIdentifierExtension.create(caKeys.publicKey),
+      ],
+    });
+    return certificate.toString('pem');
+  };
+  const serverKeys = subject.nodeId === null ? [] : request.serverKeys;
+  const pems = await Promise.all([
+    certify(request.publicKey, serial, serverKeys.length > 0 ? 'daemon' : undefined),
+    ...serverKeys.map(({ publicKey, purpose }) => certify(publicKey, newSerial(), purpose)),
+  ]);
   return {
-    pem: certificate.toString('pem'),
+    pem: pems.join('\n'),
     serial,
     notBefore: notBefore.getTime(),
     notAfter: notAfter.getTime(),

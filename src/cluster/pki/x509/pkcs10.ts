@@ -1,19 +1,60 @@
 /** Creates and verifies PKCS #10 certificate requests. Runs in the certificate helper process. */
 import { createHash, createPublicKey } from 'node:crypto';
-import type { CertificateRequest } from '../../../domain/cluster/credentials.ts';
+import {
+  type CertificateRequest,
+  keyPurposes,
+  type ProcessKeys,
+} from '../../../domain/cluster/credentials.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { importKeyPair, signatureAlgorithm, x509Library } from './library.ts';
 
-/** Maximum accepted length. A request from Muster is about 350 bytes. */
+/** Maximum accepted length. A request from Muster is about 850 bytes. */
 const requestLengthMax = 8192;
 
-export async function createRequest(tlsKeyPem: string): Promise<CertificateRequest> {
+/**
+ * A node's request is signed with the daemon's key, and lists the other public keys as alternative names
+ * of the form `muster:key:PURPOSE:BASE64URL`. The node's signature of the request, and the digits that an
+ * operator compares, therefore cover all of its keys.
+ */
+const keyUriPrefix = 'muster:key:';
+const serverPurposes = keyPurposes.filter((purpose) => purpose !== 'daemon');
+
+type X509 = Awaited<ReturnType<typeof x509Library>>;
+
+export async function createRequest(keys: string | ProcessKeys): Promise<CertificateRequest> {
   const x509 = await x509Library();
+  const isSingle = typeof keys === 'string';
   const request = await x509.Pkcs10CertificateRequestGenerator.create({
-    keys: await importKeyPair(tlsKeyPem),
+    keys: await importKeyPair(isSingle ? keys : keys.daemon),
     signingAlgorithm: signatureAlgorithm,
+    extensions: isSingle ? [] : [new x509.SubjectAlternativeNameExtension(keyUrisOf(keys))],
   });
   return { pem: request.toString('pem'), digest: sha256(request.rawData) };
+}
+
+function keyUrisOf(keys: ProcessKeys) {
+  return serverPurposes.map((purpose) => {
+    const der = createPublicKey(keys[purpose]).export({ type: 'spki', format: 'der' });
+    return {
+      type: 'url' as const,
+      value: `${keyUriPrefix}${purpose}:${der.toString('base64url')}`,
+    };
+  });
+}
+
+/** Returns the keys of the gateway and the memory server, or none if the request is for a single key. */
+function serverKeysIn(x509: X509, request: ReturnType<typeof parse>) {
+  const names = request.extensions
+    .filter((extension) => extension instanceof x509.SubjectAlternativeNameExtension)
+    .flatMap((extension) => extension.names.items.map(({ value }) => value));
+  if (!names.some((name) => name.startsWith(keyUriPrefix))) return [];
+  return serverPurposes.map((purpose) => {
+    const prefix = `${keyUriPrefix}${purpose}:`;
+    const encoded = names.find((name) => name.startsWith(prefix))?.slice(prefix.length) ?? '';
+    const der = Uint8Array.from(Buffer.from(encoded, 'base64url')).buffer;
+    if (!isP256(der)) throw invalidRequest(`the request has no ECDSA P-256 key for the ${purpose}`);
+    return { purpose, publicKey: new x509.PublicKey(der) };
+  });
 }
 
 /**
@@ -26,7 +67,11 @@ export async function readCertificateRequest(pem: string) {
     throw invalidRequest('the key in the request is not ECDSA P-256');
   const genuine = await request.verify().catch(() => false);
   if (!genuine) throw invalidRequest('the request is not signed by its own key');
-  return { publicKey: request.publicKey, digest: sha256(request.rawData) };
+  return {
+    publicKey: request.publicKey,
+    serverKeys: serverKeysIn(x509, request),
+    digest: sha256(request.rawData),
+  };
 }
 
 /** Implements `Authority.checkRequest`. */
@@ -34,7 +79,7 @@ export async function checkRequest(pem: string): Promise<Uint8Array> {
   return (await readCertificateRequest(pem)).digest;
 }
 
-function parse(x509: Awaited<ReturnType<typeof x509Library>>, pem: string) {
+function parse(x509: X509, pem: string) {
   if (pem.length > requestLengthMax || !x509.PemConverter.isPem(pem)) {
     throw invalidRequest('the request is not PEM, or is too long');
   }
