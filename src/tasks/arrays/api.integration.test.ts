@@ -75,7 +75,7 @@ test('the archive contains all results and lists the missing ones in MISSING.txt
   }));
   for (const [at, { sha256 }] of outputs.entries()) {
     const body = Object.values(files)[at] ?? '';
-    await worker.http.call('PUT', `/api/v1/blobs/${sha256}`, { body });
+    await client.call('PUT', `/api/v1/blobs/${sha256}`, { key, body });
   }
   await rm(blobPath(outputs[2]?.sha256 ?? ''));
   const json = { spec: { command: ['x'] }, array: { first: 5, last: 25, step: 5 }, max_running: 2 };
@@ -118,7 +118,7 @@ test('an archive that fails midway is aborted, so that it does not look complete
   const { id }: JobArrayView = created.data;
   const bytes = Buffer.alloc(32 << 20, 'a');
   const sha256 = createHash('sha256').update(bytes).digest('hex');
-  await worker.http.call('PUT', `/api/v1/blobs/${sha256}`, { body: bytes });
+  await client.call('PUT', `/api/v1/blobs/${sha256}`, { key, body: bytes });
   worker.end(await worker.run(), { outputs: [{ path: 'a', sha256, size_bytes: bytes.length }] });
   await client.call('GET', `/api/v1/arrays/${id}/wait`, { key });
   const { statusCode, body } = await client.open('GET', `/api/v1/arrays/${id}/archive`, { key });

@@ -118,21 +118,29 @@ export class FileOperations {
   }
 
   /**
-   * Stores an uploaded blob. A node's upload is charged to the owner of the task.
+   * Stores an uploaded blob. A node's upload is charged to the owner of the task, and is rejected with
+   * CONFLICT unless the node is running an attempt of that task.
    * @param taskId The task that produced the blob, if the caller is the node that runs it.
    */
   async storeBlob(
     caller: AuthenticatedCaller,
     sha256: string,
     content: Readable,
-    taskId?: string,
+    taskId = '',
   ): Promise<BlobStored> {
-    const { uploads, access, identities } = this.#deps;
+    const { uploads, access, identities, dispatcher } = this.#deps;
     const { principal } = caller;
     if (principal.kind === 'node') {
-      const task = await this.#deps.tasks.find(taskId ?? '').catch(() => undefined);
-      if (task?.nodeId !== principal.nodeId)
-        return await uploads.store(this.#senderOf(caller), sha256, content);
+      const task = dispatcher.task(taskId);
+      if (task === undefined || !dispatcher.node(principal.nodeId)?.tasks.has(taskId)) {
+        throw new MusterError(
+          'CONFLICT',
+          'a node can store files only for a task that it is running',
+          {
+            details: `the node has no current attempt of the task ${JSON.stringify(taskId)}`,
+          },
+        );
+      }
       const owner = access.ownerOf(task, identities.roleOfOwner(task.owner) ?? null);
       const isExempt = !principal.isUntrusted && access.may(owner, 'upload.exceedQuota');
       return await uploads.store(

@@ -61,8 +61,13 @@ test('users and nodes can upload a file once and download it unchanged', async (
   assert.equal((await client.call('HEAD', path, { key })).status, 404);
   const first = await client.call('PUT', path, { key, body: bytes });
   assert.deepEqual([first.status, first.json.data], [201, { size_bytes: 300_000 }]);
-  const again = await worker.http.call('PUT', path, { body: Readable.from([bytes]) });
+  const id = await submit({});
+  const running = await worker.run();
+  const again = await worker.http.call('PUT', `${path}?task=${id}`, {
+    body: Readable.from([bytes]),
+  });
   assert.equal(again.status, 200);
+  worker.end(running);
   const seen = await client.call('HEAD', path, { key });
   assert.deepEqual([seen.status, seen.headers['content-length'], seen.text], [200, '300000', '']);
   const response = await worker.http.open('GET', path);
@@ -113,12 +118,23 @@ test('an input must be uploaded, with the declared size, before a task can use i
   assert.equal((await client.call('GET', `/api/v1/tasks/${id}/wait`, { key })).status, 200);
 });
 
+test('a node stores files only for a current attempt', async () => {
+  const body = randomBytes(10);
+  const path = blobPath(hashOf(body));
+  const id = await submit({});
+  worker.end(await worker.run());
+  await client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
+  for (const query of ['', '?task=none', `?task=${id}`])
+    assert.equal((await worker.http.call('PUT', path + query, { body })).status, 409, query);
+  assert.equal((await client.call('HEAD', path, { key })).status, 404);
+});
+
 test('outputs can be downloaded by path and inspected with HEAD', async () => {
   const bytes = Buffer.from('result');
   const sha256 = hashOf(bytes);
   const id = await submit({ outputs: ['out/*'] });
   const running = await worker.run();
-  await worker.http.call('PUT', blobPath(sha256), { body: bytes });
+  await worker.http.call('PUT', `${blobPath(sha256)}?task=${id}`, { body: bytes });
   worker.end(running, { outputs: [{ path: 'out/ä b%.txt', sha256, size_bytes: 6 }] });
   await client.call('GET', `/api/v1/tasks/${id}/wait`, { key });
   const path = `/api/v1/tasks/${id}/outputs/out/${encodeURIComponent('ä b%.txt')}`;
