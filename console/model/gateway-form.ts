@@ -1,7 +1,7 @@
 /** Converts between the gateway settings of a service and the text in their form fields. */
 
 import type { ServiceView } from '../../src/client/client.ts';
-import { apiRoles } from '../../src/domain/roles.ts';
+import { clusterRoles } from '../../src/domain/roles.ts';
 import { parseDuration } from '../../src/lib/duration.ts';
 import { type Parsed, parseField } from './task-form.ts';
 
@@ -35,7 +35,7 @@ export function gatewayFormOf({
   idle_ms: idleMs,
   sticky,
 }: Settings): GatewayForm {
-  const unnamed = auth?.role === 'viewer' || (auth?.role ?? auth?.users) === undefined;
+  const unnamed = (auth?.role ?? auth?.users) === undefined;
   const seconds = (idleMs ?? 0) / 1000;
   const idle = seconds % 60 === 0 ? `${seconds / 60}m` : `${seconds}s`;
   return {
@@ -57,7 +57,7 @@ export function gatewaySettingsOf({
   idle,
   balancing,
 }: GatewayForm): Parsed<Settings> {
-  const role = apiRoles.find((one) => one === access);
+  const role = clusterRoles.find((one) => one === access);
   const names = wordsOf(users);
   // An empty list is sent for `named`, so that the API rejects it instead of admitting every user.
   const hasNames = access === 'named' || (role !== undefined && names.length > 0);

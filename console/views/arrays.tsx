@@ -119,7 +119,7 @@ function ArrayLine({
   return (
     <li>
       <a href={arrayHref(id)} title={commandText(command)}>
-        {sanitise(name ?? commandText(command))}{' '}
+        {sanitise(name ?? (commandText(command) || id))}{' '}
         <span class="muted">{array.is_multi_node ? id : `array ${id}`}</span>
       </a>
       <span>

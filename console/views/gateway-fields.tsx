@@ -24,6 +24,7 @@ export function GatewayFields({
           ...unset,
           ['open', 'No sign-in'],
           ['signed-in', 'Any user'],
+          ['viewer', 'Viewers'],
           ['submitter', 'Submitters'],
           ['operator', 'Operators'],
           ['admin', 'Admins'],

@@ -118,5 +118,5 @@ function Actions({
 
 /** Returns the schedule's name, or its command if the name is only the default ID. */
 function titleOf({ id, name, command }: ScheduleView): string {
-  return sanitise(name === null || name === id ? commandText(command) : name);
+  return sanitise(name === null || name === id ? commandText(command) || id : name);
 }

@@ -48,6 +48,17 @@ export function Settings({ part = 'account' }: { readonly part: string | undefin
   );
 }
 
+/** The only page of a guest. */
+export function GuestPage() {
+  return (
+    <main class="signed-out">
+      <h1>You are signed in as a guest</h1>
+      <p>A guest can open services that require a sign-in, but has no access to the cluster.</p>
+      <AccountSettings />
+    </main>
+  );
+}
+
 /** The signed-in user and the current session. */
 function AccountSettings() {
   const { data, error } = useEndpoint('GET /session');

@@ -43,6 +43,10 @@ const Settings = lazy(async () => (await import('./settings.tsx')).Settings);
 const Terminal = lazy(async () => (await import('./terminal.tsx')).Terminal);
 const TerminalDrawer = lazy(async () => (await import('./terminal.tsx')).TerminalDrawer);
 const TrustPage = lazy(async () => (await import('./trust/trust-guide.tsx')).TrustPage);
+const GuestPage = lazy(async () => (await import('./settings.tsx')).GuestPage);
+
+/** Set once the session is known to have the role `guest`, which can read nothing in the console. */
+const isGuest = signal(false);
 
 /** The layout around every page. */
 export function Shell() {
@@ -60,6 +64,7 @@ export function Shell() {
   }, [view]);
   if (view === 'trust') return <TrustPage />;
   if (isSignedOut.value) return <SignedOut />;
+  if (isGuest.value) return <GuestPage />;
   return (
     <div class={lostSince.value === null ? 'shell' : 'shell stale'}>
       <a class="skip" href="#content" data-leave>
@@ -301,6 +306,7 @@ function Account() {
     request('GET /session', {}, { signal: abortController.signal })
       .then((session) => {
         identity.value = session;
+        isGuest.value = session.role === 'guest';
       })
       // Older controllers lack this endpoint. The rest of the console works without it.
       .catch(() => undefined);

@@ -5,9 +5,9 @@ import { State } from '../components/state.tsx';
 import type { Column } from '../components/table.tsx';
 import { ago, duration, sanitise } from '../model/format.ts';
 
-/** Returns a task's display name: its name, or else its command without the `sh -c` wrapper. */
-export function titleOf({ name, command }: Pick<TaskView, 'name' | 'command'>): string {
-  return sanitise(name ?? commandText(command));
+/** Returns a task's display name: its name, its command without the `sh -c` wrapper, or else its id. */
+export function titleOf({ id, name, command }: Pick<TaskView, 'id' | 'name' | 'command'>): string {
+  return sanitise(name ?? (commandText(command) || id.slice(0, 8)));
 }
 
 export const taskColumns: readonly Column<LiveTaskView>[] = [

@@ -44,6 +44,16 @@ export function TaskPanel({ taskId }: { readonly taskId: string }) {
       </Panel>
     );
   }
+  if (task.is_summary) {
+    return (
+      <Panel title={titleOf(task)} subtitle={<State state={task.state} />}>
+        <p class="muted">
+          Only its owner and operators can read the command, logs and files of this task.
+        </p>
+        <TaskDetails task={task} />
+      </Panel>
+    );
+  }
   const isWaiting = task.state === 'pending' || task.state === 'queued';
   const tab = query.value.get('tab') ?? (isWaiting ? 'why' : 'log');
   const attempt = query.value.get('attempt');
@@ -245,7 +255,7 @@ function RuleResult({
 function TaskDetails({ task }: { readonly task: TaskView }) {
   return (
     <>
-      <pre tabIndex={0}>{escapeInvisible(shellWords(task.command))}</pre>
+      {task.is_summary ? null : <pre tabIndex={0}>{escapeInvisible(shellWords(task.command))}</pre>}
       <PropertyList
         facts={[
           ['ID', <code>{task.id}</code>],

@@ -11,7 +11,7 @@ import { type Action, type FactsOf, rules } from './model/rules.ts';
 /** The argument can be omitted for a rule that reads only the principal. */
 type Facts<Of extends Action> = undefined extends FactsOf<Of> ? [] : [facts: FactsOf<Of>];
 
-interface Actor {
+export interface Actor {
   readonly principal: Subject;
 }
 
@@ -37,6 +37,25 @@ export class Authoriser {
     throw permissionDenied(principal, apiRoles.find(isEnough) ?? 'admin');
   }
 
+  /** Whether the caller may read more than the summary of work. */
+  mayRead(caller: Actor, { owner: name, ownerId, createdAt }: Owned, isGranted = false): boolean {
+    return this.may(caller, 'work.read', { owner: name, ownerId, createdAt, isGranted });
+  }
+
+  /** Throws PERMISSION_DENIED unless `mayRead` holds. */
+  requireRead(caller: Actor, work: Owned, isGranted = false): void {
+    if (this.mayRead(caller, work, isGranted)) return;
+    const { actor, role } = caller.principal;
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      'reading logs, outputs and specs requires ownership, a grant or the operator role',
+      {
+        details: `the work belongs to ${work.owner}, and ${actor} has the role ${role}`,
+        suggestion: `for a service, its owner can run muster services grant; for all work, an admin can run: ${promotionOf(actor)}`,
+      },
+    );
+  }
+
   /**
    * Throws CONFLICT unless the caller may put data into the resource.
    * @param what Names the resource in the error, such as `the secret TOKEN`.
@@ -54,6 +73,14 @@ export class Authoriser {
   ownerOf(resource: Owned, role: ApiRole | null): Actor {
     return { principal: { id: this.#owners.ownerIdOf(resource), actor: resource.owner, role } };
   }
+}
+
+/** Returns the command that gives an actor the operator role. */
+function promotionOf(actor: string): string {
+  const [kind, name] = actor.split(/[:/]/);
+  if (kind === 'user') return `muster users role ${name} operator`;
+  if (kind === 'node') return `muster nodes local-role ${name} operator`;
+  return 'muster keys create --name NAME --role operator';
 }
 
 /** The error for an action that would reveal the caller's data to the owner of a resource. */

@@ -103,6 +103,20 @@ function submissions(spec: object): Attempt[] {
 type Scenario = (t: TestContext) => Attempt[] | Promise<Attempt[]>;
 
 const scenarios: Readonly<Record<Action, Scenario>> = {
+  async 'work.read'() {
+    const spec = { ...plain, command: ['echo', 's3cret'] };
+    const id = await ann.create('POST tasks', spec);
+    const arrayId = await ann.create('POST arrays', { spec, array });
+    await ann.create('POST schedules', { spec, cron });
+    const views = [`tasks/${id}`, 'tasks', 'arrays', 'schedules', 'events', 'services'];
+    return [
+      ...[`services/${await newService(spec)}`, ...views].map((path) =>
+        bob.sees(`GET ${path}`, /s3cret/),
+      ),
+      ...['logs', 'why', 'outputs/a'].map((part) => bob.tries(`GET tasks/${id}/${part}`)),
+      ...['results', 'archive'].map((part) => bob.tries(`GET arrays/${arrayId}/${part}`)),
+    ];
+  },
   async 'task.manage'() {
     const id = await ann.create('POST tasks', plain);
     const routes = ['POST @/retry', 'PUT @/stdin', 'GET @/checkpoint', 'POST @/cancel', 'DELETE @'];

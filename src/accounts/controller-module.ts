@@ -1,7 +1,7 @@
 /** Controller module for users, API keys, sessions, host accounts and the audit log. */
 
 import type { NodeRecord } from '../domain/nodes/node-record.ts';
-import { type ApiRole, lesserRole, parseLinkActor, userOfActor } from '../domain/roles.ts';
+import { type ApiRole, hasRole, lesserRole, parseLinkActor, userOfActor } from '../domain/roles.ts';
 import { canonicalAddress } from '../lib/ip-address.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import { type Restriction, recordRestrictions } from '../platform/controller/restrictions.ts';
@@ -21,7 +21,7 @@ import { type SessionDeps, sessionOperations } from './controller/session-operat
 import { Sessions } from './controller/sessions.ts';
 import { SigninOperations } from './controller/signin.ts';
 import {
-  describeWork,
+  abbreviatedList,
   type Legacy,
   type UserDeps,
   userOperations,
@@ -111,7 +111,7 @@ export function accountsModule(
     const active = later().work.activeOf(`user:${name}`);
     if (active.length === 0) return undefined;
     return {
-      details: `an earlier user of this name has active work: ${describeWork(active)}`,
+      details: `an earlier user of this name has active work: ${abbreviatedList(active)}`,
       suggestion:
         'choose another name, or end that work with muster tasks cancel, muster schedules pause and muster services stop',
     };
@@ -127,6 +127,22 @@ export function accountsModule(
             suggestion: `grant what it needs, as in muster secrets grant NAME key:${name}, or replace it: muster keys create --name NAME --role ${role} --user ${user}`,
           },
     );
+  }
+
+  /** Before this release, every role could read the logs, outputs and specs of all work. */
+  function readerRestrictions(): readonly Restriction[] {
+    const readers = [
+      ...users.list().map(({ name, role }) => ({ actor: `user:${name}`, role })),
+      ...keys.list().map(({ name, role }) => ({ actor: `key:${name}`, role })),
+    ].flatMap(({ actor, role }) => (hasRole(role, 'operator') ? [] : actor));
+    if (readers.length === 0) return [];
+    return [
+      {
+        summary: `only summaries of the work of others are visible to ${abbreviatedList(readers)}`,
+        suggestion:
+          'share a service with muster services grant, or all work with muster users role NAME operator',
+      },
+    ];
   }
 
   /**
@@ -160,7 +176,9 @@ export function accountsModule(
   function workloadRoleOf(owner: string): ApiRole {
     const link = parseLinkActor(owner);
     if (link) return lesserRole(link.role, workloadRoleOf(link.creator));
-    return identities.roleOfAnyOwner(owner) ?? 'submitter';
+    const role = identities.roleOfAnyOwner(owner) ?? 'submitter';
+    // Nodes of the previous release reject the role `guest`.
+    return role === 'guest' ? 'viewer' : role;
   }
 
   const module: ControllerModule = {
@@ -171,6 +189,7 @@ export function accountsModule(
       await grants.start();
       await hostSignins?.start();
       await recordRestrictions(context, 'key-principals', keyRestrictions);
+      await recordRestrictions(context, 'private-work', readerRestrictions);
     },
     stop: () => hostSignins?.stop(),
     linkHandlers: {

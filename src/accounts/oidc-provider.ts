@@ -31,6 +31,7 @@ export function oidcProviderOf(config: Config, clientSecret: string | null): Oid
     operator: listOf(config, 'oidc.operators'),
     submitter: listOf(config, 'oidc.submitters'),
     viewer: listOf(config, 'oidc.viewers'),
+    guest: listOf(config, 'oidc.guests'),
   };
   const roles = { members, groupsClaim: textOf(config, 'oidc.groups_claim') };
   const scopes = listOf(config, 'oidc.scopes');

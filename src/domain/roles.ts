@@ -1,25 +1,29 @@
 /** Roles, API key scopes and the stored form of user accounts. */
 
 /**
- * API roles in ascending order; each includes the previous one. A viewer can read. A submitter can
- * also submit work and manage their own. An operator can also manage the work of others. An admin
- * can also manage nodes, users and keys.
+ * The roles that can use the API, in ascending order; each includes the previous one. A viewer sees the
+ * cluster and summaries of all work. A submitter can also submit work and manage their own. An operator can
+ * also read and manage the work of others. An admin can also manage nodes, users and keys.
  */
-export const apiRoles = ['viewer', 'submitter', 'operator', 'admin'] as const;
+export const clusterRoles = ['viewer', 'submitter', 'operator', 'admin'] as const;
+export type ClusterRole = (typeof clusterRoles)[number];
+/** All roles in ascending order. A guest can only sign in to services. */
+export const apiRoles = ['guest', ...clusterRoles] as const;
 export type ApiRole = (typeof apiRoles)[number];
 /** The cluster roles that a node's local users can have. `none` grants no access. */
-export const localRoles = ['none', ...apiRoles] as const;
+export const localRoles = ['none', ...clusterRoles] as const;
 
 /** Describes each local role. The text completes a sentence such as "local users may …". */
 export const localRoleText: Readonly<Record<(typeof localRoles)[number], string>> = {
   none: 'do nothing in the cluster',
-  viewer: 'view everything',
+  viewer: 'view the cluster',
   submitter: 'submit work and manage their own',
   operator: 'manage the work of all users',
   admin: 'do everything',
 };
 
 const ranks: Readonly<Record<ApiRole, number>> = {
+  guest: 0,
   viewer: 1,
   submitter: 2,
   operator: 3,

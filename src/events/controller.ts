@@ -1,8 +1,10 @@
 /** The controller's in-memory event history, event streaming and the event endpoints. */
 
+import type { Authoriser } from '../access/controller.ts';
 import { MusterError } from '../lib/errors.ts';
 import { Notifier } from '../lib/notifier.ts';
 import { isoTime } from '../lib/wall-time.ts';
+import type { Call } from '../platform/controller/module.ts';
 import type { AuthenticatedCaller } from '../platform/http/api/caller.ts';
 import type { Operations } from '../platform/http/api/endpoint.ts';
 import { CallerQuota } from '../platform/http/controller/caller-quota.ts';
@@ -147,16 +149,18 @@ export type FollowedView =
 /** The event endpoints. */
 export class EventOperations {
   readonly #events: Events;
+  readonly #mayRead: Authoriser['mayRead'];
   readonly #quota = new CallerQuota(eventLimits.eventSubscribersMax);
 
-  constructor(events: Events) {
+  constructor(events: Events, mayRead: Authoriser['mayRead']) {
     this.#events = events;
+    this.#mayRead = mayRead;
   }
 
-  readonly endpoints: Operations<typeof endpoints, unknown> = {
+  readonly endpoints: Operations<typeof endpoints, Call> = {
     /** Returns the most recent events, oldest first. */
-    list: ({ limit = countDefault, kind }) =>
-      this.#events.newest(kindsOf(kind), limit).map((event) => this.#view(event)),
+    list: ({ limit = countDefault, kind }, { caller }) =>
+      this.#events.newest(kindsOf(kind), limit).map((event) => this.#view(caller, event)),
   };
 
   /**
@@ -185,7 +189,7 @@ export class EventOperations {
       if (needsGapMarker && followed.type !== 'gap') await emit({ type: 'gap' });
       needsGapMarker = false;
       if (followed.type === 'gap') await emit(followed);
-      else await emit({ type: 'event', event: this.#view(followed.event) });
+      else await emit({ type: 'event', event: this.#view(caller, followed.event) });
     };
     const follower = { onAccepted: () => onAccepted(`${this.#events.boot}-${from}`), emit: send };
     await this.#quota.withSlot(caller, () =>
@@ -193,8 +197,9 @@ export class EventOperations {
     );
   }
 
-  #view(event: NumberedEvent): EventView {
-    const { sequence, kind, what, node, nodeId, taskId, taskName = null, cause, at } = event;
+  #view(caller: AuthenticatedCaller, event: NumberedEvent): EventView {
+    const { sequence, kind, what, node, nodeId, taskId, taskName = null, cause, at, work } = event;
+    const isPrivate = work !== undefined && !this.#mayRead(caller, work);
     return {
       id: `${this.#events.boot}-${sequence}`,
       at: isoTime(at),
@@ -202,8 +207,8 @@ export class EventOperations {
       node,
       node_id: nodeId,
       task_id: taskId,
-      task_name: taskName,
-      cause,
+      task_name: isPrivate ? work.publicName : taskName,
+      cause: isPrivate ? null : cause,
       request_id: event.requestId ?? null,
     };
   }

@@ -21,7 +21,7 @@ export function addGatewayRoutes(
   { pages }: RouteContext,
   { access }: { readonly access: ServiceAccess },
 ): void {
-  const schema = { hide: true, needs: 'viewer', querystring: TicketQuery } as const;
+  const schema = { hide: true, needs: 'guest', querystring: TicketQuery } as const;
   pages((scope) =>
     scope.get(
       ticketPath,

@@ -14,7 +14,7 @@
 
 import type { AccountLimits } from '../domain/roles.ts';
 import type { AttemptOutcome } from '../domain/tasks/outcome.ts';
-import { isAdoptable, type TaskRecord, taskTitle } from '../domain/tasks/records.ts';
+import { isAdoptable, publicTitle, type TaskRecord } from '../domain/tasks/records.ts';
 import type { TaskState } from '../domain/tasks/states.ts';
 import { mountedVolumesOf } from '../domain/tasks/storage-spec.ts';
 import { defaultTiming, type Moment, type Timing } from '../domain/tasks/timing.ts';
@@ -388,7 +388,7 @@ export class Dispatcher {
     for (const victim of plan.victims.flatMap((one) => this.#tasks.gangOf(one))) {
       const node = this.#nodes.get(victim.record.nodeId ?? '');
       if (!node || !victim.isPlaced || victim.preemptionReason !== null) continue;
-      const reason = `preempted by the urgent task ${task.id} (${taskTitle(task.record.spec)})`;
+      const reason = `preempted by the urgent task ${task.id} (${publicTitle(task.record.spec)})`;
       this.#tasks.preempting(victim, reason);
       this.#send(node, preemptDraft(victim.ref, reason));
     }

@@ -16,7 +16,7 @@ import {
   refTo,
 } from '../platform/http/api/endpoint.ts';
 import { platformLimits } from '../platform/limits.ts';
-import { PolicyWarnings, Spec, State } from '../tasks/api/tasks.ts';
+import { IsSummary, PolicyWarnings, Spec, State } from '../tasks/api/tasks.ts';
 import { serviceStates } from './model/service.ts';
 
 const Version = Type.Integer({
@@ -53,6 +53,7 @@ export const Service = namedObject('Service', {
   command: Texts,
   created_at: Time,
   policy_warnings: PolicyWarnings,
+  is_summary: IsSummary,
   usage: Type.Optional(
     Type.Object(
       { cpu_percent: Type.Number({ description: '100 is one core' }), memory_bytes: Type.Number() },

@@ -34,7 +34,7 @@ import { Queue, type TaskObserver, type VolumeTracker } from './controller/queue
 import type { Reconciler } from './controller/reconciler.ts';
 import { type FileRetentionPolicy, Retention } from './controller/retention.ts';
 import { StdinSpool } from './controller/stdin-spool.ts';
-import { TaskOperations } from './controller/tasks.ts';
+import { TaskOperations, type TaskOperationsDeps } from './controller/tasks.ts';
 import { Uploads } from './controller/uploads.ts';
 import type { Reuse } from './receipts/controller/reuse.ts';
 import type { Schedules } from './schedules/controller.ts';
@@ -90,7 +90,7 @@ export function queueModule(context: Context, deps: QueueDeps) {
   return { ...module, queue };
 }
 
-interface TasksDeps {
+interface TasksDeps extends Pick<TaskOperationsDeps, 'isGranted'> {
   readonly access: Authoriser;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
@@ -192,7 +192,7 @@ export function tasksModule(context: Context, { taskCreators, ...deps }: TasksDe
     liveTasks: new LiveTaskOperations({
       clock,
       events,
-      read: (filter, page) => tasks.read(filter, page),
+      read: (reader, filter, page) => tasks.read(reader, filter, page),
     }),
   };
   const module: ControllerModule = {

@@ -3,6 +3,7 @@ import type { ApiRole } from '../../../src/client/client.ts';
 
 /** User and API key roles, with descriptions. */
 export const roleOptions: readonly (readonly [ApiRole, string])[] = [
+  ['guest', 'guest: only sign in to services'],
   ['viewer', 'viewer: read-only access'],
   ['submitter', 'submitter: submit tasks and manage their own'],
   ['operator', 'operator: manage all users’ tasks'],

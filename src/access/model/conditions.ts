@@ -29,6 +29,9 @@ export const sameName: Condition<{ readonly owner: string | null }> = ({ actor }
 export const samePerson: Condition<Owned> = ({ actor }, resource, owners) =>
   owners.isSamePerson(actor, resource.owner);
 
+export const soleOwnerOfMachines: Condition<Owned> = ({ actor }, resource, owners) =>
+  owners.areMachinesOfOnePerson(actor, resource.owner);
+
 export const ownerIsOperator: Condition<Owned> = (_, resource, owners) =>
   hasRole(owners.roleOfAnyOwner(resource.owner), 'operator');
 

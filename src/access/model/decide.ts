@@ -21,6 +21,8 @@ export interface Owners {
   memoryNameOf(owner: string): string;
   /** Whether two owners have the same name, or one is a node that is mapped to the other. */
   isSamePerson(owner: string, other: string): boolean;
+  /** Whether both owners are the local users of trusted nodes, in a cluster without user accounts. */
+  areMachinesOfOnePerson(owner: string, other: string): boolean;
   /** Null if the owner no longer exists or has no role. */
   roleOfAnyOwner(owner: string): ApiRole | null;
 }

@@ -26,6 +26,7 @@ const owners: Owners = {
     resource.ownerId ?? ownerIdAtCreation(resource, roles[resource.owner] && since),
   mappedUserIdOf: ({ owner }) => (owner === 'node:rig' ? annaId : undefined),
   memoryNameOf: (owner) => owner,
+  areMachinesOfOnePerson: (owner, other) => owner === 'node:desk' && other === 'local',
   isSamePerson: (owner, other) => personOf(owner) === personOf(other),
   roleOfAnyOwner: (owner) => roles[owner] ?? null,
 };
@@ -97,6 +98,10 @@ const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
 const noProject = { work: undefined, founder: undefined };
 
 const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
+  'work.read': [
+    ...grantable,
+    [principal('node:desk'), 'may', { ...of({ actor: 'local' }), isGranted: false }],
+  ],
   'task.manage': ownerOrOperator,
   'task.readSpec': ownerOrAdmin,
   'task.findAny': operatorsOnly,

@@ -12,6 +12,11 @@ const trustsWorkOwner: Condition<is.ForWork> = (principal, { work }, owners) =>
   work === undefined || trustsOwner(principal, work, owners);
 
 const table = {
+  /**
+   * Read the logs, outputs and spec of a task, job array, schedule or service. Everyone else receives a
+   * summary. A grant on a service also covers its replicas.
+   */
+  'work.read': anyOf<is.Grantable>(is.owner, is.operator, is.granted, is.soleOwnerOfMachines),
   /** Cancel, delete or retry a task, read its files on a node, or connect to it. */
   'task.manage': anyOf<Owned>(is.owner, is.operator),
   /** Read the values in a spec that may be confidential, such as environment variables. */

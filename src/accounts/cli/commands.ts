@@ -104,7 +104,7 @@ function defineAccounts(program: MusterCommand, run: Run): void {
   ]).action(run(async () => (await actions()).setPassword));
 
   leaf(users, 'role <name> <role>', "change a user's role, with immediate effect", [
-    ['muster users role bob operator', 'viewer, submitter, operator or admin'],
+    ['muster users role bob operator', 'guest, viewer, submitter, operator or admin'],
   ]).remoteAction(run(async () => (await actions()).setRole));
 
   leaf(users, 'disable <name>', 'disable a user and end their sessions', [

@@ -35,6 +35,7 @@ export function hostRoles(config: Config): HostRoles {
     operator: listOf(config, 'pam.operators'),
     submitter: listOf(config, 'pam.submitters'),
     viewer: listOf(config, 'pam.viewers'),
+    guest: listOf(config, 'pam.guests'),
   };
 }
 

@@ -231,6 +231,20 @@ export class Identities implements IdentitySource {
     return owner === other || (user !== null && user === this.#userOf(other));
   }
 
+  /** Whether both owners are the local users of trusted nodes, in a cluster without user accounts. */
+  areMachinesOfOnePerson(owner: string, other: string): boolean {
+    const isTrustedMachine = (actor: string) =>
+      actor === 'local' ||
+      (actor.startsWith('node:') &&
+        this.#nodes
+          .listNodes()
+          .some(
+            ({ name, state, isUntrusted, isEphemeral }) =>
+              actor === `node:${name}` && state === 'active' && !isUntrusted && !isEphemeral,
+          ));
+    return this.#users.isEmpty && isTrustedMachine(owner) && isTrustedMachine(other);
+  }
+
   #userOf(owner: string): string | null {
     return userOfActor(owner) ?? this.#mappedUserOf(owner);
   }

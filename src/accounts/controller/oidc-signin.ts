@@ -101,7 +101,7 @@ export class OidcSignin {
     const revocations = () => identities.revokeCreatedBy({ kind: 'user', id: name });
     await users.change(
       name,
-      { role: 'viewer' },
+      { role: 'guest' },
       audit.auditedCommit(caller, change).with(revocations),
     );
   }

@@ -55,7 +55,7 @@ export function sessionOperations({
     id,
     name: record.name,
     user: record.user,
-    role: identities.roleOf(record) ?? 'viewer',
+    role: identities.roleOf(record) ?? 'guest',
     created_at: isoTime(record.createdAt),
     expires_at: isoTime(record.expiresAt),
     source: record.origin?.source ?? '',

@@ -35,12 +35,12 @@ export interface Legacy {
   readonly suggestion: string;
 }
 
-/** Number of pieces of work that an error lists. */
-const listedWorkMax = 10;
+/** Number of items that a message lists. */
+const listedMax = 10;
 
-export function describeWork(active: readonly string[]): string {
-  const rest = active.length - listedWorkMax;
-  return `${active.slice(0, listedWorkMax).join(', ')}${rest > 0 ? ` and ${rest} more` : ''}`;
+export function abbreviatedList(items: readonly string[]): string {
+  const rest = items.length - listedMax;
+  return `${items.slice(0, listedMax).join(', ')}${rest > 0 ? ` and ${rest} more` : ''}`;
 }
 
 /** Returns the handlers of the user endpoints. */
@@ -127,7 +127,7 @@ export function userOperations({
       const active = work.activeOf(owner);
       if (active.length > 0 && action === undefined) {
         throw new MusterError('CONFLICT', `${name} has active work`, {
-          details: describeWork(active),
+          details: abbreviatedList(active),
           suggestion: `run muster users remove ${name} with --work stop or --work keep`,
         });
       }

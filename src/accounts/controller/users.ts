@@ -53,6 +53,10 @@ export class Users {
       .toSorted((a, b) => (a.name < b.name ? -1 : 1));
   }
 
+  get isEmpty(): boolean {
+    return this.#records.size === 0;
+  }
+
   find(name: string): UserRecord | undefined {
     return this.#records.get(name);
   }

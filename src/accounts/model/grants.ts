@@ -18,8 +18,8 @@ export const accessText: Readonly<
   Record<GrantKind, { readonly read: string; readonly write?: string }>
 > = {
   service: {
-    read: 'link to the service',
-    write: 'link to, start, stop, restart and scale the service',
+    read: 'link to the service and read its logs',
+    write: 'read, link to, start, stop, restart and scale the service',
   },
   volume: { read: 'mount the volume read-only', write: 'mount the volume for reading and writing' },
   secret: { read: 'use the secret in workloads, and so read its value' },

@@ -9,6 +9,7 @@ const members = {
   operator: ['@ops'],
   submitter: ['@lab'],
   viewer: [],
+  guest: [],
 };
 const roleOf = (claims: Record<string, unknown>) =>
   oidcRoleOf(identity(claims), { groupsClaim: 'groups', members });

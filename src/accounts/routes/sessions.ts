@@ -93,7 +93,7 @@ function sessionRoutes(app: App, operations: SessionOperations, guard: SigninGua
         ...routeMetadata(
           'sessions',
           'Sign out',
-          'viewer',
+          'guest',
           'Ends the session identified by the cookie.',
         ),
         response: jsonResponses(200, refTo(Session)),
@@ -184,7 +184,7 @@ function signinPages(app: App, deps: SigninPageDeps): void {
       return reply.header('set-cookie', sessionCookieOf(session)).redirect(localPath(next), 303);
     },
   );
-  const schema = { hide, needs: 'viewer' } as const;
+  const schema = { hide, needs: 'guest' } as const;
   app.post('/signout', { bodyLimit: formBytesMax, schema }, async (request, reply) => {
     await signOut(request, operations);
     return reply.header('set-cookie', endedSessionCookie).redirect('/signin', 303);

@@ -99,7 +99,7 @@ export function createControllerModules(
   authority: OpenAuthority,
   followCa: () => Promise<void>,
 ) {
-  const eventLog = eventsModule(context);
+  const eventLog = eventsModule(context, { later: () => ({ access }) });
   const { events } = eventLog;
   function onEvents(all: readonly ClusterEvent[]): void {
     events.record(all);
@@ -239,6 +239,7 @@ export function createControllerModules(
     enrolment,
     identities,
     taskCreators,
+    isGranted: (caller, task) => granted.coversReplica(caller, task),
   });
   const receipts = receiptsModule(context, {
     access,

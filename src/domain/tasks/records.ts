@@ -167,6 +167,15 @@ export function taskTitle({ name, command, image }: TaskSpec): string {
   return title.length > lengthMax ? `${title.slice(0, lengthMax)}…` : title;
 }
 
+/** Returns a display name that every viewer may see: the task's name, or else its program. */
+export function publicTitle({ name, command }: TaskSpec): string {
+  if (name !== undefined) return name;
+  // A script can start with an assignment such as TOKEN=VALUE, which must not be shown.
+  const [program = command[0] ?? 'container'] =
+    /^[\w./+-]+(?=\s|$)/.exec(commandText(command)) ?? [];
+  return program.slice(program.lastIndexOf('/') + 1).slice(0, lengthMax);
+}
+
 /** Returns the task's reason or, for a failed task that has none, its exit code or signal. */
 export function causeOf({ state, reason, outcome }: TaskRecord): string | null {
   if (reason !== null || state !== 'failed' || outcome === null) return reason;

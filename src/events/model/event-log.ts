@@ -2,8 +2,9 @@
 
 import type { NodeChange } from '../../domain/nodes/liveness.ts';
 import type { NodeRecord } from '../../domain/nodes/node-record.ts';
-import { causeOf, type TaskRecord, taskTitle } from '../../domain/tasks/records.ts';
+import { causeOf, publicTitle, type TaskRecord, taskTitle } from '../../domain/tasks/records.ts';
 import type { TaskState } from '../../domain/tasks/states.ts';
+import type { Owned } from '../../lib/principals.ts';
 
 /** The kinds of object that an event can be about. */
 export const eventKinds = ['node', 'task', 'alert', 'cluster'] as const;
@@ -38,6 +39,8 @@ export interface ClusterEvent {
   readonly taskId: string | null;
   /** The task's display name. */
   readonly taskName?: string;
+  /** Present for a task. Callers who may not read the task receive only its `publicName`, and no cause. */
+  readonly work?: Owned & { readonly publicName: string };
   /** The cause as shown to users, or null if it is unknown. */
   readonly cause: string | null;
   readonly requestId?: string;
@@ -187,7 +190,7 @@ export function taskEvent(
   at: number,
   requestId = task.origin?.requestId,
 ): ClusterEvent {
-  const { id: taskId, spec, state: what, nodeId } = task;
+  const { id: taskId, spec, state: what, nodeId, owner, ownerId, createdAt } = task;
   const cause = causeOf(task);
   return {
     kind: 'task',
@@ -196,6 +199,7 @@ export function taskEvent(
     nodeId,
     taskId,
     taskName: taskTitle(spec),
+    work: { owner, ownerId, createdAt, publicName: publicTitle(spec) },
     cause,
     at,
     ...(requestId !== undefined && { requestId }),

@@ -1,5 +1,5 @@
 /** Access control for services: who is admitted, and the credentials that gateways verify. */
-import { apiRoles, hasRole } from '../../domain/roles.ts';
+import { apiRoles, clusterRoles, hasRole } from '../../domain/roles.ts';
 import { type Static, Type } from '../../lib/schema.ts';
 import { gatewayLimits } from '../limits.ts';
 
@@ -12,14 +12,14 @@ export const sessionIdLength = 16;
 /** Fits the longest actor, that of a sign-in link that an API key created. */
 export const identityLengthMax = 100;
 
-const Role = Type.Enum([...apiRoles]);
-
 /**
  * Without `role` and `users`, the rule admits every credential. Otherwise, matching one of them is enough.
  */
 export const AccessRule = Type.Object(
   {
-    role: Type.Optional({ ...Role, description: 'admit this role and higher ones' }),
+    role: Type.Optional(
+      Type.Enum([...clusterRoles], { description: 'admit this role and higher ones' }),
+    ),
     users: Type.Optional(
       Type.Array(Type.String({ maxLength: 68, pattern: '^[A-Za-z0-9_][A-Za-z0-9._@:-]*$' }), {
         minItems: 1,
@@ -44,7 +44,7 @@ const Credential = Type.Object({
   name: Type.String({ maxLength: identityLengthMax }),
   /** `key:NAME`, for an API key. */
   key: Type.Optional(Type.String({ maxLength: identityLengthMax })),
-  role: Role,
+  role: Type.Enum([...apiRoles]),
   /** In wall-clock milliseconds. Absent if the credential never expires. */
   expires_at: Type.Optional(Type.Number()),
 });
@@ -55,6 +55,8 @@ export const AccessTable = Type.Object({
   /** The origin of the console, where browsers sign in. */
   signin_origin: Type.String({ maxLength: 300 }),
   credentials: Type.Array(Credential, { maxItems: gatewayLimits.gatewayCredentialsMax }),
+  /** Guests have their own list, because nodes of the previous release reject their role. */
+  guests: Type.Optional(Type.Array(Credential, { maxItems: gatewayLimits.gatewayCredentialsMax })),
 });
 export type AccessTable = Static<typeof AccessTable>;
 

@@ -50,7 +50,8 @@ export class AccessControl {
     this.#deps = deps;
   }
 
-  setTable({ signin_origin: signinOrigin, credentials }: AccessTable): void {
+  setTable({ signin_origin: signinOrigin, credentials: members, guests = [] }: AccessTable): void {
+    const credentials = [...members, ...guests];
     const byId = (all: readonly Credential[]) => new Map(all.map((one) => [one.id, one]));
     this.#signinOrigin = signinOrigin;
     this.#keys = byId(credentials.filter(({ key }) => key !== undefined));
@@ -191,7 +192,7 @@ const keyRequired: ProxyError = {
   status: 401,
   message: 'This endpoint requires a Muster API key',
   suggestion:
-    'Send it in the header "Authorization: Bearer". An admin can create one with: muster keys create --role viewer --scope gateway',
+    'Send it in the header "Authorization: Bearer". An admin can create one with: muster keys create --role guest --scope gateway',
   headers: bearerChallenge,
 };
 

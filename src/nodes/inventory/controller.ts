@@ -1,7 +1,7 @@
 /** Streams live changes to the nodes and their GPUs. */
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { type TaskRecord, taskTitle } from '../../domain/tasks/records.ts';
+import { publicTitle, type TaskRecord } from '../../domain/tasks/records.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { isoTimeOrNull } from '../../lib/wall-time.ts';
@@ -181,7 +181,7 @@ export class InventoryOperations {
   /** Returns the name and owner of a task that holds a GPU. */
   readonly #userOf = (taskId: string): GpuUserView => {
     const task = this.#deps.taskOf(taskId);
-    const known = task && { name: taskTitle(task.spec), owner: task.owner };
+    const known = task && { name: publicTitle(task.spec), owner: task.owner };
     return { task_id: taskId, name: taskId.slice(0, 8), owner: null, ...known };
   };
 

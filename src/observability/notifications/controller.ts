@@ -1,7 +1,7 @@
 /** Notifications for finished tasks and job arrays. */
 
 import { taskLimits } from '../../domain/tasks/limits.ts';
-import { causeOf, type TaskRecord, taskTitle } from '../../domain/tasks/records.ts';
+import { causeOf, publicTitle, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { isTerminal } from '../../domain/tasks/states.ts';
 import type { Moment } from '../../domain/tasks/timing.ts';
@@ -127,7 +127,7 @@ export class TaskNotifications implements Reconciler {
     );
     return ended.flatMap((record) => {
       const { id, spec } = record;
-      const text = `${taskTitle(spec) || id} ${describeOutcome(record, at)}`;
+      const text = `${publicTitle(spec) || id} ${describeOutcome(record, at)}`;
       return this.ended(spec, { id, path: `/tasks/${id}`, text });
     });
   }

@@ -5,9 +5,11 @@ import { after, before, test } from 'node:test';
 import { audit, ManualClock } from '../../cluster/enrolment/testing/cluster.ts';
 import { testAuthority, testNode } from '../../cluster/pki/testing/certificates.ts';
 import { type TestCluster, testCluster, testGroup } from '../../daemon/testing/cluster.ts';
-import { apiRoles } from '../../domain/roles.ts';
+import { type ApiRole, apiRoles } from '../../domain/roles.ts';
 import type { TaskView } from '../../tasks/api/tasks.ts';
-import { TestClient } from './testing/client.ts';
+import { commitWith } from '../store/controller/collection.ts';
+import { sessionCookieName } from './model/session-cookie.ts';
+import { type TestCall, TestClient } from './testing/client.ts';
 import { documentedRoutes } from './testing/routes.ts';
 
 let cluster: TestCluster;
@@ -180,10 +182,10 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/api/v1/users/none/limits', 'admin', { weight: 2 }],
   ['DELETE', '/api/v1/users/none', 'admin'],
   ['GET', '/api/v1/session', 'authenticated'],
-  ['DELETE', '/api/v1/session', 'viewer'],
-  ['GET', '/api/v1/sessions', 'viewer'],
-  ['DELETE', '/api/v1/sessions/none', 'viewer'],
-  ['POST', '/signout', 'viewer'],
+  ['DELETE', '/api/v1/session', 'guest'],
+  ['GET', '/api/v1/sessions', 'guest'],
+  ['DELETE', '/api/v1/sessions/none', 'guest'],
+  ['POST', '/signout', 'guest'],
   ['GET', '/text/status', 'viewer'],
   ['GET', '/text/devices', 'viewer'],
   ['GET', '/text/tasks', 'viewer'],
@@ -261,41 +263,99 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['POST', '/internal/leave', 'node'],
 ];
 
-const ranks: Readonly<Record<string, number>> = { viewer: 1, submitter: 2, operator: 3, admin: 4 };
+/** A kind of caller, and the column of the matrix that applies to it. */
+interface CallerKind {
+  readonly name: string;
+  readonly counts: ApiRole | 'nobody' | 'out of scope' | 'node' | 'local';
+  readonly via?: TestClient;
+  /** Called for each request, because some requests end the caller's session. */
+  credentials?(): TestCall | Promise<TestCall>;
+}
 
-function mayCall(needs: string, identity: string): boolean {
+async function callerKinds(): Promise<readonly CallerKind[]> {
+  const { keys, users } = cluster.modules.accounts;
+  await users.create({ name: 'sam', role: 'submitter', password: 'a long password' }, commitWith());
+  const withKey = async (name: string, role: ApiRole, fields: object = {}) => {
+    const { key } = await keys.create({ name, role, expiresInMs: null, ...fields }, commitWith());
+    return () => ({ key });
+  };
+  const withSession = (name: string, user: string | null, role: ApiRole) => async () => {
+    const origin = { source: '127.0.0.1', agent: null };
+    const holder = { name, user, role };
+    const { secret } = await cluster.sessions.create(holder, 600_000, origin, commitWith());
+    const cookie = `${sessionCookieName}=${secret}`;
+    return { headers: { cookie, 'sec-fetch-site': 'same-origin' } };
+  };
+  const forwarding = (source: string) => () => ({
+    headers: { 'x-muster-forwarded-for': source, 'x-muster-local': 'admin' },
+  });
+  const nodeWith = async (name: string, localRole: 'operator' | 'submitter') =>
+    autoClose(new TestClient(cluster.apiServer, (await cluster.join(name, localRole)).credentials));
+  const worker = await nodeWith('forwarder', 'operator');
+  const ofRoles = apiRoles.map(async (role) => ({
+    name: `key of a ${role}`,
+    counts: role,
+    credentials: await withKey(`matrix-${role}`, role),
+  }));
+  const personal = await withKey('of-sam', 'admin', { user: 'sam', isPersonal: true });
+  const scoped = await withKey('chat', 'admin', { scopes: ['gateway'] });
+  return [
+    { name: 'anonymous client', counts: 'nobody' },
+    ...(await Promise.all(ofRoles)),
+    { name: 'personal key', counts: 'submitter', credentials: personal },
+    { name: 'key for the gateway', counts: 'out of scope', credentials: scoped },
+    {
+      name: 'password session',
+      counts: 'submitter',
+      credentials: withSession('sam', 'sam', 'admin'),
+    },
+    { name: 'link of a guest', counts: 'guest', credentials: withSession('local', null, 'guest') },
+    { name: 'link of an admin', counts: 'admin', credentials: withSession('local', null, 'admin') },
+    { name: 'user of a worker', counts: 'operator', via: worker, credentials: forwarding('local') },
+    { name: 'socket group', counts: 'submitter', via: worker, credentials: forwarding('group') },
+    { name: 'node', counts: 'node', via: await nodeWith('matrix', 'submitter') },
+    {
+      name: 'local socket',
+      counts: 'local',
+      via: autoClose(new TestClient(`${cluster.home}/muster.sock`)),
+    },
+  ];
+}
+
+function mayCall(needs: string, { counts }: CallerKind): boolean {
+  if (counts === 'out of scope') return false;
   if (needs === 'authenticated') return true;
-  if (identity === 'node') return needs === 'node' || needs.endsWith('+node');
-  if (identity === 'local') return needs !== 'node';
-  const rank = ranks[identity] ?? 0;
-  return rank > 0 && rank >= (ranks[needs.replace('+node', '')] ?? 5);
+  if (counts === 'node') return needs === 'node' || needs.endsWith('+node');
+  if (counts === 'local') return needs !== 'node';
+  const needed = apiRoles.findIndex((role) => role === needs.replace('+node', ''));
+  return needed >= 0 && apiRoles.findIndex((role) => role === counts) >= needed;
 }
 
 test('every route admits exactly the callers with the required role', async () => {
-  const joined = await cluster.join('matrix');
-  const local = autoClose(new TestClient(`${cluster.home}/muster.sock`));
-  const node = autoClose(new TestClient(cluster.apiServer, joined.credentials));
-  const keys = new Map<string, string>();
-  for (const role of apiRoles) keys.set(role, await cluster.key(role));
+  const kinds = await callerKinds();
+  const unexpected: string[] = [];
   for (const [method, path, needs, json] of routes) {
-    for (const identity of ['nobody', ...apiRoles, 'node', 'local']) {
-      const key = keys.get(identity);
-      const caller = identity === 'local' ? local : identity === 'node' ? node : client;
-      const response = await caller.call(method, path, {
-        ...(key !== undefined && { key }),
-        ...(json !== undefined && { json }),
-      });
-      const label = `${identity} ${method} ${path}: ${response.status} ${response.text}`;
-      if (identity === 'nobody') assert.equal(response.status, 401, label);
-      else if (mayCall(needs, identity)) assert.ok(![401, 403].includes(response.status), label);
-      else assert.equal(response.status, 403, label);
-      assert.ok(response.status < 500, label);
+    for (const [column, kind] of kinds.entries()) {
+      // The first caller to create a service or secret owns its name.
+      const isNamed = method === 'POST' && /\/(services|secrets)$/.test(path);
+      const body = isNamed ? { ...Object(json), name: `x${column}` } : json;
+      const options = {
+        ...(await kind.credentials?.()),
+        ...(body !== undefined && { json: body }),
+      };
+      const { status, text } = await (kind.via ?? client).call(method, path, options);
+      const refusal = kind.counts === 'nobody' ? 401 : mayCall(needs, kind) ? null : 403;
+      const isExpected =
+        refusal === null ? status < 500 && ![401, 403].includes(status) : status === refusal;
+      if (!isExpected) unexpected.push(`${kind.name} ${method} ${path}: ${status} ${text}`);
     }
   }
+  assert.deepEqual(unexpected, []);
 });
 
 /** How the OpenAPI document describes each requirement. */
 const documented: Readonly<Record<string, RegExp>> = {
+  guest: /^Requires any role, including `guest`\./,
   viewer: /^Requires the `viewer` role\./,
   submitter: /^Requires the `submitter` role[. ]/,
   'submitter+node': /^Requires the `submitter` role or a node certificate\./,

@@ -175,7 +175,7 @@ test('a GPU lists the tasks and other processes that use it', async () => {
   const { rows } = new TableMirror<LiveGpuView>((await next()).json.tables.gpus);
   close();
   const otherProcess = { task_id: null, name: 'blender', owner: null };
-  const user = { task_id: id, name: `${script.slice(0, 100)}…`, owner };
+  const user = { task_id: id, name: 'python3', owner };
   const usedBy = rows
     .filter((each) => each.node_id === rig.nodeId)
     .map((each) => each.used_by)

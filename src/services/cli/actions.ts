@@ -350,6 +350,7 @@ const serviceView = sparseViewOf<ServiceView>('name', {
   tasks: [],
   previous_versions: [],
   policy_warnings: [],
+  is_summary: [],
   // Only the console and `--format json` show the usage.
   usage: [],
 });

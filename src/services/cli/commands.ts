@@ -9,7 +9,7 @@ import {
   parseNumber,
   type Run,
 } from '../../cli/command.ts';
-import { apiRoles } from '../../domain/roles.ts';
+import { clusterRoles } from '../../domain/roles.ts';
 import { gatewayLimits } from '../../gateway/limits.ts';
 import { idleMsMax, idleMsMin } from '../../gateway/model/idle.ts';
 import { linesOption, tailOption } from '../../tasks/cli/commands.ts';
@@ -181,7 +181,7 @@ function defineGatewayFlags(command: MusterCommand): void {
     .optionsGroup('Gateway:')
     .option('--auth', 'admit only signed-in users and API keys')
     .addOption(
-      choiceOption('--auth-role <role>', 'admit only this role and higher ones', [...apiRoles]),
+      choiceOption('--auth-role <role>', 'admit only this role and higher ones', [...clusterRoles]),
     )
     .repeated('--auth-user <name>', 'admit only this user, or an API key as key:NAME')
     .option('--no-auth', 'admit everyone again')

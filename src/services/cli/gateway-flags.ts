@@ -1,5 +1,5 @@
 /** Converts the gateway flags of `muster deploy` and `muster services update` to API fields. */
-import type { ApiRole } from '../../domain/roles.ts';
+import type { ClusterRole } from '../../domain/roles.ts';
 import type { GatewaySettings } from '../../gateway/model/settings.ts';
 import { MusterError } from '../../lib/errors.ts';
 
@@ -7,7 +7,7 @@ import { MusterError } from '../../lib/errors.ts';
 export interface GatewayFlags {
   readonly sticky?: boolean;
   readonly auth?: boolean;
-  readonly authRole?: ApiRole;
+  readonly authRole?: ClusterRole;
   readonly authUser?: readonly string[];
   readonly domain?: readonly string[] | false;
   readonly model?: readonly string[] | false;

@@ -70,6 +70,7 @@ import {
 } from './gateway-settings.ts';
 import type { Services } from './services.ts';
 import { servicesUse, specUsers, type TaskCreators } from './spec-references.ts';
+import { serviceSummary } from './summary.ts';
 
 /**
  * Resolves an image name to a reference pinned by its current digest. Resolves with null if there
@@ -124,9 +125,13 @@ export class ServiceOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    list: async (page) => {
+    list: async (page, { caller }) => {
       const byName = this.#deps.services.all.toSorted((a, b) => compareNames(a.name, b.name));
-      return pageOf(await this.#viewsWithPorts(byName), page);
+      const views = await this.#viewsWithPorts(byName);
+      const visible = byName.map((one, at) =>
+        this.#visible(caller, one, views[at] ?? this.#view(one)),
+      );
+      return pageOf(visible, page);
     },
     visits: async ({ service, limit = 100 }, { caller }) => {
       if (service === undefined) this.#deps.access.require(caller, 'service.readAllVisits');
@@ -145,7 +150,7 @@ export class ServiceOperations {
         ready_at: isoTimeOrNull(version.provenAt ?? null),
       }));
       const more = { spec, tasks: this.#replicas(service), previous_versions: versions };
-      return { ...(view ?? this.#view(service)), ...more };
+      return this.#visible(caller, service, { ...(view ?? this.#view(service)), ...more });
     },
     deploy: async (request, { caller, commit }) => {
       const { service, related } = (await this.prepare(request, caller))();
@@ -282,12 +287,24 @@ export class ServiceOperations {
   }
 
   /** Builds the views of services, each with its replicas. */
-  async detailedViews(services: readonly ServiceRecord[]): Promise<ServiceView[]> {
+  async detailedViews(
+    caller: AuthenticatedCaller,
+    services: readonly ServiceRecord[],
+  ): Promise<ServiceView[]> {
     const views = await this.#viewsWithPorts(services);
-    return services.map((service, at) => ({
-      ...(views[at] ?? this.#view(service)),
-      tasks: this.#replicas(service),
-    }));
+    return services.map((service, at) =>
+      this.#visible(caller, service, {
+        ...(views[at] ?? this.#view(service)),
+        tasks: this.#replicas(service),
+      }),
+    );
+  }
+
+  /** Reduces a view to its summary unless the caller may read the service. */
+  #visible(caller: AuthenticatedCaller, service: ServiceRecord, view: ServiceView): ServiceView {
+    const { access, granted } = this.#deps;
+    const isGranted = granted.coversService(caller, service.name);
+    return access.mayRead(caller, service, isGranted) ? view : serviceSummary(view);
   }
 
   /**

@@ -1,7 +1,7 @@
 /** Controller module that predicts the effects of a node's failure on tasks and services. */
 
 import type { ControllersView } from '../../controllers/api.ts';
-import { type TaskRecord, taskTitle } from '../../domain/tasks/records.ts';
+import { publicTitle, type TaskRecord } from '../../domain/tasks/records.ts';
 import type { NodeDirectory } from '../../nodes/controller/directory.ts';
 import type { ControllerModule } from '../../platform/controller/module.ts';
 import { tieToNode } from '../../scheduler/after-attempt.ts';
@@ -37,7 +37,7 @@ export function failurePlanModule({
       service?.project !== undefined && !service.isEach && pinOf(task.spec) === node.id;
     return {
       taskId: task.id,
-      name: service?.name ?? taskTitle(spec),
+      name: service?.name ?? publicTitle(spec),
       demand: { ...demand, group: service?.id ?? null, voters: dispatcher.votersOf(task.id) },
       tie: service?.isEach
         ? 'each node has its own replica'

@@ -1,13 +1,14 @@
 /** Applies grants to the references in specs, and stops the work whose owner has lost a grant. */
 
-import type { Authoriser } from '../../access/controller.ts';
+import type { Actor, Authoriser } from '../../access/controller.ts';
 import type { Use } from '../../access/model/conditions.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { type GrantKind, type Resource } from '../../accounts/model/grants.ts';
+import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
-import type { Owned } from '../../lib/principals.ts';
+import { type Owned, ownedBy } from '../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { placementRole } from '../../scheduler/placement/demand.ts';
@@ -54,6 +55,21 @@ export class GrantedAccess {
   isGranted({ kind, name, access }: Reference, request: AdmissionRequest): boolean {
     const resource = this.resourceOf(kind, name);
     return resource !== undefined && this.#deps.grants.allows(resource, workOf(request), access);
+  }
+
+  /** Whether the caller has a grant on the service. */
+  coversService({ principal }: Actor, name: string): boolean {
+    const service = this.resourceOf('service', name);
+    const grantee = { ...ownedBy(principal), createdAt: 0 };
+    return service !== undefined && this.#deps.grants.allows(service, grantee, 'read');
+  }
+
+  /** Whether the task is a replica of a service on which the caller has a grant. */
+  coversReplica(caller: Actor, { spec, group }: Pick<TaskRecord, 'spec' | 'group'>): boolean {
+    const service = this.#deps.services.find(spec.name ?? '');
+    return (
+      service !== undefined && service.id === group?.id && this.coversService(caller, service.name)
+    );
   }
 
   /** Returns the facts that the access rules read about a reference to `target`. */

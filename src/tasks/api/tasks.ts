@@ -80,6 +80,14 @@ const Checkpoint = Type.Object(
   { description: 'the stored checkpoint; absent if the task has no checkpoint directory' },
 );
 
+/** Marks a view from which everything but a fixed list of fields has been omitted or emptied. */
+export const IsSummary = Type.Optional(
+  Type.Boolean({
+    description:
+      'true if the caller may not read this work; its command, reasons, outputs and spec are then empty or absent',
+  }),
+);
+
 export const Task = namedObject('Task', {
   id: Type.String(),
   name: nullable(Type.String()),
@@ -121,6 +129,7 @@ export const Task = namedObject('Task', {
     Type.String({ description: 'id of the earlier task whose result this task has reused' }),
   ),
   policy_warnings: PolicyWarnings,
+  is_summary: IsSummary,
   /**
    * This field and the following ones are returned only for a single task. Attempts are listed
    * oldest first.

@@ -12,7 +12,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
+import { IsSummary, PolicyWarnings, Spec, Task, waitMsMax } from '../api/tasks.ts';
 
 export const arrayStates = ['queued', 'running', 'completed', 'failed', 'cancelled'] as const;
 
@@ -40,6 +40,7 @@ export const JobArray = namedObject('JobArray', {
   }),
   created_at: Time,
   policy_warnings: PolicyWarnings,
+  is_summary: IsSummary,
   ended_at: nullable(Time),
   is_owner: Type.Optional(
     Type.Boolean({ description: 'whether the caller owns the job array; omitted in lists' }),

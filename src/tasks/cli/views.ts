@@ -156,6 +156,7 @@ export const taskView = viewOf<TaskView>('id', {
   spec: [],
   attempts: [],
   policy_warnings: [],
+  is_summary: [],
 });
 
 export const attemptColumns = columnsOf<AttemptView>({

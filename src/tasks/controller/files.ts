@@ -165,7 +165,7 @@ export class FileOperations {
     taskId: string,
     path: string,
   ): Promise<BlobContent> {
-    const task = await this.#deps.tasks.find(taskId, caller);
+    const task = await this.#deps.tasks.findReadable(caller, taskId);
     const output = task.outcome?.outputs?.find((file) => file.path === path);
     if (output !== undefined) return await this.openBlob(caller, output.sha256);
     throw new MusterError('NOT_FOUND', 'the task has no such output file', {

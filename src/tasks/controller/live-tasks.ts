@@ -1,5 +1,6 @@
 /** Live feeds of the task list, which send a page and then its changes. */
 
+import type { Actor } from '../../access/controller.ts';
 import { endedStates, type TaskState } from '../../domain/tasks/states.ts';
 import type { Events } from '../../events/controller.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
@@ -16,7 +17,7 @@ import type { LiveTaskTotals, LiveTaskView, TaskView } from '../api/tasks.ts';
 export interface LiveTaskOperationsDeps {
   readonly clock: Clock;
   readonly events: Events;
-  read(filter: TaskFilter, page: Page): Promise<Paged<TaskView>>;
+  read(reader: Actor, filter: TaskFilter, page: Page): Promise<Paged<TaskView>>;
 }
 
 const columns: readonly (keyof LiveTaskView)[] = [
@@ -49,11 +50,15 @@ const columns: readonly (keyof LiveTaskView)[] = [
 /** Maximum number of characters of a command to send. */
 const commandLengthMax = 1000;
 
-/** Serves live pages of the task list. */
-export class LiveTaskOperations extends SharedFeeds<{
+interface Selection {
+  /** The rows depend on the principal, so only its own clients share a feed. */
+  readonly reader: Actor;
   readonly filter: TaskFilter;
   readonly page: Page;
-}> {
+}
+
+/** Serves live pages of the task list. */
+export class LiveTaskOperations extends SharedFeeds<Selection> {
   readonly counts: LiveCounts;
 
   constructor(deps: LiveTaskOperationsDeps) {
@@ -64,8 +69,8 @@ export class LiveTaskOperations extends SharedFeeds<{
       updateEvent: 'task_update',
       noun: 'task',
       counts,
-      tablesFor: ({ filter, page }) => {
-        const { tasks, totals } = new TaskList(deps, filter, page);
+      tablesFor: (selection) => {
+        const { tasks, totals } = new TaskList(deps, selection);
         return { tasks, totals };
       },
     });
@@ -78,16 +83,14 @@ class TaskList {
   readonly tasks: FeedTable;
   readonly totals: FeedTable;
   readonly #deps: LiveTaskOperationsDeps;
-  readonly #filter: TaskFilter;
-  readonly #page: Page;
+  readonly #selection: Selection;
   #lastEvent = -1;
   #rows: readonly LiveTaskView[] = [];
   #total = 0;
 
-  constructor(deps: LiveTaskOperationsDeps, filter: TaskFilter, page: Page) {
+  constructor(deps: LiveTaskOperationsDeps, selection: Selection) {
     this.#deps = deps;
-    this.#filter = filter;
-    this.#page = page;
+    this.#selection = selection;
     const rows = new LiveTable<LiveTaskView>(columns, ({ id }) => id);
     const totals = new LiveTable<LiveTaskTotals>(['total_items'], () => '');
     this.tasks = feedTable(rows, () => this.#read());
@@ -97,7 +100,7 @@ class TaskList {
   async #read(): Promise<readonly LiveTaskView[]> {
     const { last } = this.#deps.events;
     if (last === this.#lastEvent) return this.#rows;
-    const { items, total } = await readRunningFirst(this.#deps, this.#filter, this.#page);
+    const { items, total } = await readRunningFirst(this.#deps, this.#selection);
     this.#lastEvent = last;
     this.#total = total;
     this.#rows = items.map((task, position) => ({
@@ -119,8 +122,7 @@ const sections: readonly (readonly TaskState[])[] = [
 /** Reads one page of the list. Each section has its own query, so that the store need not sort. */
 async function readRunningFirst(
   deps: LiveTaskOperationsDeps,
-  filter: TaskFilter,
-  { offset, limit }: Page,
+  { reader, filter, page: { offset, limit } }: Selection,
 ): Promise<Paged<TaskView>> {
   // A task that changes state between two queries is returned twice or not at all. The event of that
   // change causes another read.
@@ -131,7 +133,7 @@ async function readRunningFirst(
     const states = section.filter((state) => wanted.length === 0 || wanted.includes(state));
     if (states.length === 0) continue;
     const rest = { offset: Math.max(0, offset - total), limit: limit - tasks.size };
-    const found = await deps.read({ ...filter, states }, rest);
+    const found = await deps.read(reader, { ...filter, states }, rest);
     for (const task of found.items) tasks.set(task.id, task);
     total += found.total;
   }

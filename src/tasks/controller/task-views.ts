@@ -3,6 +3,7 @@
 import { attemptReasonCodes } from '../../domain/tasks/outcome.ts';
 import type { AttemptRecord, TaskRecord } from '../../domain/tasks/records.ts';
 import type { VolumeMount } from '../../domain/tasks/spec.ts';
+import { pick } from '../../lib/pick.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
 import type { Estimate } from '../../scheduler/placement/run-history.ts';
 import type { AttemptView, EstimateView, TaskView } from '../api/tasks.ts';
@@ -12,7 +13,7 @@ const priorityNames = ['normal', 'low', 'normal', 'high', 'urgent'] as const;
 /** Returns the name of the node with this id, or null if the node is no longer known. */
 export type NodeNames = (nodeId: string) => string | null;
 
-/** The summary view, used in lists and in the response to a submission. */
+/** The view in lists and in the response to a submission. */
 export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
   const { spec, outcome } = task;
   const reasonCode = attemptReasonCodes.find((known) => known === outcome?.reason_code);
@@ -48,6 +49,41 @@ export function taskView(task: TaskRecord, nodeNames: NodeNames): TaskView {
     stdout_bytes: outcome?.stdout?.size_bytes ?? 0,
     stderr_bytes: outcome?.stderr?.size_bytes ?? 0,
     ...(outcome?.reused_from && { reused_from: outcome.reused_from.task_id }),
+  };
+}
+
+/** The fields of a task that every viewer may see. */
+const summaryFields = [
+  'id',
+  'name',
+  'state',
+  'owner',
+  'priority',
+  'driver',
+  'node',
+  'node_id',
+  'attempt',
+  'retries',
+  'exit_code',
+  'signal',
+  'created_at',
+  'started_at',
+  'ended_at',
+  'execution_ms',
+  'isolation_level',
+  'usage',
+  'array',
+  'group',
+  'index',
+  'is_replica',
+] as const;
+
+/** The view for a caller who may not read the task. A reason can quote the task's output. */
+export function taskSummary(task: TaskView): TaskView {
+  return {
+    ...pick(task, summaryFields),
+    ...{ reason: null, command: [], outputs: [], outputs_missing: false },
+    ...{ stdout_bytes: 0, stderr_bytes: 0, is_summary: true },
   };
 }
 

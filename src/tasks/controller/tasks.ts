@@ -2,7 +2,7 @@
 
 import { createHash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
-import type { Authoriser } from '../../access/controller.ts';
+import type { Actor, Authoriser } from '../../access/controller.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import type { Enrolment } from '../../cluster/enrolment/controller/enrolment.ts';
 import type { AdmittedSpec } from '../../domain/tasks/admitted-spec.ts';
@@ -54,6 +54,7 @@ import {
   estimateView,
   type NodeNames,
   taskDetailView,
+  taskSummary,
   taskView,
   withoutSecrets,
 } from './task-views.ts';
@@ -62,6 +63,8 @@ import type { Uploads } from './uploads.ts';
 export interface TaskOperationsDeps {
   readonly admission: Admission;
   readonly access: Authoriser;
+  /** Whether a grant gives the caller access to the task. */
+  readonly isGranted: (caller: Actor, task: TaskRecord) => boolean;
   readonly nodeDirectory: NodeDirectory;
   readonly links: Links;
   readonly queue: Queue;
@@ -200,14 +203,14 @@ export class TaskOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    list: async (query) => {
+    list: async (query, { caller }) => {
       const { since, after, sort: order = 'newest' } = query;
       const filter = {
         ...taskFilterOf(query),
         ...(since !== undefined && { createdSince: timeOf(since) }),
       };
       const cursor = after === undefined ? {} : { after };
-      return await this.read(filter, { ...sliceOf(query), order, ...cursor });
+      return await this.read(caller, filter, { ...sliceOf(query), order, ...cursor });
     },
     show: async ({ id }, { caller }) => await this.#detail(caller, await this.find(id, caller)),
     plan: (request, { caller }) => {
@@ -225,7 +228,7 @@ export class TaskOperations {
       return { ...plan, ...(estimate && { estimate: estimateView(estimate, null) }) };
     },
     explain: async ({ id, limit }, { caller }) => {
-      const task = await this.find(id, caller);
+      const task = await this.findReadable(caller, id);
       const { summary, nodes } = await this.#deps.queue.explain(task.id);
       const cancellation = this.#pendingCancellation(task);
       return {
@@ -272,13 +275,19 @@ export class TaskOperations {
     },
   };
 
-  async read(filter: TaskFilter, page: TaskPage): Promise<Paged<TaskView>> {
+  async read(caller: Actor, filter: TaskFilter, page: TaskPage): Promise<Paged<TaskView>> {
     const nodeId = filter.nodeId && this.#nodeId(filter.nodeId);
     const { items, total } = await this.#deps.queue.tasks(
       nodeId === undefined ? filter : { ...filter, nodeId },
       page,
     );
-    return { items: items.map((task) => this.view(task)), total };
+    const viewOf = (task: TaskRecord) =>
+      this.#mayRead(caller, task) ? this.view(task) : taskSummary(this.view(task));
+    return { items: items.map(viewOf), total };
+  }
+
+  #mayRead(caller: Actor, task: TaskRecord): boolean {
+    return this.#deps.access.mayRead(caller, task, this.#deps.isGranted(caller, task));
   }
 
   async #waitUntilEnded(id: string, timeoutMs: number, abortSignal: AbortSignal): Promise<void> {
@@ -356,6 +365,17 @@ export class TaskOperations {
     return await findTask(this.#deps, text, caller, states);
   }
 
+  /** Like `find`, but rejects with PERMISSION_DENIED if the caller may see only the task's summary. */
+  async findReadable(
+    caller: AuthenticatedCaller,
+    text: string,
+    states?: readonly TaskState[],
+  ): Promise<TaskRecord> {
+    const task = await this.find(text, caller, states);
+    this.#deps.access.requireRead(caller, task, this.#deps.isGranted(caller, task));
+    return task;
+  }
+
   /**
    * Like `find`, but rejects with PERMISSION_DENIED unless the caller is the owner or an operator.
    */
@@ -397,6 +417,7 @@ export class TaskOperations {
   }
 
   async #detail(caller: AuthenticatedCaller, task: TaskRecord): Promise<TaskView> {
+    if (!this.#mayRead(caller, task)) return { ...taskSummary(this.view(task)), is_owner: false };
     const attempts = await this.#deps.queue.attempts(task);
     const found = taskDetailView(task, attempts, this.#nodeName);
     const { queue, clock } = this.#deps;

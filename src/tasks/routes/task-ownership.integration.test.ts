@@ -78,7 +78,7 @@ test('isolation weaker than the sandbox requires the operator role', async () =>
   await submit(ownKey, { isolation: 'sandbox' });
 });
 
-test('an API key can manage the tasks of the user who created it', async () => {
+test('only a personal key can manage the tasks of the user who created it', async () => {
   const local = new TestClient(`${cluster.home}/muster.sock`);
   const credentials = { name: 'alice', password: 'correct horse battery' };
   await local.call('POST', '/api/v1/users', { json: { ...credentials, role: 'admin' } });
@@ -90,14 +90,13 @@ test('an API key can manage the tasks of the user who created it', async () => {
   const json = { command: ['true'], queue_if_unsatisfiable: true };
   const created = await client.call('POST', '/api/v1/tasks', { ...alice, json });
   const { id }: TaskView = created.json.data;
-  const named = { name: 'script', role: 'submitter' };
-  const key = (await client.call('POST', '/api/v1/keys', { ...alice, json: named })).json.data[
-    'key'
-  ];
-  assert.equal(
-    (await client.call('POST', `/api/v1/tasks/${id}/cancel`, { key, json: {} })).status,
-    200,
-  );
+  const cancelWith = async (name: string, personal: boolean) => {
+    const named = { name, role: 'submitter', personal };
+    const { key } = (await client.call('POST', '/api/v1/keys', { ...alice, json: named })).json
+      .data;
+    return (await client.call('POST', `/api/v1/tasks/${id}/cancel`, { key, json: {} })).status;
+  };
+  assert.deepEqual([await cancelWith('script', false), await cancelWith('own', true)], [403, 200]);
 });
 
 test('a new key with the name of a removed key does not own its tasks', async () => {

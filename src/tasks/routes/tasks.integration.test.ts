@@ -382,9 +382,8 @@ test('only the owner and admins see environment variable values', async () => {
     const response = await client.call('GET', `/api/v1/tasks/${id}`, { key: apiKey });
     return (response.json.data as TaskView).spec?.env;
   };
-  for (const role of ['viewer', 'operator'] as const) {
-    assert.deepEqual(await see(await cluster.key(role)), { TOKEN: '***' });
-  }
+  assert.equal(await see(await cluster.key('viewer')), undefined);
+  assert.deepEqual(await see(await cluster.key('operator')), { TOKEN: '***' });
   for (const one of [key, await cluster.key('admin')]) {
     assert.deepEqual(await see(one), { TOKEN: 's3cret' });
   }

@@ -124,18 +124,15 @@ export function taskStream(app: App, live: LiveTaskOperations, stopping: AbortSi
     async (request, reply) => {
       const { query } = request;
       const { page, page_size: size, limit: framesMax = Number.POSITIVE_INFINITY } = query;
+      const caller = authenticatedCaller(request.caller);
+      const { id, actor, role } = caller.principal;
       const selection = {
+        reader: { principal: { id, actor, role } },
         filter: taskFilterOf(query),
         page: { offset: (page - 1) * size, limit: size },
       };
       return await sendLive({ request, reply, stopping, framesMax }, (follower, signal) =>
-        live.follow(
-          authenticatedCaller(request.caller),
-          selection,
-          lastIdOf(request),
-          follower,
-          signal,
-        ),
+        live.follow(caller, selection, lastIdOf(request), follower, signal),
       );
     },
   );

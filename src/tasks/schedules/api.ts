@@ -9,7 +9,7 @@ import {
   namedObject,
   refTo,
 } from '../../platform/http/api/endpoint.ts';
-import { PolicyWarnings, Spec } from '../api/tasks.ts';
+import { IsSummary, PolicyWarnings, Spec } from '../api/tasks.ts';
 import { missedRuns, overlaps } from './model/schedule.ts';
 
 const Cron = Type.String({
@@ -43,6 +43,7 @@ export const Schedule = namedObject('Schedule', {
   last_state: nullable(Type.String({ description: 'state of the last task' })),
   owner: Type.String(),
   command: Texts,
+  is_summary: IsSummary,
   created_at: Time,
   policy_warnings: PolicyWarnings,
 });

@@ -96,6 +96,7 @@ const scheduleView = viewOf<ScheduleView>('id', {
   owner: [],
   created_at: [],
   policy_warnings: [],
+  is_summary: [],
 });
 
 export const listSchedules = listing(

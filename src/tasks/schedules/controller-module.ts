@@ -4,6 +4,7 @@ import type { Authoriser } from '../../access/controller.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { MusterError } from '../../lib/errors.ts';
+import { pick } from '../../lib/pick.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { ownedBy } from '../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../lib/wall-time.ts';
@@ -71,9 +72,11 @@ export function scheduleOperations(
     return view(await schedules.save({ ...schedule, isPaused }, commit));
   };
   return {
-    list: (page) => {
+    list: (page, { caller }) => {
       const { items, total } = pageOf(schedules.all, page);
-      return { items: items.map(view), total };
+      const visible = (one: ScheduleRecord) =>
+        access.mayRead(caller, one) ? view(one) : summaryOf(view(one));
+      return { items: items.map(visible), total };
     },
     create: async (request, { caller, commit }) => {
       const { cron, zone = 'UTC', overlap = 'skip', missed = 'run' } = request;
@@ -135,6 +138,28 @@ function viewOf(
     command: spec.command,
     created_at: isoTime(schedule.createdAt),
   };
+}
+
+/** The fields of a schedule that every viewer may see. */
+const summaryFields = [
+  'id',
+  'name',
+  'owner',
+  'cron',
+  'zone',
+  'overlap',
+  'missed',
+  'is_paused',
+  'next_at',
+  'runs',
+  'skipped',
+  'last_task_id',
+  'last_state',
+  'created_at',
+] as const;
+
+function summaryOf(schedule: ScheduleView): ScheduleView {
+  return { ...pick(schedule, summaryFields), command: [], is_summary: true };
 }
 
 function neverDue(cron: string): MusterError {

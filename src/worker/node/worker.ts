@@ -11,7 +11,7 @@ import { Readable } from 'node:stream';
 import type { IsolationLevel } from '../../domain/runtimes/isolation.ts';
 import type { Assignment } from '../../domain/tasks/assignment.ts';
 import type { Readiness } from '../../domain/tasks/outcome.ts';
-import { taskTitle } from '../../domain/tasks/records.ts';
+import { publicTitle } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
 import { mountedVolumesOf } from '../../domain/tasks/storage-spec.ts';
 import type { AttemptKey, DriverCapabilities, DriverExit } from '../../drivers/ports.ts';
@@ -224,7 +224,7 @@ export class Worker {
   summaries(): AttemptSummary[] {
     return [...this.#attempts.values()].map(({ assignment: { taskId, attempt, spec } }) => {
       const { milliCpus, memoryBytes } = demandOf(spec).resources;
-      const title = taskTitle(spec);
+      const title = publicTitle(spec);
       return { task_id: taskId, attempt, title, milli_cpus: milliCpus, memory_bytes: memoryBytes };
     });
   }

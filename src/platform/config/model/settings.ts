@@ -515,6 +515,12 @@ const table = [
       'accounts and groups that sign in with the viewer role; an account that matches several roles gets the highest',
   },
   {
+    key: 'pam.guests',
+    kind: 'accounts',
+    default: '',
+    description: 'accounts and groups that can sign in only to services',
+  },
+  {
     key: 'oidc.issuer',
     kind: 'endpoint',
     description: 'issuer URL of the OpenID Connect provider for single sign-on; default: none',
@@ -565,6 +571,12 @@ const table = [
     default: '',
     description:
       'users of the provider who get the viewer role; a user who matches several roles gets the highest',
+  },
+  {
+    key: 'oidc.guests',
+    kind: 'members',
+    default: '',
+    description: 'users of the provider who can sign in only to services',
   },
   {
     key: 'upgrade.remote',

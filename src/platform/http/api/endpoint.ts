@@ -159,6 +159,7 @@ export function pageOf<Item>(
 
 /** Maps each access level that a route can require to its description in the OpenAPI document. */
 export const roleRequirements = {
+  guest: 'Requires any role, including `guest`.',
   viewer: 'Requires the `viewer` role.',
   submitter: 'Requires the `submitter` role.',
   owner:

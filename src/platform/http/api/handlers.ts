@@ -123,6 +123,7 @@ export function roleFor(
   caller: Caller,
 ): ApiRole | null {
   switch (requirement) {
+    case 'guest':
     case 'viewer':
     case 'submitter':
     case 'operator':
@@ -133,7 +134,7 @@ export function roleFor(
       return 'submitter';
     case 'admin or self':
       return 'name' in input && caller.principal?.actor === `user:${String(input.name)}`
-        ? 'viewer'
+        ? 'guest'
         : 'admin';
     case 'local':
       requireLocal(caller);

@@ -12,7 +12,7 @@ const caller = (actor: string) =>
   }) as const;
 
 test('one caller cannot use up all event stream slots', async () => {
-  const events = new EventOperations(new Events('abc'));
+  const events = new EventOperations(new Events('abc'), () => true);
   const stopping = new AbortController();
   const follow = (actor: string) =>
     events.follow(

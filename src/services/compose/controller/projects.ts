@@ -35,14 +35,17 @@ export class ProjectOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    list: async (page) => {
+    list: async (page, { caller }) => {
       const { items, total } = pageOf(
         this.#deps.services.projects.toSorted((a, b) => compareNames(a.name, b.name)),
         page,
       );
-      return { total, items: await Promise.all(items.map((project) => this.#view(project))) };
+      return {
+        total,
+        items: await Promise.all(items.map((project) => this.#view(caller, project))),
+      };
     },
-    show: ({ id }) => this.#view(this.#find(id)),
+    show: ({ id }, { caller }) => this.#view(caller, this.#find(id)),
     // The YAML parser is loaded on first use, because most controllers never need it.
     plan: async (request, { caller }) => {
       const { Deployment } = await import('./deployment.ts');
@@ -51,7 +54,7 @@ export class ProjectOperations {
     deploy: async (request, { caller, commit }) => {
       const { Deployment } = await import('./deployment.ts');
       const plan = await new Deployment(this.#deps, request, caller).apply(commit);
-      return { plan, project: await this.#view(this.#find(plan.name)) };
+      return { plan, project: await this.#view(caller, this.#find(plan.name)) };
     },
     stop: ({ id }, call) =>
       this.#change(id, call, (service) => ({ ...service, isStopped: true, isAsleep: false })),
@@ -84,6 +87,7 @@ export class ProjectOperations {
       const related = unused.map((name) => secrets.deletion(name));
       await services.saveProject(id, null, { removed, related }, commit);
       return await this.#view(
+        caller,
         project,
         removed.map((service) => ({ ...service, isStopped: true })),
       );
@@ -98,7 +102,7 @@ export class ProjectOperations {
     const { services } = this.#deps;
     const project = this.#findAuthorised(caller, id);
     await services.saveProject(id, project, { saved: services.inProject(id).map(change) }, commit);
-    return await this.#view(project);
+    return await this.#view(caller, project);
   }
 
   /** Throws CONFLICT if a volume has left the project's node, because the service would wait forever. */
@@ -140,12 +144,13 @@ export class ProjectOperations {
   }
 
   async #view(
+    caller: AuthenticatedCaller,
     project: ProjectRecord,
     records = this.#deps.services.inProject(project.name),
   ): Promise<ProjectView> {
     const { operations, volumes, secrets, queue } = this.#deps;
     const { name, owner, nodeId, copies } = project;
-    const views = await operations.detailedViews(records);
+    const views = await operations.detailedViews(caller, records);
     const ofImages = records.flatMap((service) =>
       volumeNamesOf(service).filter((volume) =>
         service.imageVolumes?.some((one) => volume.startsWith(one)),

@@ -275,6 +275,7 @@ const arrayView = viewOf<JobArrayView>('id', {
   outputs_keyed_by: [],
   is_owner: [],
   policy_warnings: [],
+  is_summary: [],
 });
 
 export const showArray = showing(arrayView, (cli, id) => cli.request('GET /arrays/:id', { id }));

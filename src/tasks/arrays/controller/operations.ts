@@ -9,6 +9,7 @@ import type { TaskRecord } from '../../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../../domain/tasks/spec.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { isArrayId } from '../../../lib/ids.ts';
+import { pick } from '../../../lib/pick.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { ownedBy } from '../../../lib/principals.ts';
 import { isoTime, isoTimeOrNull } from '../../../lib/wall-time.ts';
@@ -51,6 +52,25 @@ import { endStateOf, type JobArrays } from './arrays.ts';
 /** Number of elements to validate before yielding to the event loop. */
 const validationBatchSize = 500;
 
+/** The fields of a job array that every viewer may see. */
+const summaryFields = [
+  'id',
+  'name',
+  'state',
+  'owner',
+  'count',
+  'is_multi_node',
+  'done',
+  'failed',
+  'cancelled',
+  'running',
+  'max_running',
+  'remaining_ms',
+  'outputs_keyed_by',
+  'created_at',
+  'ended_at',
+] as const;
+
 export interface ArrayOperationsDeps {
   readonly access: Authoriser;
   readonly admission: Admission;
@@ -87,16 +107,16 @@ export class ArrayOperations {
   }
 
   readonly endpoints: Operations<typeof endpoints, Call> = {
-    list: (page) => {
+    list: (page, { caller }) => {
       const { items, total } = pageOf(this.#deps.arrays.all.toReversed(), page);
-      return { items: items.map((array) => this.#view(array)), total };
+      return { items: items.map((array) => this.#viewFor(caller, array)), total };
     },
     show: ({ id }, { caller }) => {
       const named = isArrayId(id)
         ? undefined
         : newestNamed(this.#deps.arrays.all, id, caller.principal.actor);
       const array = named ?? this.#find(id);
-      return { ...this.#view(array), is_owner: this.#deps.access.owns(caller, array) };
+      return { ...this.#viewFor(caller, array), is_owner: this.#deps.access.owns(caller, array) };
     },
     submit: async (submission, { caller, commit }) => {
       const { arrays, access } = this.#deps;
@@ -108,14 +128,17 @@ export class ArrayOperations {
       const warnings = this.#deps.tasks.policyWarnings(caller, [array.spec]);
       return { ...this.#view(await arrays.add(array, commit)), ...warnings };
     },
-    wait: async ({ id, timeout_ms: timeoutMs }, { abortSignal }) => {
+    wait: async ({ id, timeout_ms: timeoutMs }, { caller, abortSignal }) => {
       const array = this.#find(id);
       const hasFinished = () => this.#deps.arrays.progressOf(array).endedAt !== null;
       await this.#until(id, async () => hasFinished(), timeoutMs, abortSignal());
-      return this.#view(this.#find(id));
+      return this.#viewFor(caller, this.#find(id));
     },
-    results: async ({ id, order = 'ended', after, timeout_ms: timeoutMs = 0 }, { abortSignal }) => {
-      const array = this.#find(id);
+    results: async (
+      { id, order = 'ended', after, timeout_ms: timeoutMs = 0 },
+      { caller, abortSignal },
+    ) => {
+      const array = this.#findReadable(caller, id);
       const by = order === 'ended' ? 'rank' : 'index';
       // A retry of a multi-node job replaces all earlier results.
       const { since } = this.#deps.arrays.progressOf(array);
@@ -162,7 +185,7 @@ export class ArrayOperations {
   /** Opens the results of an array as a ZIP archive. The size is not known in advance. */
   openArchive(caller: AuthenticatedCaller, id: string): ArrayArchive {
     const { arrays, tasks } = this.#deps;
-    const array = this.#find(id);
+    const array = this.#findReadable(caller, id);
     const nodes = new PortableNames();
     const isByNode = filesBy(array) === 'node';
     const directoryOf = (task: TaskRecord) => {
@@ -368,6 +391,18 @@ export class ArrayOperations {
     const array = this.#deps.arrays.find(id.toLowerCase());
     if (array !== undefined) return array;
     throw noSuch('array', id, []);
+  }
+
+  #findReadable(caller: AuthenticatedCaller, id: string): ArrayRecord {
+    const array = this.#find(id);
+    this.#deps.access.requireRead(caller, array);
+    return array;
+  }
+
+  #viewFor(caller: AuthenticatedCaller, array: ArrayRecord): JobArrayView {
+    const view = this.#view(array);
+    if (this.#deps.access.mayRead(caller, array)) return view;
+    return { ...pick(view, summaryFields), reason: null, command: [], is_summary: true };
   }
 
   #findForUpdate(caller: AuthenticatedCaller, id: string): ArrayRecord {

@@ -101,9 +101,9 @@ export class LogOperations {
     this.#quota = quota;
   }
 
-  /** Finds the task whose log is requested, by id, id prefix or name. */
+  /** Finds the task whose log is requested, by id, id prefix or name. Rejects with PERMISSION_DENIED. */
   async find(taskId: string, caller: AuthenticatedCaller): Promise<TaskRecord> {
-    return await this.#tasks.find(taskId, caller);
+    return await this.#tasks.findReadable(caller, taskId);
   }
 
   /** Like `Logs.read`, within the caller's quota. Resolves with the latest view of the task. */

@@ -68,8 +68,8 @@ export class ReceiptOperations {
       ),
     compare: async ({ id, with: otherId }, { caller }) => {
       const { tasks } = this.#deps;
-      const first = await tasks.find(id, caller, endedStates);
-      const second = await tasks.find(otherId, caller, endedStates);
+      const first = await tasks.findReadable(caller, id, endedStates);
+      const second = await tasks.findReadable(caller, otherId, endedStates);
       const results = [await this.#comparable(first), await this.#comparable(second)] as const;
       return { task_id: first.id, other_task_id: second.id, differences: differences(...results) };
     },

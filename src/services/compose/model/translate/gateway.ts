@@ -1,5 +1,5 @@
 /** Translates the gateway settings of a project: those in `x-muster`, and those of the deployment. */
-import { apiRoles } from '../../../../domain/roles.ts';
+import { clusterRoles } from '../../../../domain/roles.ts';
 import { publicPortNames } from '../../../../domain/tasks/port-spec.ts';
 import { gatewayLimits } from '../../../../gateway/limits.ts';
 import { AccessRule } from '../../../../gateway/model/access.ts';
@@ -49,7 +49,7 @@ function readAuth(value: Value): AccessRule | null | undefined {
   for (const [key, entry] of value.entries())
     if (entry.data === null) entry.problem(`${key} is empty: give it a value, or remove it`);
   const rule: AccessRule = {};
-  assign(rule, 'role', role?.choice(...apiRoles));
+  assign(rule, 'role', role?.choice(...clusterRoles));
   assign(rule, 'users', users?.texts());
   if (users?.isList && findViolation(AccessRule, rule)) {
     users.problem(
