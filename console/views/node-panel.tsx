@@ -27,7 +27,7 @@ import { userText } from './hardware-row.ts';
 import { NodeCharts } from './node-charts.tsx';
 import { NodeFailure } from './node-failure.tsx';
 import { NodeLending } from './node-lending.tsx';
-import { ChangeTrust, MapLocalUser } from './node-trust.tsx';
+import { ChangeTrust, GatewayButton, MapLocalUser } from './node-trust.tsx';
 import { titleOf } from './task-columns.tsx';
 
 /** A node's actions, GPUs, tasks, charts, lending and system information. */
@@ -283,6 +283,9 @@ function NodeActions({
         <DialogButton label="Local user…" onClosed={onChanged}>
           {(onClose) => <MapLocalUser {...{ node, onClose }} />}
         </DialogButton>
+      )}
+      {node.trusted && !node.ephemeral && !node.roles.includes('controller') && (
+        <GatewayButton {...{ node, onChanged }} />
       )}
       <DialogButton label="Rename…" onClosed={onChanged}>
         {(onClose) => <Rename {...{ node, onClose }} />}

@@ -2,7 +2,7 @@
 import { type Signal, useSignal } from '@preact/signals';
 import type { NodeView } from '../../src/client/client.ts';
 import { request } from '../api/api.ts';
-import { Confirm, Dialog } from '../components/dialog.tsx';
+import { Confirm, ConfirmButton, Dialog } from '../components/dialog.tsx';
 import { bindField, Checkbox, SelectField, TextField } from '../components/form.tsx';
 import { sanitise } from '../model/format.ts';
 import { type LocalRoleOption, localRoleOptions } from './settings/role-options.ts';
@@ -101,10 +101,36 @@ export function ChangeTrust({
     >
       <p>
         {trusted
-          ? 'The node will run any work, receive secrets and certificates, and act as a gateway.'
+          ? 'The node will run any work, and receive secrets and certificates.'
           : 'Work that requires trust is stopped on this node and rescheduled. The node gets no more secrets or certificates, stops acting as a gateway and loses its local role.'}
       </p>
     </Confirm>
+  );
+}
+
+/** Grants or revokes the gateway role. */
+export function GatewayButton({
+  node,
+  onChanged,
+}: {
+  readonly node: NodeView;
+  readonly onChanged: () => void;
+}) {
+  const enabled = !node.roles.includes('gateway');
+  const action = enabled ? 'Grant gateway role' : 'Revoke gateway role';
+  return (
+    <ConfirmButton
+      label={`${action}…`}
+      title={`Gateway role of ${sanitise(node.name)}`}
+      action={action}
+      onClosed={onChanged}
+      onConfirm={() => request('POST /nodes/:id/gateway', { id: node.id, enabled })}
+    >
+      <p>
+        A gateway serves public domains and the services that require sign-in. It receives the
+        private keys of custom certificates, and can reach every private port.
+      </p>
+    </ConfirmButton>
   );
 }
 

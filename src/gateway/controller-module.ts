@@ -6,11 +6,13 @@ import type { Sessions } from '../accounts/controller/sessions.ts';
 import type { Enrolment } from '../cluster/enrolment/controller/enrolment.ts';
 import type { SecretBox } from '../cluster/identity/ports.ts';
 import type { ClusterCa } from '../cluster/pki/controller.ts';
+import { isGateway } from '../domain/nodes/node-record.ts';
 import { toHex } from '../lib/bytes.ts';
 import { MusterError } from '../lib/errors.ts';
 import type { LanProbe } from '../lib/ports/network.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
+import { type Restriction, recordRestrictions } from '../platform/controller/restrictions.ts';
 import type { Links } from '../platform/link/controller/links.ts';
 import type { OutgoingMessage } from '../platform/link/model/messages.ts';
 import { certificates as certificateEndpoints } from './api.ts';
@@ -62,6 +64,9 @@ export function gatewayModule(
     services.hasModels ? [{ name: modelEndpointName, domains: [] }] : [];
   const isService = (name: string) =>
     services.find(name) !== undefined || (name === modelEndpointName && services.hasModels);
+  const requiresSignIn = (name: string) =>
+    (name === modelEndpointName && services.hasModels) ||
+    services.routed.some((one) => one.name === name && one.auth !== null);
   const gatewayPorts = () =>
     [...nodeDirectory.allLive()]
       .filter(({ isUntrusted }) => !isUntrusted)
@@ -147,17 +152,35 @@ export function gatewayModule(
     return { message_type: 'custom_certificates', data: { ...obtained, certificates: all } };
   }
 
-  /** The messages that only trusted nodes receive. The link withholds them from the others. */
+  /** The messages that only gateways receive. The link withholds them from the others. */
   const secrets = (): readonly OutgoingMessage[] => [
     certificatesMessage(),
     { message_type: 'gateway_credentials', data: access.currentTable() },
   ];
+
+  function gatewayRestrictions(): readonly Restriction[] {
+    const names = enrolment
+      .listNodes()
+      .filter((node) => node.state === 'active' && !node.isUntrusted && !node.isEphemeral)
+      .flatMap((node) => (isGateway(node) ? [] : node.name));
+    const needsGateway = ({ name, domains }: (typeof services.routed)[number]) =>
+      requiresSignIn(name) || hosts.publicNames({ name, domains }).length > 0;
+    const isUsed = certificates.expiries.length > 0 || services.routed.some(needsGateway);
+    if (!isUsed || names.length === 0) return [];
+    return [
+      {
+        summary: `only gateways serve custom certificates, public domains and services with --auth, and these nodes are not gateways: ${names.join(', ')}`,
+        suggestion: 'muster nodes gateway NODE on',
+      },
+    ];
+  }
 
   const module: ControllerModule = {
     async start() {
       await certificates.start();
       await acme.start();
       access.start();
+      await recordRestrictions(context, 'gateway-role', gatewayRestrictions);
     },
     async stop() {
       relay.close();
@@ -169,11 +192,17 @@ export function gatewayModule(
       async certify_service(request, nodeId) {
         if (enrolment.node(nodeId)?.isEphemeral)
           throw new MusterError('PERMISSION_DENIED', 'an ephemeral worker cannot be a gateway');
+        const node = enrolment.node(nodeId);
+        if (requiresSignIn(request.name) && !(node && isGateway(node))) {
+          throw new MusterError('PERMISSION_DENIED', `only a gateway may serve ${request.name}`, {
+            suggestion: `an admin can run: muster nodes gateway ${node?.name ?? 'NODE'} on`,
+          });
+        }
         return await serviceCertificates.certify(request);
       },
     },
     onRegister: secrets,
-    // Resend the secrets when a member changes, because the node may have become trusted.
+    // Resend the secrets when a member changes, because the node may have become a gateway.
     onNodeChanged({ id, state }) {
       if (state === 'removed') relay.close(id);
       for (const message of secrets()) links.get(id)?.send(message);

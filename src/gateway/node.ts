@@ -169,7 +169,7 @@ export class NodeGateway {
   setRoutes(received: ServiceRoutes): void {
     const routes = mergeRoutes(this.#routes, received);
     this.#routes = routes;
-    if (routes.is_tunnel_only) {
+    if (routes.is_tunnel_only || routes.gateway_only) {
       this.setCustomCertificates({ certificates: [] });
       this.setAccessTable(emptyAccessTable);
     }

@@ -367,6 +367,21 @@ export const nodes = defineEndpoints('nodes', {
     output: refTo(NodeTrust),
     audit: ({ id, trusted }) => ({ action: trusted ? 'node.trust' : 'node.untrust', subject: id }),
   }),
+  setGateway: endpoint({
+    route: 'POST /nodes/:id/gateway',
+    summary: 'Grant or revoke the gateway role',
+    description:
+      'A gateway receives the private keys of custom certificates, serves the services that require sign-in, ' +
+      'and can reach every private port. A controller is always a gateway.',
+    role: 'admin',
+    input: { id: Id, enabled: Type.Boolean() },
+    output: refTo(Node),
+    audit: ({ id, enabled }) => ({
+      action: 'node.gateway',
+      subject: id,
+      details: enabled ? 'on' : 'off',
+    }),
+  }),
   lend: endpoint({
     route: 'POST /nodes/:id/lending',
     summary: 'Change the lending rules of a node',

@@ -219,6 +219,33 @@ test('an untrusted node gets no service certificates, custom certificates or pub
   assert.doesNotMatch(borrowed.all('service_routes'), /"db"/);
 });
 
+test('only a gateway gets custom certificates and serves a service that requires sign-in', async () => {
+  const edge = new Liar(await cluster.join('edge'));
+  const spec = { command: ['serve'], ports: { http: {} } };
+  const created = await call('POST', 'services', { name: 'wiki', spec, replicas: 0, auth: {} });
+  assert.ok(created.status < 300, created.text);
+  const routes = () =>
+    JSON.stringify(edge.received.findLast(({ message_type: type }) => type === 'service_routes'));
+  await until('the node has the table', () => /"gateway_only":\["wiki"\]/.test(routes() ?? ''));
+  assert.doesNotMatch(routes(), /"auth"/);
+  assert.equal(edge.all('custom_certificates'), '[]');
+  assert.equal(edge.all('gateway_credentials'), '[]');
+  const certify = () => edge.request('certify_service', { name: 'wiki', csr_pem: 'x' });
+  assert.equal(await certify(), 'PERMISSION_DENIED');
+
+  assert.equal((await call('POST', 'nodes/borrowed/gateway', { enabled: true })).status, 409);
+  assert.equal((await call('POST', 'nodes/edge/gateway', { enabled: true })).status, 200);
+  assert.match(edge.all('custom_certificates'), /PRIVATE KEY/);
+  assert.doesNotMatch(routes(), /gateway_only/);
+  assert.match(routes(), new RegExp(`"gateways":[^\\]]*${edge.joined.nodeId}`));
+  assert.equal(await certify(), 'INVALID_ARGUMENT');
+
+  await call('POST', 'nodes/edge/gateway', { enabled: false });
+  assert.match(routes(), /gateway_only/);
+  await call('DELETE', 'services/wiki');
+  await call('DELETE', 'nodes/edge');
+});
+
 test('clients reject the certificate of an untrusted node, and it cannot forward credentials', async (t) => {
   const { apiServer, socketPath } = await testForwardingServer(cluster, borrowed.joined);
   const [careless, local] = [new TestClient(apiServer), new TestClient(socketPath)];

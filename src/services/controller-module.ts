@@ -1,11 +1,15 @@
 /** Controller module for services: the reconciler, its endpoints and the routes sent to nodes. */
 
+import { isGateway } from '../domain/nodes/node-record.ts';
 import { taskLimits } from '../domain/tasks/limits.ts';
 import {
+  type ServiceRoutes,
   tunnelRoutes,
   withoutPortOptions,
   withoutProtectedRoutes,
+  workerRoutes,
 } from '../gateway/model/routes.ts';
+import { replicaAccessOn } from '../gateway/model/tunnel-access.ts';
 import type { NodeDirectory } from '../nodes/controller/directory.ts';
 import type { ControllerContext, ControllerModule } from '../platform/controller/module.ts';
 import type { Links } from '../platform/link/controller/links.ts';
@@ -66,24 +70,48 @@ export function servicesModule(
     wake: () => later().queue.wake(),
     addressOf: (nodeId) => nodeDirectory.addressOf(nodeId),
     mayCreateVolumes: (owner) => isBelowOwnerQuota(volumes.all, owner, taskLimits.volumesMax),
-    publishRoutes() {
-      links.nodeIds.forEach(sendRoutes);
-      onRoutesChanged();
+    publishRoutes(nodeIds) {
+      (nodeIds ?? links.nodeIds).forEach(sendRoutes);
+      if (nodeIds === undefined) onRoutesChanged();
     },
   });
+
+  /** The ids of the nodes with the gateway role, or null if they must be looked up again. */
+  let cachedGateways: string[] | null = null;
+  const gateways = () =>
+    (cachedGateways ??= nodeDirectory
+      .records()
+      .flatMap((node) => (isGateway(node) ? node.id : [])));
+
+  /** The part of the table that a node may have, and that its version understands. */
+  function visibleRoutes(
+    routes: ServiceRoutes,
+    nodeId: string,
+    features: readonly string[],
+  ): ServiceRoutes {
+    const node = nodeDirectory.live(nodeId);
+    if (node === undefined || node.isUntrusted || node.isEphemeral)
+      return tunnelRoutes(routes, nodeId);
+    const allowed = gateways().includes(nodeId) ? routes : workerRoutes(routes);
+    const guarded = features.includes(gatewayAuthFeature)
+      ? allowed
+      : withoutProtectedRoutes(allowed);
+    return features.includes('port_options') ? guarded : withoutPortOptions(guarded);
+  }
 
   function routesFor(
     nodeId: string,
     registration = nodeDirectory.live(nodeId)?.registration,
   ): OutgoingMessage[] {
-    const { routes } = services;
+    const { routes, placedLinks } = services;
     if (routes === null) return [];
-    const node = nodeDirectory.live(nodeId);
-    if (node === undefined || node.isUntrusted || node.isEphemeral)
-      return [{ message_type: 'service_routes', data: tunnelRoutes(routes, nodeId) }];
-    const features = registration?.features ?? [];
-    const guarded = features.includes(gatewayAuthFeature) ? routes : withoutProtectedRoutes(routes);
-    const data = features.includes('port_options') ? guarded : withoutPortOptions(guarded);
+    const data = {
+      ...visibleRoutes(routes, nodeId, registration?.features ?? []),
+      tunnel_access: {
+        gateways: gateways(),
+        replicas: replicaAccessOn(nodeId, routes, placedLinks.all),
+      },
+    };
     return [{ message_type: 'service_routes', data }];
   }
 
@@ -109,7 +137,13 @@ export function servicesModule(
     },
     linkHandlers: { service_used: ({ name }) => services.markUsed(name) },
     onRegister: routesFor,
-    onNodeChanged: ({ id }) => sendRoutes(id),
+    onNodeChanged(node) {
+      const hasRole = node.state === 'active' && isGateway(node);
+      if (cachedGateways === null || cachedGateways.includes(node.id) === hasRole)
+        return sendRoutes(node.id);
+      cachedGateways = null;
+      links.nodeIds.forEach(sendRoutes);
+    },
   };
   return { ...module, services };
 }

@@ -88,6 +88,7 @@ export const joining = defineEndpoints('nodes', {
       roles: Type.Optional(
         Type.Array(Type.Enum([...nodeRoles]), { minItems: 1, uniqueItems: true }),
       ),
+      gateway: Type.Optional(Type.Boolean({ description: 'adds the gateway role to `roles`' })),
       local_role: Type.Optional(localRoleField),
       untrusted,
     },

@@ -69,6 +69,17 @@ export interface NodeRecord {
   readonly price?: number | undefined;
 }
 
+/**
+ * Whether a node may hold the keys of custom certificates and assert a signed-in user. A controller always
+ * may, because it has all of the cluster's keys.
+ */
+export function isGateway({
+  roles,
+  isUntrusted,
+}: Pick<NodeRecord, 'roles' | 'isUntrusted'>): boolean {
+  return !isUntrusted && (roles.includes('gateway') || roles.includes('controller'));
+}
+
 /** The cluster in the store (collection `settings`, id `cluster`). */
 export interface ClusterRecord extends Partial<CaState> {
   /** 32 hex characters, random. */

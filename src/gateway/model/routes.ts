@@ -1,5 +1,6 @@
 /** The gateway's routing table and load balancing. The controller sends the table to every trusted node. */
 
+import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { ProjectRoutes } from '../../domain/runtimes/project-network.ts';
 import { taskLimits } from '../../domain/tasks/limits.ts';
 import { type Static, Type } from '../../lib/schema.ts';
@@ -73,6 +74,23 @@ const LinkRoute = Type.Object({
 });
 export type LinkRoute = Static<typeof LinkRoute>;
 
+const NodeIds = Type.Array(ServiceReplica.properties.node_id, { maxItems: clusterLimits.nodesMax });
+
+/** The nodes that may open tunnels to the replicas of the node that receives the table. */
+const TunnelAccess = Type.Object({
+  /** These nodes may reach every replica. */
+  gateways: NodeIds,
+  replicas: Type.Array(
+    Type.Object({
+      name: ServiceRoute.properties.name,
+      id: ServiceReplica.properties.id,
+      /** The nodes whose workloads link to this port. Absent if the port is open to all clients. */
+      node_ids: Type.Optional(NodeIds),
+    }),
+  ),
+});
+export type TunnelAccess = Static<typeof TunnelAccess>;
+
 export const ServiceRoutes = Type.Object({
   services: Type.Array(ServiceRoute, {
     maxItems: gatewayLimits.servicesMax + gatewayLimits.publishedPortsMax + 1,
@@ -100,6 +118,12 @@ export const ServiceRoutes = Type.Object({
   ),
   /** The node is untrusted or ephemeral, so its gateway serves only tunnels from trusted nodes. */
   is_tunnel_only: Type.Optional(Type.Boolean()),
+  /** Present if the node lacks the gateway role: the services that it therefore does not serve. */
+  gateway_only: Type.Optional(
+    Type.Array(ServiceRoute.properties.name, { maxItems: gatewayLimits.servicesMax + 1 }),
+  ),
+  /** Absent in the table of an older controller, which has no gateway role. */
+  tunnel_access: Type.Optional(TunnelAccess),
 });
 export type ServiceRoutes = Static<typeof ServiceRoutes>;
 
@@ -122,7 +146,18 @@ export function tunnelRoutes(
   return { services: [], links: routes, ...(pending && { pending }), is_tunnel_only: true };
 }
 
-/** The table for an older gateway, which would ignore `auth`. Only links reach the protected services. */
+/** The table for a trusted node without the gateway role, which must not assert a signed-in user. */
+export function workerRoutes(routes: ServiceRoutes): ServiceRoutes {
+  const open = withoutProtectedRoutes(routes);
+  const hidden = routes.services.filter((route) => route.auth ?? route.is_model_endpoint);
+  return {
+    ...open,
+    services: open.services.filter((route) => !route.is_model_endpoint),
+    gateway_only: hidden.map(({ name }) => name),
+  };
+}
+
+/** Omits the routes that have `auth`, which an older gateway would ignore. Links still reach them. */
 export function withoutProtectedRoutes(routes: ServiceRoutes): ServiceRoutes {
   const links = routes.links ?? [];
   const hidden = routes.services
@@ -148,6 +183,7 @@ export function mergeRoutes(previous: ServiceRoutes | null, next: ServiceRoutes)
   const services = keptOf(previous.services);
   const links = keptOf(previous.links);
   const projects = keptOf(previous.projects);
+  const granted = new Set(next.tunnel_access?.replicas.map(({ id }) => id));
   return {
     ...next,
     // Keep only replicas from the previous table. Which routes are public, and their access rules, come
@@ -157,6 +193,17 @@ export function mergeRoutes(previous: ServiceRoutes | null, next: ServiceRoutes)
       replicas: (services.get(keyOf(route)) ?? route).replicas,
     })),
     links: [...(next.links ?? []).filter((route) => !links.has(keyOf(route))), ...links.values()],
+    ...(next.tunnel_access && {
+      tunnel_access: {
+        ...next.tunnel_access,
+        replicas: [
+          ...next.tunnel_access.replicas,
+          ...(previous.tunnel_access?.replicas ?? []).filter(
+            ({ name, id }) => pending.has(name) && !granted.has(id),
+          ),
+        ],
+      },
+    }),
     ...(next.projects && {
       projects: next.projects.map((route) => projects.get(keyOf(route)) ?? route),
     }),

@@ -126,6 +126,8 @@ export class Gateway {
   #onDrained: (() => void) | null = null;
   #modelRoutes: ServiceRoutes['services'] = [];
   #isTunnelOnly = false;
+  /** See `gateway_only` in `ServiceRoutes`. */
+  #gatewayOnly: readonly string[] | undefined;
   #consolePort = 0;
   #acmeThumbprint: string | undefined;
 
@@ -231,6 +233,8 @@ export class Gateway {
       this.#plainServer = null;
       for (const client of this.#clients.values()) client.retire();
     }
+    this.#gatewayOnly = routes.gateway_only;
+    this.#tunnels.setRoutes(routes);
     this.replicas.setRoutes(routes);
     this.#modelRoutes = routes.services.filter(({ models }) => models !== undefined);
     this.#published.setPorts(
@@ -421,6 +425,13 @@ export class Gateway {
       };
     }
     const name = serviceOfHost(host);
+    if (name !== null && this.#gatewayOnly?.includes(name)) {
+      return {
+        status: 404,
+        message: `Service ${name} requires sign-in, and this node is not a gateway`,
+        suggestion: 'Connect to a gateway, or have an admin run: muster nodes gateway NODE on',
+      };
+    }
     return {
       status: 404,
       message: name === null ? 'The request does not name a service' : `Service ${name} not found`,

@@ -1,10 +1,12 @@
 /** Tests of tunnels between the gateways of trusted and untrusted nodes. */
+
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { test } from 'node:test';
 import { connect } from 'node:tls';
 import { createSystemClock } from '../../lib/system/clock.ts';
 import { tunnelRoutes } from '../model/routes.ts';
+import { type PlacedLink, replicaAccessOn } from '../model/tunnel-access.ts';
 import { readUntilClose, replica, testGateways, testServer } from '../testing/gateways.ts';
 import { routeWaitMs } from './load-balancer.ts';
 import { Tunnels } from './tunnels.ts';
@@ -27,6 +29,28 @@ test('a gateway refuses tunnels from an untrusted node, and closes those of a no
   home.gateway.useCredentials({ ...home.credentials, untrustedNodes: [demoted.nodeId] });
   await closed;
   await assert.rejects(openAs(demoted), /cannot reach the replica/);
+});
+
+test('a node without the gateway role reaches a private port only while its workload has a link', async (t) => {
+  const { gateway } = await testGateways(t);
+  const [home, edge, worker] = await Promise.all([gateway(), gateway(), gateway()]);
+  const { port } = await testServer(t, (_request, response) => response.end());
+  const database = replica(home.nodeId, port, { gateway: home.address });
+  const routes = { services: [], links: [{ name: 'db', replicas: [database] }] };
+  const setLinks = (...links: PlacedLink[]) => {
+    const replicas = replicaAccessOn(home.nodeId, routes, links);
+    home.gateway.setRoutes({ ...routes, tunnel_access: { gateways: [edge.nodeId], replicas } });
+  };
+  const openAs = ({ credentials }: typeof home) =>
+    new Tunnels(credentials, clock).open(database, timeoutMs);
+
+  setLinks();
+  (await openAs(edge)).destroy();
+  await assert.rejects(openAs(worker), /cannot reach the replica/);
+  setLinks({ nodeId: worker.nodeId, service: 'db', port: 5432 });
+  const closed = once((await openAs(worker)).resume(), 'close');
+  setLinks();
+  await closed;
 });
 
 test('the gateway of an untrusted node serves tunnels from trusted nodes and nothing else', async (t) => {

@@ -16,14 +16,16 @@ import {
 import type { TlsCredentials } from '../../domain/cluster/credentials.ts';
 import { readHead } from '../../lib/net/read-head.ts';
 import { splice } from '../../lib/net/splice.ts';
+import { Notifier } from '../../lib/notifier.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import { gatewayLimits } from '../limits.ts';
 import { relayedGateway, relayTimeoutMs } from '../model/relay.ts';
-import type { ServiceReplica } from '../model/routes.ts';
+import type { ServiceReplica, ServiceRoutes } from '../model/routes.ts';
+import { mayReach } from '../model/tunnel-access.ts';
 import type { RelayRoute } from '../ports.ts';
 import { dialRelay } from '../relay-client.ts';
 import { opened } from './connection-pool.ts';
-import type { LoadBalancer } from './load-balancer.ts';
+import { type LoadBalancer, routeWaitMs } from './load-balancer.ts';
 
 /**
  * ALPN name of the tunnel protocol, which shares the HTTPS port. The initiator sends a replica id
@@ -46,12 +48,16 @@ export type DatagramTargets = (
 ) => ((socket: Socket) => void) | undefined;
 
 /**
- * The tunnels of one gateway. A tunnel may lead to any member, but only a trusted node may open one.
- * A tunnel is closed as soon as its peer no longer qualifies.
+ * The tunnels of one gateway. A tunnel may lead to any member, but only a trusted node may open one,
+ * and only to the targets that `mayReach` allows. A tunnel is closed as soon as its peer no longer qualifies.
  */
 export class Tunnels {
   readonly #open = new Set<TLSSocket>();
   readonly #incoming = new WeakSet<TLSSocket>();
+  /** The initiator and target of each incoming tunnel that is established. */
+  readonly #targets = new WeakMap<TLSSocket, readonly [peerId: string, target: string]>();
+  readonly #routesChanged = new Notifier();
+  #routes: ServiceRoutes = { services: [] };
   readonly #clock: Clock;
   readonly #relay: (() => RelayRoute | undefined) | undefined;
   #credentials: TlsCredentials;
@@ -71,6 +77,16 @@ export class Tunnels {
       const certificate = socket.getPeerX509Certificate();
       const isOfOldCa = isOtherCa && certificate !== undefined && !isSignedBy(certificate, cas);
       if (isOfOldCa || !this.#isAllowed(socket)) socket.destroy();
+    }
+  }
+
+  /** Closes the tunnels that the table forbids. A replica that has left the table may finish its requests. */
+  setRoutes(routes: ServiceRoutes): void {
+    this.#routes = routes;
+    this.#routesChanged.notify();
+    for (const socket of this.#open) {
+      const tunnel = this.#targets.get(socket);
+      if (tunnel && mayReach(routes, ...tunnel) === false) socket.destroy();
     }
   }
 
@@ -102,8 +118,28 @@ export class Tunnels {
   serve(socket: TLSSocket, replicas: LoadBalancer, datagrams: DatagramTargets): boolean {
     this.#incoming.add(socket);
     if (!socket.authorized || !this.#admit(socket)) return false;
-    void serveTunnel(socket, replicas, datagrams);
+    void serveTunnel(socket, replicas, datagrams, (target) => this.#authorise(socket, target));
     return true;
+  }
+
+  /** Waits briefly for permission, because a workload can start before the table with its link arrives. */
+  async #authorise(socket: TLSSocket, target: string): Promise<boolean> {
+    const peer = readPeerCertificate(socket.getPeerCertificate(), ['gateway']);
+    if (!peer.ok) return false;
+    const tunnel = [peer.value.nodeId, target] as const;
+    const isAllowed = () => mayReach(this.#routes, ...tunnel) === true;
+    if (!isAllowed()) {
+      const { promise, resolve } = Promise.withResolvers<void>();
+      const cancelTimer = this.#clock.after(routeWaitMs, resolve);
+      const unsubscribe = this.#routesChanged.subscribe(() => {
+        if (isAllowed()) resolve();
+      });
+      await promise;
+      cancelTimer();
+      unsubscribe();
+    }
+    this.#targets.set(socket, tunnel);
+    return isAllowed() && !socket.destroyed;
   }
 
   /** Tracks the tunnel if its verified peer is allowed. Otherwise closes it and returns false. */
@@ -188,17 +224,18 @@ async function serveTunnel(
   socket: TLSSocket,
   replicas: LoadBalancer,
   datagrams: DatagramTargets,
+  authorise: (target: string) => Promise<boolean>,
 ): Promise<void> {
   const greeting = await readHead(socket, '\n', lineBytesMax, gatewayLimits.gatewayHeadMsMax);
   const [kind = '', target] = greeting?.text.trimEnd().split(' ') ?? [];
   const takeOver = target === undefined || socket.destroyed ? undefined : datagrams(kind, target);
-  if (takeOver !== undefined) {
+  if (target !== undefined && takeOver !== undefined && (await authorise(target))) {
     socket.write(connectedLine);
     return takeOver(socket);
   }
   if (greeting === null || target !== undefined) return void socket.destroy();
   const replica = await replicas.awaitLocalReplica(greeting.text.trimEnd());
-  if (replica === undefined) return void socket.destroy();
+  if (replica === undefined || !(await authorise(replica.id))) return void socket.destroy();
   try {
     const upstream = await replicas.connections.openSocket(replica);
     if (socket.destroyed) return void upstream.destroy();

@@ -72,12 +72,19 @@ function shownText(nodes: readonly NodeView[]): string {
 export async function inviteNode(
   cli: Cli,
   _: Arguments,
-  options: { ttl?: number; role?: readonly NodeRole[]; localRole?: LocalRole; untrusted?: boolean },
+  options: {
+    ttl?: number;
+    role?: readonly NodeRole[];
+    gateway?: boolean;
+    localRole?: LocalRole;
+    untrusted?: boolean;
+  },
 ): Promise<void> {
-  const { ttl, role, localRole, untrusted } = options;
+  const { ttl, role, gateway, localRole, untrusted } = options;
   const code = await cli.request('POST /join/codes', {
     ttl_ms: ttl,
     roles: role,
+    gateway,
     local_role: localRole,
     untrusted,
   });
@@ -181,6 +188,22 @@ export const setTrust =
     await cli.showOne(trustView, result);
     for (const note of result.notes) await cli.note(printable(note));
   };
+
+export async function setGateway(cli: Cli, [id = '', state]: Arguments): Promise<void> {
+  if (state !== 'on' && state !== 'off') {
+    throw new MusterError('INVALID_ARGUMENT', 'expected on or off after the node’s name', {
+      suggestion: 'for example: muster nodes gateway nas on',
+    });
+  }
+  await showChanged(
+    cli,
+    await cli.request('POST /nodes/:id/gateway', { id, enabled: state === 'on' }),
+  );
+  if (state === 'off')
+    await cli.note(
+      'if the machine may be hostile, replace the custom certificates that it has held',
+    );
+}
 
 export async function labelNode(cli: Cli, [name = '', ...labels]: Arguments): Promise<void> {
   const node = await cli.request('POST /nodes/:id/labels', { id: name, labels });

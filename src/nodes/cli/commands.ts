@@ -53,6 +53,11 @@ export function define(program: MusterCommand, run: Run): void {
     ['muster nodes untrust laptop', 'from now on, it runs only work with --allow-untrusted'],
   ]).remoteAction(run(async () => (await actions()).setTrust(false)));
 
+  leaf(nodes, 'gateway <node> <on|off>', 'grant or revoke the gateway role', [
+    ['muster nodes gateway nas on', 'nas serves public domains and services with --auth'],
+    ['muster nodes gateway nas off', 'nas deletes the keys of custom certificates'],
+  ]).remoteAction(run(async () => (await actions()).setGateway));
+
   leaf(nodes, 'label <node> <labels...>', 'set or remove node labels, for use in node selectors', [
     ['muster nodes label nas rack=2 ssd=yes', 'then: muster run --on rack=2 -- COMMAND'],
     ['muster nodes label nas ssd=', 'an empty value removes the label'],
@@ -113,6 +118,7 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
       maxMs: clusterLimits.joinCodeMsMax,
     })
     .choices('--role <role>', 'roles of the new node (default: worker and memory)', newRoleNames)
+    .option('--gateway', 'add the gateway role, to serve public domains and services with --auth')
     .addOption(localRoleOption())
     .option('--untrusted', untrustedHelp)
     .remoteAction(run(async () => (await actions()).inviteNode));

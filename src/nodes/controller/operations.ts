@@ -8,6 +8,7 @@ import {
   localUserFor,
   trustNotes,
   untrustNotes,
+  withGatewayRole,
 } from '../../cluster/identity/model/trust.ts';
 import { clusterLimits } from '../../domain/cluster/limits.ts';
 import { cleanNodeName } from '../../domain/nodes/node-id.ts';
@@ -150,6 +151,11 @@ export function nodeOperations(deps: NodeOperationsDeps): Operations<typeof endp
       if (configuredName !== undefined && cleanNodeName(configuredName) !== name)
         throw configuredNameError(configuredName);
       await enrolment.renameNode(id, name, commit);
+      return nodeView(find(id));
+    },
+    async setGateway({ id: nameOrId, enabled }, { commit }) {
+      const { id } = find(nameOrId);
+      await enrolment.updateNode(id, (node) => ({ roles: withGatewayRole(node, enabled) }), commit);
       return nodeView(find(id));
     },
     async setLocalRole({ id, local_role: localRole }, { commit }) {

@@ -51,6 +51,7 @@ const routes: readonly [method: string, path: string, needs: string, json?: unkn
   ['GET', '/api/v1/node/logs', 'operator'],
   ['POST', '/api/v1/nodes/first/drain', 'admin', { enabled: false }],
   ['POST', '/api/v1/nodes/first/trust', 'admin', { trusted: true }],
+  ['POST', '/api/v1/nodes/first/gateway', 'admin', { enabled: true }],
   ['POST', '/api/v1/nodes/none/name', 'admin', { name: 'x' }],
   ['POST', '/api/v1/nodes/none/labels', 'admin', { labels: ['rack=2'] }],
   ['POST', '/api/v1/nodes/none/local-user', 'admin', { local_user: null }],

@@ -18,6 +18,7 @@ import {
 } from '../../platform/store/controller/collection.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import type { QueueSlotBudget } from '../../scheduler/active-tasks.ts';
+import type { Batch } from '../../scheduler/outbox.ts';
 import type { DispatcherView } from '../../scheduler/view.ts';
 import type {
   ReconcileChanges,
@@ -28,6 +29,7 @@ import type { DependencyWait } from '../compose/model/coordination.ts';
 import type { ProjectRecord } from '../compose/model/project.ts';
 import { planRelocation } from '../compose/model/relocation.ts';
 import { planEvictions } from '../model/gpu-eviction.ts';
+import { PlacedLinks } from '../model/placed-links.ts';
 import {
   emptyMemory,
   type PlannerInput,
@@ -61,8 +63,8 @@ export interface ServicesDeps {
   wake(): void;
   /** The address at which other nodes reach this node, or undefined if it is unknown. */
   addressOf(nodeId: string): string | undefined;
-  /** Sends the routing table to the nodes. Called whenever the table changes. */
-  publishRoutes(): void;
+  /** Sends the routing table to these nodes, or to all. Called whenever the table changes. */
+  publishRoutes(nodeIds?: readonly string[]): void;
   /** Whether the owner is below the quota of volumes. */
   mayCreateVolumes(owner: string): boolean;
 }
@@ -80,6 +82,7 @@ export class Services implements Reconciler {
   /** By service id. */
   readonly #memories = new Map<string, ServiceMemory>();
   #routes: ServiceRoutes | null = null;
+  readonly placedLinks = new PlacedLinks();
   /** Until when nodes may still be reconnecting after this controller started, in monotonic ms. */
   #graceEndMs = 0;
 
@@ -247,6 +250,18 @@ export class Services implements Reconciler {
     return result;
   }
 
+  /** Runs before the assignments are sent, so that a private port is open when a linked task starts. */
+  stepsForBatch(_at: Moment, { inserts, updates }: Batch): readonly Step[] {
+    const names = this.placedLinks.update([...inserts, ...updates]);
+    if (names.size === 0 || this.#routes === null) return [];
+    const { services, links = [] } = this.#routes;
+    const replicas = [...services, ...links].flatMap((route) =>
+      names.has(route.name) ? route.replicas : [],
+    );
+    this.#deps.publishRoutes([...new Set(replicas.map(({ node_id: id }) => id))]);
+    return [];
+  }
+
   /** Returns the ids of the services to plan, including removed ones, and clears their timers. */
   #takeDue({ nowMs }: Moment, { haveNodesChanged, changedGroups }: ReconcileChanges): Set<string> {
     const due = [...this.#due].flatMap(([id, atMs]) => (atMs <= nowMs ? [id] : []));
@@ -352,6 +367,7 @@ export class Services implements Reconciler {
       awaitsReports: (id) => this.#awaitsReports(id, tasks, at),
     });
     if (isDeepStrictEqual(routes, this.#routes)) return;
+    if (this.#routes === null) this.placedLinks.update(tasks.activeTasks());
     this.#routes = routes;
     this.#deps.publishRoutes();
   }

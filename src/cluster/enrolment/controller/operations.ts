@@ -2,6 +2,7 @@
  * API handlers for enrolment: managing join codes and requests, and the endpoints for joining
  * nodes.
  */
+
 import { createHash } from 'node:crypto';
 import { codeAddressesMax, type JoinCodeRecord } from '../../../domain/cluster/join-code.ts';
 import type {
@@ -16,6 +17,7 @@ import type {
   NodeRenewal,
   NodeRenewed,
 } from '../../../domain/cluster/join-messages.ts';
+import { defaultRoles } from '../../../domain/nodes/node-record.ts';
 import {
   buildInstallCommand,
   buildPowerShellCommand,
@@ -54,13 +56,13 @@ export function joiningOperations({
   };
   return {
     async invite(input, { caller, commit }) {
-      const { ttl_ms: ttlMs, roles, untrusted: isUntrusted = false } = input;
+      const { ttl_ms: ttlMs, roles = defaultRoles, untrusted: isUntrusted = false } = input;
       const { local_role: localRole = defaultLocalRoleFor(isUntrusted) } = input;
       const addresses = invitationAddresses(controllers());
       const options = {
         addresses,
         ...(ttlMs !== undefined && { ttlMs }),
-        ...(roles !== undefined && { roles }),
+        roles: input.gateway ? [...new Set([...roles, 'gateway' as const])] : roles,
         localRole,
         isUntrusted,
         maker: creatorOfCaller(caller),

@@ -1,6 +1,6 @@
 /** The roles that an untrusted node may have, and what a change of trust means for a cluster. */
 
-import { defaultLocalRole, type NodeRecord } from '../../../domain/nodes/node-record.ts';
+import { defaultLocalRole, isGateway, type NodeRecord } from '../../../domain/nodes/node-record.ts';
 import type { LocalRole, NodeRole } from '../../../domain/nodes/node-roles.ts';
 import type { UserRecord } from '../../../domain/roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
@@ -11,7 +11,32 @@ const trustedRoles: readonly NodeRole[] = ['controller', 'gateway'];
 /** The roles in effect. The record keeps all of them, so that they return if trust is restored. */
 export function effectiveRoles({ roles, isUntrusted, outbound }: NodeRecord): readonly NodeRole[] {
   const usable = outbound ? roles.filter((role) => role !== 'memory') : roles;
-  return isUntrusted ? usable.filter((role) => !trustedRoles.includes(role)) : usable;
+  if (isUntrusted) return usable.filter((role) => !trustedRoles.includes(role));
+  return isGateway({ roles }) ? [...new Set<NodeRole>([...usable, 'gateway'])] : usable;
+}
+
+/** Returns a node's roles with or without `gateway`. Throws CONFLICT if the change is not allowed. */
+export function withGatewayRole(node: NodeRecord, isEnabled: boolean): readonly NodeRole[] {
+  const { name, roles } = node;
+  const others = roles.filter((role) => role !== 'gateway');
+  if (!isEnabled && roles.includes('controller')) {
+    throw new MusterError('CONFLICT', `the controller ${name} is always a gateway`, {
+      suggestion: `first run: muster controllers remove ${name}`,
+    });
+  }
+  if (!isEnabled) return others;
+  if (node.isUntrusted) {
+    throw new MusterError('CONFLICT', `the untrusted node ${name} cannot be a gateway`, {
+      suggestion: `trust the node first: muster nodes trust ${name}`,
+    });
+  }
+  if (node.isEphemeral || !roles.includes('worker')) {
+    throw new MusterError('CONFLICT', `the node ${name} cannot be a gateway`, {
+      details: 'a gateway must have the worker role, and must not be ephemeral',
+      suggestion: 'add another machine: muster nodes invite --gateway',
+    });
+  }
+  return [...others, 'gateway'];
 }
 
 /** The local role of a new node if the admin chooses none. */
@@ -92,7 +117,7 @@ export function untrustNotes(name: string, tasksStopped: number): string[] {
 /** What an admin must know after making a node trusted. */
 export function trustNotes({ name, localRole }: NodeRecord): string[] {
   return [
-    `${name} can now run any work, receive secrets and certificates, and act as a gateway.`,
+    `${name} can now run any work, and receive secrets and certificates.`,
     `Its local role is still ${localRole}. To change it, run: muster nodes local-role ${name} ROLE`,
   ];
 }

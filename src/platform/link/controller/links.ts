@@ -4,6 +4,8 @@
  */
 
 import { randomUUID } from 'node:crypto';
+import { isGateway } from '../../../domain/nodes/node-record.ts';
+import type { NodeRole } from '../../../domain/nodes/node-roles.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import type { Clock } from '../../../lib/ports/clock.ts';
 import { platformLimits } from '../../limits.ts';
@@ -20,8 +22,8 @@ import {
 import {
   acceptedFromUntrusted,
   requiresTrust,
+  sentOnlyToGateways,
   sentToUntrusted,
-  withheldFromEphemeral,
 } from '../model/untrusted.ts';
 
 /** How long a node may take to connect back to the controller after being requested to. */
@@ -45,7 +47,7 @@ export interface LinkSession {
 interface LinkPeer {
   readonly name: string;
   readonly isUntrusted?: boolean;
-  readonly isEphemeral?: boolean;
+  readonly roles?: readonly NodeRole[];
 }
 
 /** Sends messages and requests to nodes. Each node has at most one current link. */
@@ -81,8 +83,9 @@ export class Links {
 
   /** Whether the node is trusted enough to receive this type of message. */
   maySend(nodeId: string, kind: MessageType): boolean {
-    if (withheldFromEphemeral.has(kind) && this.#peerOf(nodeId)?.isEphemeral) return false;
-    return sentToUntrusted.has(kind) || !this.#peerOf(nodeId)?.isUntrusted;
+    const { roles = [], isUntrusted = false } = this.#peerOf(nodeId) ?? {};
+    if (sentOnlyToGateways.has(kind)) return isGateway({ roles, isUntrusted });
+    return sentToUntrusted.has(kind) || !isUntrusted;
   }
 
   /** Whether the node is trusted enough to send this type of message. */

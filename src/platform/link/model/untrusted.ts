@@ -42,8 +42,8 @@ export const sentToUntrusted: ReadonlySet<MessageType> = new Set([
   ...(['memory_access_request', 'memory_usage_request', 'region_list_request'] as const),
 ]);
 
-/** The gateway keys would stay valid after an ephemeral worker's removal, so even a trusted one gets none. */
-export const withheldFromEphemeral: ReadonlySet<MessageType> = new Set([
+/** Private keys and the credentials of users. Trust is not enough for these. */
+export const sentOnlyToGateways: ReadonlySet<MessageType> = new Set([
   'custom_certificates',
   'gateway_credentials',
 ] as const);
