@@ -175,12 +175,24 @@ export function gatewayModule(
     ];
   }
 
+  function domainRestrictions(): readonly Restriction[] {
+    const names = services.routed.flatMap(({ name, domains }) => (domains.length > 0 ? [] : name));
+    if (names.length === 0) return [];
+    return [
+      {
+        summary: `these services have no --domain, so only clients on the LAN or a VPN reach them: ${names.join(', ')}`,
+        suggestion: 'muster services update NAME --domain HOST',
+      },
+    ];
+  }
+
   const module: ControllerModule = {
     async start() {
       await certificates.start();
       await acme.start();
       access.start();
       await recordRestrictions(context, 'gateway-role', gatewayRestrictions);
+      await recordRestrictions(context, 'declared-domains', domainRestrictions);
     },
     async stop() {
       relay.close();

@@ -41,6 +41,7 @@ import { type Downstream, Exchange, type Upstream } from './exchange.ts';
 import { Http1Connection } from './http1-connection.ts';
 import type { Http2Connections } from './http2-connections.ts';
 import { LoadBalancer } from './load-balancer.ts';
+import { LocalClients } from './local-clients.ts';
 import { ModelCatalogue, ModelRequest } from './model-endpoint.ts';
 import { ProjectProxy } from './project-proxy.ts';
 import { LinkedPorts, PublishedPorts } from './published-ports.ts';
@@ -118,6 +119,7 @@ export class Gateway {
   #server: Server | null = null;
   #plainServer: PlainServer | null = null;
   readonly #tunnels: Tunnels;
+  readonly #localClients: LocalClients;
   readonly #published: PublishedPorts;
   readonly #linked: LinkedPorts;
   readonly #udp: UdpProxy;
@@ -135,6 +137,7 @@ export class Gateway {
     this.#deps = deps;
     this.#credentials = deps.credentials;
     this.#nodeContext = tlsServerContext(deps.credentials);
+    this.#localClients = new LocalClients(deps.clock);
     this.#tunnels = new Tunnels(deps.credentials, deps.clock, deps.relay);
     const { clock, nodeId: ownNodeId, loopback } = deps;
     const connections = new ReplicaConnections({
@@ -338,6 +341,12 @@ export class Gateway {
     address: string,
     isSecure: boolean,
   ): AdmittedRequest | AnsweredRequest {
+    const refusal = this.#internetRefusal(request.host, address);
+    if (refusal !== null) {
+      // The ACME server also validates the names under `gateway.domain`.
+      const response = (isSecure ? null : this.#challengeResponse(request.target)) ?? refusal;
+      return { accessRecord: this.#beginAccessRecord(null, request, address), response };
+    }
     const route = this.replicas.routeOfHost(request.host);
     const accessRecord = this.#beginAccessRecord(route?.name ?? null, request, address);
     if (route === undefined)
@@ -345,7 +354,11 @@ export class Gateway {
         accessRecord,
         response: this.#consoleRedirect(request) ?? this.#notFoundError(request.host),
       };
-    if (!isSecure) return { accessRecord, response: this.#plainResponse(request) };
+    if (!isSecure)
+      return {
+        accessRecord,
+        response: this.#challengeResponse(request.target) ?? this.#httpsRedirect(request),
+      };
     const { name: service, auth } = route;
     if (route.is_model_endpoint) {
       const key = this.accessControl.checkKey(request, address);
@@ -400,6 +413,23 @@ export class Gateway {
     this.accessLog.add(record, this.now());
   }
 
+  /**
+   * Returns null unless the client is on the internet and may not use this host name. The response does
+   * not reveal whether a service has that name.
+   */
+  #internetRefusal(host: string, address: string): ProxyError | null {
+    const isGateway = this.#gatewayOnly === undefined;
+    if (isGateway && this.replicas.serviceAtDomain(host) !== undefined) return null;
+    if (this.#localClients.includes(address)) return null;
+    return {
+      status: 404,
+      message: 'No service is published to the internet under this host name',
+      suggestion: isGateway
+        ? 'To publish a service: muster services update NAME --domain HOST'
+        : 'This node is not a gateway. An admin can run: muster nodes gateway NODE on',
+    };
+  }
+
   /** Returns whether the node's certificate covers the host name. */
   #isOwnHost(host: string): boolean {
     return new X509Certificate(this.#credentials.certificatePem).checkHost(host) !== undefined;
@@ -439,11 +469,14 @@ export class Gateway {
     };
   }
 
-  /** Responds to an ACME HTTP-01 challenge (RFC 8555 §8.3), and redirects everything else to HTTPS. */
-  #plainResponse({ host, target }: RequestHead): ProxyError {
+  /** Responds to an ACME HTTP-01 challenge (RFC 8555 §8.3). Returns null for other requests. */
+  #challengeResponse(target: string): ProxyError | null {
     const [, token] = /^\/\.well-known\/acme-challenge\/([\w-]{1,128})$/.exec(target) ?? [];
-    if (token !== undefined && this.#acmeThumbprint !== undefined)
-      return { status: 200, message: `${token}.${this.#acmeThumbprint}` };
+    if (token === undefined || this.#acmeThumbprint === undefined) return null;
+    return { status: 200, message: `${token}.${this.#acmeThumbprint}` };
+  }
+
+  #httpsRedirect({ host, target }: RequestHead): ProxyError {
     const name = host.replace(/:\d+$/, '');
     const port = this.port === 443 ? '' : `:${this.port}`;
     const location = `https://${name}${port}${target === '*' ? '/' : target}`;

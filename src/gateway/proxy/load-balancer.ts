@@ -102,9 +102,13 @@ export class LoadBalancer {
 
   /** Returns the route that a host name, with an optional port, selects. */
   routeOfHost(host: string): ServiceRoute | undefined {
-    const byDomain =
-      this.#domains.size > 0 && this.#domains.get(host.replace(/\.?(?::\d+)?$/, '').toLowerCase());
-    return this.#services.get(byDomain || (serviceOfHost(host) ?? ''));
+    return this.#services.get(this.serviceAtDomain(host) ?? serviceOfHost(host) ?? '');
+  }
+
+  /** Returns the name of the service that has declared this host name with `--domain`. */
+  serviceAtDomain(host: string): string | undefined {
+    if (this.#domains.size === 0) return undefined;
+    return this.#domains.get(host.replace(/\.?(?::\d+)?$/, '').toLowerCase());
   }
 
   /** Returns the name of the service that publishes this port. */
