@@ -7,9 +7,15 @@ import { request } from '../api/api.ts';
 import { useAction } from '../api/use-action.ts';
 import { Dialog, DialogButton } from '../components/dialog.tsx';
 import { ErrorMessage, Loading } from '../components/feedback.tsx';
+import { Checkbox } from '../components/form.tsx';
 import { CopyText } from '../components/share.tsx';
 import { Summary } from '../components/summary.tsx';
 import { TrustField, trustedAdmission } from './node-trust.tsx';
+
+const grantLabels = [
+  ['gateway', 'Gateway: serves public domains and services that require sign-in'],
+  ['allow_upgrades', 'Allow remote upgrades with executables that the controller signs'],
+] as const;
 
 /** A button that shows the command to run on a new machine. */
 export function AddNodeButton({ isPrimary = false }: { readonly isPrimary?: boolean }) {
@@ -26,19 +32,35 @@ function AddNodeDialog({ onClose }: { readonly onClose: () => void }) {
   const { error, isBusy, run } = useAction();
   const admission = useSignal(trustedAdmission);
   const { untrusted } = admission.value;
+  const grants = useSignal({ gateway: false, allow_upgrades: false });
+  const options = { untrusted, ...(!untrusted && grants.value) };
+  const wanted = JSON.stringify(options);
+  const requested = useSignal('');
   useEffect(() => {
     const previous = code.value;
-    if (isBusy || error !== null || previous?.trusted === !untrusted) return;
+    if (isBusy || error !== null || requested.value === wanted) return;
+    requested.value = wanted;
     code.value = null;
     void run(async () => {
-      // The previous code would admit a machine with the other trust. Revoking it fails if it was used.
+      // The previous code would admit a machine with other permissions. Revoking it fails if it was used.
       if (previous) await request('DELETE /join/codes/:id', { id: previous.id }).catch(() => null);
-      code.value = await request('POST /join/codes', { untrusted });
+      code.value = await request('POST /join/codes', options);
     });
-  }, [untrusted, isBusy]);
+  }, [wanted, isBusy]);
   return (
     <Dialog title="Add node" done="Close" onClose={onClose}>
       <TrustField admission={admission} />
+      {!untrusted &&
+        grantLabels.map(([grant, label]) => (
+          <Checkbox
+            key={grant}
+            label={label}
+            isOn={grants.value[grant]}
+            onChange={(isOn) => {
+              grants.value = { ...grants.value, [grant]: isOn };
+            }}
+          />
+        ))}
       <ErrorMessage error={error} />
       {code.value === null && error === null ? <Loading /> : null}
       {code.value === null ? null : (

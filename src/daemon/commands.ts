@@ -2,7 +2,10 @@
  * Operations that CLI commands run in their own process, without a daemon: restore, store migration,
  * discovery and doctor.
  */
+
 import { existsSync } from 'node:fs';
+import { mkdir } from 'node:fs/promises';
+import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { hostSigninFacts } from '../accounts/pam/pam-accounts.ts';
 import type { DiscoveryView } from '../cluster/discovery/api.ts';
@@ -27,7 +30,9 @@ import {
   type DoctorTools,
   runDoctorChecks as examineMachine,
 } from '../observability/doctor/node.ts';
+import { readConfigFile, replaceConfigFile } from '../platform/config/config-file.ts';
 import { textOf } from '../platform/config/model/config.ts';
+import { withSetting } from '../platform/config/model/edit.ts';
 import { removeState as removeData, storePath } from '../platform/store/data-directory.ts';
 import { isPostgresUrl } from '../platform/store/model/postgres-url.ts';
 import { removeUnusedCopies } from '../privileged/startup/public-program.ts';
@@ -43,6 +48,20 @@ export { withApproval } from '../privileged/approve-rules.ts';
 export { backUpAsRoot } from '../privileged/backup.ts';
 
 const scannerBytesMax = 512 << 20;
+
+/** Records the owner's consent to remote upgrades in the configuration file, and returns its path. */
+export async function allowRemoteUpgrades(
+  home: string,
+  configPath: string | null,
+): Promise<string> {
+  await mkdir(home, { recursive: true, mode: 0o700 });
+  const { path, text } = (await readConfigFile(home, configPath)) ?? {
+    path: join(home, 'muster.toml'),
+    text: '',
+  };
+  await replaceConfigFile(path, withSetting(text, 'upgrade.remote', 'on'));
+  return path;
+}
 
 /**
  * Deletes all of a node's data, and the copies of Muster's program files that no node uses any

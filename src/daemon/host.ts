@@ -156,7 +156,8 @@ async function localHost(home: string, args: DaemonArguments): Promise<Host> {
       (await import('../drivers/images/registry-client.ts')).nameByDigest(name, clock),
     upgrades: {
       obstacle: async () => remoteUpgradeObstacle(textOf(config, 'upgrade.remote')),
-      install: (executable) => runUpgradeStep(['install'], executable),
+      install: (executable) =>
+        runUpgradeStep(['install', textOf(config, 'upgrade.remote')], executable),
       prepareRestart: async () => {},
     },
     async workloads(log) {

@@ -63,7 +63,7 @@ export class RunningNode {
       onControllersChanged: () => local.onSetChanged(),
       checkController: (requirements) => local.check(requirements),
       backup: (directory) => local.backup(directory),
-      upgrader: createUpgrader(deps.host, () => {
+      upgrader: createUpgrader(deps.host, textOf(context.config, 'upgrade.remote'), () => {
         this.#isRestarting = this.#stopping === null;
         void this.stop();
       }),

@@ -75,18 +75,20 @@ const scriptHash = createHash('sha256').update(script.trimEnd()).digest('hex');
  * @param nodes HTTPS addresses of the API server, `https://host:port`. The command tries them directly, and
  *   then through the proxy in the environment.
  * @param invitation ID of the join code.
+ * @param joinFlags Further flags for `muster join`.
  */
 export function buildInstallCommand(
   nodes: readonly string[],
   invitation: string,
   code: string,
+  joinFlags: readonly string[] = [],
 ): string {
   return [
     `echo ${code} | sh -c 'a="${nodes.join(' ')}"; x() { echo "muster: not installed: $1" >&2; exit 1; };`,
     'g="curl -fsgk -m 15 --connect-timeout 4" d="--noproxy *" r=; set -f;',
     'command -v curl >/dev/null || g="wget -qO- -T 8 -t 1 --no-check-certificate" d="-Y off";',
     'for o in "$d" ""; do for n in $a; do s=$($g $o $n/api/v1/join/install.sh | head -c 65536); [ "$s" ] && r=1;',
-    `[ "$(printf %s "$s" | (sha256sum || shasum -a 256) 2>/dev/null | cut -c1-64)" = ${scriptHash} ] && exec sh -c "$s" muster $n/api/v1/join ${invitation} "$o"; done; done;`,
+    `[ "$(printf %s "$s" | (sha256sum || shasum -a 256) 2>/dev/null | cut -c1-64)" = ${scriptHash} ] && exec sh -c "$s" muster $n/api/v1/join ${[invitation, '"$o"', ...joinFlags].join(' ')}; done; done;`,
     '[ "$r" ] && x "the install script failed SHA-256 verification";',
     `x "this needs curl or wget and access to $a; or copy the Muster executable here"'`,
   ].join(' ');

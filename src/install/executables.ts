@@ -21,7 +21,7 @@ import { isSingleExecutable, subprocessArguments } from '../lib/subprocess.ts';
 import { startProgram } from '../lib/system/programs.ts';
 import { version } from '../lib/version.ts';
 import { currentPlatform, type Environment } from './runtimes.ts';
-import { hashOf, signExecutable, signerOf, verifyExecutable } from './signed-file.ts';
+import { hashOf, signerOf, signLocalBuild, verifyExecutable } from './signed-file.ts';
 import {
   ensureLocalBuildKey,
   localBuildKeyPath,
@@ -196,7 +196,7 @@ export class ExecutableBuildCache implements ExecutableFiles {
     await ensureLocalBuildKey(this.#home);
     const key = await readSigningKey(localBuildKeyPath(this.#home));
     if (!isRunning) await this.#build(platform, path);
-    await signExecutable(path, { platform, version }, key);
+    await signLocalBuild(path, { platform, version }, key);
   }
 
   /** Copies a file that an admin supplied, and checks that it belongs to the running release. */

@@ -4,6 +4,8 @@ set -eu
 join=$1 invitation=$2
 # The options that make curl or wget bypass the proxy. Empty if only the proxy reaches the node.
 direct=$3
+shift 3
+# The remaining arguments are flags for `muster join`.
 read -r code
 
 stop() {
@@ -96,7 +98,7 @@ case :$PATH: in
   *) echo "muster: add $directory to PATH to run muster by name" >&2 ;;
 esac
 
-MUSTER_JOIN=$code "$directory/muster" join --detach
+MUSTER_JOIN=$code "$directory/muster" join --detach "$@"
 if [ -z "$direct" ]; then
   echo "muster: to start Muster at boot, see the guide to remote machines: its service needs HTTPS_PROXY" >&2
 elif [ "$(id -u)" = 0 ] && [ -d /run/systemd/system ]; then

@@ -9,7 +9,7 @@ import { dirname } from 'node:path';
 import { MusterError } from '../lib/errors.ts';
 import { pinnedKeyPath } from '../lib/executable.ts';
 import { isPublicKey, type PinnedKey } from './model/signature.ts';
-import { signerOf } from './signed-file.ts';
+import { isLocalBuild, signerOf } from './signed-file.ts';
 
 const writableByOthers = 0o022;
 
@@ -36,6 +36,19 @@ export async function readPinnedKey(executable: string): Promise<PinnedKey | nul
   const key = (await readFile(path, 'utf8')).trim();
   if (!isPublicKey(key)) throw untrustedPinError(path, 'it does not contain an Ed25519 public key');
   return { key, source: path };
+}
+
+/**
+ * Returns why a remote upgrade still needs the owner's consent, or null. Only a publisher's key needs none:
+ * any other pinned key may be one with which the controller can sign arbitrary code.
+ * @param setting The value of `upgrade.remote`.
+ */
+export async function missingConsent(executable: string, setting: string): Promise<string | null> {
+  if (setting === 'on') return null;
+  const pinned = await readPinnedKey(executable);
+  if (pinned?.key === (await signerOf(executable)) && !(await isLocalBuild(executable)))
+    return null;
+  return 'its owner has not allowed remote upgrades with a key that the controller may hold; run there: muster upgrade --allow-remote';
 }
 
 /** Pins a key atomically. Rejects with INVALID_ARGUMENT or PERMISSION_DENIED. */

@@ -25,7 +25,7 @@ export const installedPath = process.execPath;
 export function remoteUpgradeObstacle(setting: string): string | null {
   if (portableSystem !== null)
     return 'it runs Windows or macOS, where the executable must be replaced by hand';
-  if (setting !== 'on') return 'its owner has disabled remote upgrades (upgrade.remote)';
+  if (setting === 'off') return 'its owner has disabled remote upgrades (upgrade.remote)';
   if (
     !isSingleExecutable(import.meta.url) ||
     installedPath.startsWith(`${executableCopiesDirectory}/`)

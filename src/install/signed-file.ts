@@ -9,6 +9,7 @@ import {
   assertExpected,
   type ExpectedSignature,
   formatSignatureBlock,
+  localBuildMark,
   parseSignatureBlock,
   publicKeyPrefix,
   type SignatureBlock,
@@ -61,6 +62,23 @@ export async function signExecutable(
   const signature = sign(null, Buffer.from(signedText(fields)), privateKey).toString('base64url');
   await appendFile(path, formatSignatureBlock({ ...fields, signature }));
   await appendChecksum(path);
+}
+
+/** Like `signExecutable`, and records that the key is a local build key, which a daemon can read. */
+export async function signLocalBuild(...args: Parameters<typeof signExecutable>): Promise<void> {
+  const [path] = args;
+  await removeTrailers(path);
+  if (!(await isLocalBuild(path))) await appendFile(path, localBuildMark);
+  await signExecutable(...args);
+}
+
+/** Whether `signLocalBuild` has signed the file. Does not verify the signature. */
+export async function isLocalBuild(path: string): Promise<boolean> {
+  const { contentBytes } = await readTrailers(path);
+  const tail = Buffer.alloc(localBuildMark.length);
+  await using file = await open(path, 'r');
+  await file.read(tail, 0, tail.length, Math.max(0, contentBytes - tail.length));
+  return tail.toString('latin1') === localBuildMark;
 }
 
 /**

@@ -1,6 +1,7 @@
 /**
  * Tests the single executable: minimal dependencies, reproducibility, installation and upgrades.
  */
+
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { createHash, generateKeyPairSync, type KeyObject } from 'node:crypto';
@@ -23,7 +24,8 @@ import { after, before, describe, test } from 'node:test';
 import { setTimeout as delay } from 'node:timers/promises';
 import { promisify } from 'node:util';
 import { connect } from '../../src/client/connect.ts';
-import { signExecutable, verifyExecutable } from '../../src/install/signed-file.ts';
+import { localBuildMark } from '../../src/install/model/signature.ts';
+import { signExecutable, signLocalBuild, verifyExecutable } from '../../src/install/signed-file.ts';
 import {
   localBuildKeyPath,
   localBuildPublicKey,
@@ -261,20 +263,28 @@ describe('the single executable', () => {
     try {
       await clone('up', '--detach', '--bind', first, '--name', 'leader');
       const clusterKey = await readSigningKey(localBuildKeyPath(env.MUSTER_HOME));
-      const addNode = async (name: string, host: number, key: KeyObject, more = {}) => {
+      const addNode = async (
+        name: string,
+        host: number,
+        key: KeyObject,
+        more = {},
+        flags: readonly string[] = [],
+      ) => {
         const path = join(publicDirectory, name, 'muster');
         mkdirSync(dirname(path));
         copyFileSync(program, path);
-        await signExecutable(path, { platform: 'linux-x64', version: ownVersion }, key);
+        const sign = key === clusterKey ? signLocalBuild : signExecutable;
+        await sign(path, { platform: 'linux-x64', version: ownVersion }, key);
         const { code } = JSON.parse((await clone('nodes', 'invite', '--format', 'json')).stdout);
         const home = join(publicDirectory, name, 'home');
         const run = (...args: string[]) =>
           execute(path, args, { env: { ...env, ...more, MUSTER_HOME: home } });
         stops.unshift(() => run('down', '--kill-tasks'));
-        await run('join', code, '--detach', '--name', name, '--bind', `127.0.78.${host}`);
+        await run('join', code, '--detach', '--name', name, '--bind', `127.0.78.${host}`, ...flags);
         return { daemonPid: () => readFileSync(join(home, 'muster.pid'), 'utf8') };
       };
-      const upgraded = await addNode('a-upgraded', 11, clusterKey);
+      const upgraded = await addNode('a-upgraded', 11, clusterKey, {}, ['--allow-upgrades']);
+      await addNode('b-no-consent', 14, clusterKey);
       await addNode('b-opted-out', 12, clusterKey, { MUSTER_UPGRADE_REMOTE: 'off' });
       await addNode('c-other-key', 13, releaseKey);
       const sleep = ['run', '--detach', '--on', 'a-upgraded', '--', 'sleep', '1000'];
@@ -291,6 +301,7 @@ describe('the single executable', () => {
       );
       assert.equal(code, 1);
       assert.match(stdout, /^a-upgraded,upgraded,99\.0\.0/m);
+      assert.match(stdout, /^b-no-consent,skipped,.*--allow-remote/m);
       assert.match(stdout, /^b-opted-out,skipped,.*upgrade\.remote/m);
       assert.match(stdout, /^c-other-key,failed,.*untrusted key/m);
       assert.equal(upgraded.daemonPid(), pidBefore);
@@ -318,6 +329,7 @@ describe('the single executable', () => {
         MUSTER_NAME: name,
         MUSTER_BIND: `127.0.78.${21 + at}`,
         MUSTER_CONTROLLERS_LEASE: '10s',
+        MUSTER_UPGRADE_REMOTE: 'on',
       };
       const env = { ...process.env, ...noEngines, ...settings, MUSTER_HOME: home };
       return { home, env, run: (...args: string[]) => execute(path, args, { env }) };
@@ -386,7 +398,11 @@ describe('the single executable', () => {
     const env = { ...process.env, ...noEngines, MUSTER_HOME: join(directory, 'home') };
     await execute(program, ['up', '--detach', '--bind', first], { env });
     try {
-      const invited = await execute(program, ['nodes', 'invite', '--format', 'json'], { env });
+      const invited = await execute(
+        program,
+        ['nodes', 'invite', '--allow-upgrades', '--format', 'json'],
+        { env },
+      );
       const { install_command: line } = JSON.parse(invited.stdout);
       const state = join(directory, 'state');
       mkdirSync(state);
@@ -397,6 +413,7 @@ describe('the single executable', () => {
         ${line}
         muster nodes list --format csv
         cp /usr/local/bin/muster /var/lib/installed
+        cat /var/lib/muster/muster.toml
         muster signing-key show
         key=$(muster signing-key show --quiet)
         as_daemon="setpriv --reuid=${serviceUids.daemon} --regid=${serviceUids.daemon} --clear-groups"
@@ -418,6 +435,7 @@ describe('the single executable', () => {
         muster down`,
       );
       assert.match(output, /^next,online/m);
+      assert.match(output, /^upgrade\.remote = "on"/m);
       // Any cluster member could respond at that address, so it is not trusted for upgrades.
       assert.match(output, /only be downloaded through the local node/);
       const key = (await localBuildPublicKey(env.MUSTER_HOME)) ?? 'missing';
@@ -428,7 +446,10 @@ describe('the single executable', () => {
       const installed = join(state, 'installed');
       const signed = await verifyExecutable(installed, { key, platform: 'linux-x64' });
       const content = readFileSync(program).subarray(0, -checksumTrailerBytes);
-      assert.equal(signed.sha256, createHash('sha256').update(content).digest('hex'));
+      assert.equal(
+        signed.sha256,
+        createHash('sha256').update(content).update(localBuildMark).digest('hex'),
+      );
       assert.match(output, new RegExp(`^${hashOf(installed)} `, 'm'));
     } finally {
       await execute(program, ['down'], { env });

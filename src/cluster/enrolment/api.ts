@@ -88,6 +88,12 @@ export const joining = defineEndpoints('nodes', {
       roles: Type.Optional(
         Type.Array(Type.Enum([...nodeRoles]), { minItems: 1, uniqueItems: true }),
       ),
+      allow_upgrades: Type.Optional(
+        Type.Boolean({
+          description:
+            'adds `--allow-upgrades` to the commands, with which the machine’s owner allows remote upgrades with a local build key',
+        }),
+      ),
       gateway: Type.Optional(Type.Boolean({ description: 'adds the gateway role to `roles`' })),
       local_role: Type.Optional(localRoleField),
       untrusted,

@@ -62,6 +62,12 @@ export function define(program: MusterCommand, run: Run): void {
     ]),
   )
     .option('-y, --yes', 'do not prompt if exactly one cluster is found')
+    .addOption(
+      new Option(
+        '--allow-upgrades',
+        'let cluster admins upgrade this node with executables that the controller signs',
+      ).conflicts('ephemeral'),
+    )
     .option('--new-identity', 'join with a new identity, after this node was removed')
     .addOption(
       new Option(
@@ -126,6 +132,12 @@ function defineProgram(program: MusterCommand, run: Run): void {
     ['muster upgrade --all', 'upgrade the other nodes to the controller’s version'],
   ])
     .option('--all', 'upgrade all other nodes, one at a time; stop at the first failure')
+    .addOption(
+      new Option(
+        '--allow-remote',
+        'only allow cluster admins to upgrade this node with executables that the controller signs',
+      ).conflicts(['all', 'older']),
+    )
     .option('--older', 'allow a downgrade')
     .option('--no-restart', 'do not restart the systemd service')
     .action(run(async () => (await import('../../install/cli/upgrade.ts')).upgrade));

@@ -2,7 +2,8 @@
  * The subprocess that performs the steps of a remote upgrade with the permissions of the machine's
  * owner. It reports an error on stderr.
  *
- * - `install` reads an executable from stdin, and passes it to `muster upgrade`, which verifies it.
+ * - `install SETTING` checks the value of `upgrade.remote`, reads an executable from stdin, and passes it to
+ *   `muster upgrade`, which verifies it.
  * - `restart PID FLAGS...` runs in the new executable, as root. It prepares the data directory and
  *   replaces the privileged process for the stopped daemon with this pid, which then restarts itself.
  */
@@ -12,16 +13,21 @@ import { createWriteStream } from 'node:fs';
 import { mkdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { pipeline } from 'node:stream/promises';
+import { missingConsent } from '../../install/pinned-key.ts';
 import { MusterError, toMusterError } from '../../lib/errors.ts';
 import { executableBytesMax } from '../../lib/executable.ts';
 import { startProgram, userEnvironment } from '../../lib/system/programs.ts';
 import { prepareRestart } from '../drop-privileges.ts';
 
 /** Resolves with the exit code. */
-export async function runUpgrade([step, pid, ...flags]: readonly string[]): Promise<number> {
+export async function runUpgrade([
+  step,
+  argument = '',
+  ...flags
+]: readonly string[]): Promise<number> {
   try {
-    if (step === 'install') return await install();
-    await prepareRestart(Number(pid), flags);
+    if (step === 'install') return await install(argument);
+    await prepareRestart(Number(argument), flags);
     return 0;
   } catch (error) {
     const { message, details } = toMusterError(error);
@@ -30,8 +36,10 @@ export async function runUpgrade([step, pid, ...flags]: readonly string[]): Prom
   }
 }
 
-async function install(): Promise<number> {
+async function install(setting: string): Promise<number> {
   const executable = process.execPath;
+  const refusal = await missingConsent(executable, setting);
+  if (refusal !== null) throw new MusterError('PERMISSION_DENIED', refusal);
   // `muster upgrade` deletes directories with this name if their process has been killed.
   const directory = `${executable}.new-${process.pid}`;
   await mkdir(directory, { mode: 0o700 });

@@ -6,9 +6,10 @@ import { subprocessArguments } from '../../lib/subprocess.ts';
 import type { DaemonArguments } from '../config.ts';
 import type { Host } from '../host.ts';
 
-export function createUpgrader(host: Host, restart: () => void): Upgrader {
+/** @param setting The value of `upgrade.remote`. */
+export function createUpgrader(host: Host, setting: string, restart: () => void): Upgrader {
   return {
-    obstacle: async () => (await host.upgrades.obstacle()) ?? (await missingKeyObstacle()),
+    obstacle: async () => (await host.upgrades.obstacle()) ?? (await keyObstacle(setting)),
     async platform() {
       const current = await (await import('../../install/runtimes.ts')).currentPlatform();
       return platforms.find((platform) => platform === current) ?? null;
@@ -20,13 +21,14 @@ export function createUpgrader(host: Host, restart: () => void): Upgrader {
   };
 }
 
-async function missingKeyObstacle(): Promise<string | null> {
-  const { readPinnedKey } = await import('../../install/pinned-key.ts');
+async function keyObstacle(setting: string): Promise<string | null> {
+  const { missingConsent, readPinnedKey } = await import('../../install/pinned-key.ts');
   // If the key cannot be read here, the installation step reports the reason.
   const key = await readPinnedKey(installedPath).catch(() => undefined);
+  if (key === undefined) return null;
   return key === null
     ? 'it has no signing key to verify an upgrade with; run there: muster signing-key pin KEY'
-    : null;
+    : await missingConsent(installedPath, setting);
 }
 
 /**

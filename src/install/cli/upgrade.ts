@@ -17,6 +17,7 @@ import { isSingleExecutable } from '../../lib/subprocess.ts';
 import { describeFailure, runProgram, userEnvironment } from '../../lib/system/programs.ts';
 import { version } from '../../lib/version.ts';
 import type { ExecutableView } from '../api.ts';
+import { allowRemoteUpgrades } from './consent.ts';
 import { restartService } from './system-service.ts';
 import { upgradeAll } from './upgrade-all.ts';
 
@@ -38,6 +39,7 @@ export async function installedExecutable(): Promise<string> {
 
 interface UpgradeOptions {
   readonly all?: boolean;
+  readonly allowRemote?: boolean;
   readonly older?: boolean;
   readonly restart?: boolean;
 }
@@ -51,6 +53,13 @@ export async function upgrade(
     throw new MusterError('UNSATISFIABLE', 'Muster cannot upgrade itself on Windows or macOS', {
       suggestion: `wait for running tasks, run muster down, replace ${process.execPath}, and start the node`,
     });
+  }
+  if (options.allowRemote) {
+    if (path !== undefined)
+      throw new MusterError('INVALID_ARGUMENT', '--allow-remote takes no file');
+    await allowRemoteUpgrades(cli, null);
+    await cli.note(`to apply the setting, run: ${commandName()} restart`);
+    return 0;
   }
   if (!options.all) return await upgradeThisNode(cli, path, options).then(() => 0);
   if (path === undefined && !options.older && options.restart !== false)

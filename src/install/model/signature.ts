@@ -31,6 +31,8 @@ export interface PinnedKey {
 }
 
 export const signatureBlockBytes = 512;
+/** Ends the signed content of an executable that a controller has signed with its local build key. */
+export const localBuildMark = '\nmuster-local-build';
 export const publicKeyPrefix = 'ed25519:';
 
 const label = 'muster-signature-v1';

@@ -76,15 +76,17 @@ export async function inviteNode(
     ttl?: number;
     role?: readonly NodeRole[];
     gateway?: boolean;
+    allowUpgrades?: boolean;
     localRole?: LocalRole;
     untrusted?: boolean;
   },
 ): Promise<void> {
-  const { ttl, role, gateway, localRole, untrusted } = options;
+  const { ttl, role, gateway, allowUpgrades, localRole, untrusted } = options;
   const code = await cli.request('POST /join/codes', {
     ttl_ms: ttl,
     roles: role,
     gateway,
+    allow_upgrades: allowUpgrades,
     local_role: localRole,
     untrusted,
   });

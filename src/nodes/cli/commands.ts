@@ -110,6 +110,7 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
   leaf(nodes, 'invite', 'create a single-use join code', [
     ['muster nodes invite', 'print the command for the new machine; valid for 10 minutes'],
     ['muster nodes invite --ttl 1h --role worker', 'valid for an hour, for a worker-only node'],
+    ['muster nodes invite --gateway --allow-upgrades', 'for a server of your own'],
     ['muster nodes invite --untrusted', 'for a borrowed machine'],
     ['muster nodes invite --quiet', 'print only the code'],
   ])
@@ -118,6 +119,12 @@ function defineJoining(nodes: MusterCommand, run: Run): void {
       maxMs: clusterLimits.joinCodeMsMax,
     })
     .choices('--role <role>', 'roles of the new node (default: worker and memory)', newRoleNames)
+    .addOption(
+      new Option(
+        '--allow-upgrades',
+        'include the owner’s consent to remote upgrades with the local build key',
+      ).conflicts('untrusted'),
+    )
     .option('--gateway', 'add the gateway role, to serve public domains and services with --auth')
     .addOption(localRoleOption())
     .option('--untrusted', untrustedHelp)

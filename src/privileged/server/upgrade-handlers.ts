@@ -31,7 +31,7 @@ export function upgradeHandlers(
       const reason = obstacle();
       if (reason !== null) throw new MusterError('PERMISSION_DENIED', reason);
       if (isInstalled) throw new MusterError('CONFLICT', 'an upgrade is already in progress');
-      await runAlone(['install'], body);
+      await runAlone(['install', textOf(config, 'upgrade.remote')], body);
       isInstalled = true;
     },
     // Allow a restart without an installed upgrade, for `muster restart`. A compromised daemon gains no

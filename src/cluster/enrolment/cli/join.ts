@@ -1,8 +1,10 @@
 /** Handler for `muster join`, including interactive cluster discovery. */
+
 import type { Cli } from '../../../cli/cli.ts';
 import { canPrompt, confirm, promptLine } from '../../../cli/prompt.ts';
 import { daemonArguments } from '../../../daemon/cli/launch.ts';
-import { startNode } from '../../../daemon/cli/up-down.ts';
+import { readLocalMembership, startNode } from '../../../daemon/cli/up-down.ts';
+import { allowRemoteUpgrades } from '../../../install/cli/consent.ts';
 import { MusterError } from '../../../lib/errors.ts';
 import { printable } from '../../../lib/printable.ts';
 import type { DiscoveryView } from '../../discovery/api.ts';
@@ -28,6 +30,13 @@ export async function join(
   }
   const target = argument ?? (cli.env['MUSTER_JOIN'] || (await chooseCluster(cli, args, options)));
   if (target === undefined) return 1;
+  const { allowUpgrades, config } = options;
+  // A member rejects the join, which must then change nothing.
+  if (
+    allowUpgrades === true &&
+    (options['newIdentity'] === true || !(await readLocalMembership(cli)))
+  )
+    await allowRemoteUpgrades(cli, typeof config === 'string' ? config : null);
   const plan = { args: ['--join', ...args], timeoutMs: joinTimeoutMs, join: target };
   if (!isEphemeral) return startNode(cli, options, plan);
   const { runEphemeralWorker } = await import('../../../pools/cli/ephemeral.ts');

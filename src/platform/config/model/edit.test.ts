@@ -18,3 +18,11 @@ test('a value that spans several lines is not edited', () => {
     /cannot update store/,
   );
 });
+
+test('a setting of a table is written below its header, or first if there is none', () => {
+  const set = (text: string) => withSetting(text, 'upgrade.remote', 'on');
+  assert.equal(set('[ports]\nhttps = 443\n'), 'upgrade.remote = "on"\n[ports]\nhttps = 443\n');
+  assert.equal(set('upgrade.remote = "off"\n'), 'upgrade.remote = "on"\n');
+  assert.equal(set('[upgrade]\n'), '[upgrade]\nremote = "on"\n');
+  assert.equal(set('[upgrade] # x\nremote = "off"\n'), '[upgrade] # x\nremote = "on"\n');
+});

@@ -580,10 +580,10 @@ const table = [
   },
   {
     key: 'upgrade.remote',
-    kind: { oneOf: ['on', 'off'] },
-    default: 'on',
+    kind: { oneOf: ['releases', 'on', 'off'] },
+    default: 'releases',
     description:
-      'whether cluster admins can upgrade this node with `muster upgrade --all`; the node always verifies the signature',
+      'whether cluster admins can upgrade this node with `muster upgrade --all`; `releases` accepts only the key of the installed release, and `on` also a local build key',
   },
   {
     key: 'worker.shell',

@@ -1,0 +1,9 @@
+/** Records that a machine's owner allows remote upgrades with a local build key. */
+import type { Cli } from '../../cli/cli.ts';
+
+export async function allowRemoteUpgrades(cli: Cli, configPath: string | null): Promise<void> {
+  const path = await (await cli.daemonCode.commands()).allowRemoteUpgrades(cli.home, configPath);
+  await cli.note(
+    `cluster admins can replace Muster on this machine, and so run code as the user that starts it; to undo this, remove upgrade.remote from ${path}`,
+  );
+}
