@@ -191,8 +191,6 @@ export function gatewayModule(
       await certificates.start();
       await acme.start();
       access.start();
-      await recordRestrictions(context, 'gateway-role', gatewayRestrictions);
-      await recordRestrictions(context, 'declared-domains', domainRestrictions);
     },
     async stop() {
       relay.close();
@@ -227,6 +225,11 @@ export function gatewayModule(
     access,
     acme,
     hosts,
+    /** Lists what an upgrade has restricted. Call it once the services are loaded. */
+    async recordRestrictions(this: void) {
+      await recordRestrictions(context, 'gateway-role', gatewayRestrictions);
+      await recordRestrictions(context, 'declared-domains', domainRestrictions);
+    },
     certificateExpiries: () => [...certificates.expiries, ...acme.expiries],
     onServicesChanged() {
       access.refresh();

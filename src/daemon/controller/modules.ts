@@ -393,6 +393,7 @@ export function createControllerModules(
     gateway,
     volumes,
     services,
+    gatewayRestrictions: { start: gateway.recordRestrictions },
     arrays,
     schedules,
     secrets,
