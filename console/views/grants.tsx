@@ -1,4 +1,4 @@
-/** The dialog that manages the grants on a service, volume or secret. */
+/** The dialog that manages the grants on a service, volume, secret or share. */
 import { useSignal } from '@preact/signals';
 import {
   type Access,

@@ -7,6 +7,7 @@ import { bindField, Checkbox, SelectField, TextField } from '../components/form.
 import { Verdict } from '../components/state.tsx';
 import { sanitise, until } from '../model/format.ts';
 import { lendingChangeOf, lendingFormOf, lendingSummary } from '../model/lending-form.ts';
+import { GrantsButton } from './grants.tsx';
 
 interface LendingProps {
   readonly node: NodeView;
@@ -33,6 +34,18 @@ export function NodeLending({
       {rules.privileged ? (
         <p class="muted">The node’s owner allows privileged containers.</p>
       ) : null}
+      {(rules.directories ?? []).map((directory) => {
+        const names = Object.entries(rules.named_directories ?? {});
+        const [name = directory] = names.find(([, path]) => path === directory) ?? [];
+        return (
+          <div key={directory} class="buttons">
+            <span>
+              Share <code>{sanitise(name)}</code>
+            </span>
+            <GrantsButton kind="share" name={name} />
+          </div>
+        );
+      })}
       {rules.admins ? (
         <div class="buttons">
           {rules.is_on ? (

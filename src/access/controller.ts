@@ -76,10 +76,11 @@ export class Authoriser {
 }
 
 /** Returns the command that gives an actor the operator role. */
-function promotionOf(actor: string): string {
-  const [kind, name] = actor.split(/[:/]/);
+export function promotionOf(actor: string): string {
+  const [kind, name, group] = actor.split(/[:/]/);
   if (kind === 'user') return `muster users role ${name} operator`;
-  if (kind === 'node') return `muster nodes local-role ${name} operator`;
+  // The role of a node's socket group is fixed.
+  if (kind === 'node' && group === undefined) return `muster nodes local-role ${name} operator`;
   return 'muster keys create --name NAME --role operator';
 }
 

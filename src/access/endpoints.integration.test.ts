@@ -245,6 +245,13 @@ const scenarios: Readonly<Record<Action, Scenario>> = {
   },
   'secret.use': async () => submissions({ ...plain, secrets: { [await newSecret()]: 'A' } }),
   'volume.mount': async () => submissions({ ...plain, volumes: { [await newVolume()]: '/data' } }),
+  async 'share.mount'() {
+    const repository = { to: 'first:/srv/restic', password_secret: await newSecret() };
+    return [
+      ...submissions({ ...plain, mounts: { '/srv/photos': '/photos' } }),
+      ann.tries(`POST volumes/${await newVolume()}/backup`, repository),
+    ];
+  },
   async 'volume.storeServiceData'() {
     const spec = { ...plain, volumes: { [await newVolume()]: '/data' } };
     return [operator.tries('POST services', { name: 'vault', spec }, 409)];

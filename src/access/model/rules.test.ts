@@ -88,6 +88,11 @@ const grantable: readonly Case<Grantable>[] = [
   [ben, 'may', { ...of(anna), isGranted: true }],
 ];
 
+const sharedWithMachines: readonly Case<Grantable>[] = [
+  ...grantable,
+  [principal('node:desk'), 'may', { ...of({ actor: 'local' }), isGranted: false }],
+];
+
 const newUse = { isGranted: false, isAlreadyUsed: false, work: undefined };
 const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
   ...resource,
@@ -98,10 +103,7 @@ const use = (resource: Owned, more: Partial<Use> = {}): Use => ({
 const noProject = { work: undefined, founder: undefined };
 
 const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
-  'work.read': [
-    ...grantable,
-    [principal('node:desk'), 'may', { ...of({ actor: 'local' }), isGranted: false }],
-  ],
+  'work.read': sharedWithMachines,
   'task.manage': ownerOrOperator,
   'task.readSpec': ownerOrAdmin,
   'task.findAny': operatorsOnly,
@@ -142,6 +144,7 @@ const cases: { readonly [Of in Action]: readonly Case<FactsOf<Of>>[] } = {
   'checkpoint.resume': ownerOrOperator,
   'secret.use': grantable,
   'volume.mount': grantable,
+  'share.mount': sharedWithMachines,
   'volume.storeServiceData': [
     [anna, 'may', use(of(anna))],
     [anna, 'may', use(of(operator))],

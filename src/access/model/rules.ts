@@ -90,6 +90,8 @@ const table = {
   ),
   /** Remove, export, replace, move or back up a volume. */
   'volume.manage': anyOf<Owned>(is.owner, is.operator),
+  /** Mount a directory that a node shares, or keep a backup repository in it. */
+  'share.mount': anyOf<is.Grantable>(is.owner, is.operator, is.granted, is.soleOwnerOfMachines),
   'cache.remove': anyOf<Owned>(is.owner, is.operator),
   'backup.manage': anyOf<Owned>(is.owner, is.operator),
   /** restic connects to S3 from the host network. */

@@ -1,12 +1,13 @@
 /**
- * Grants, which give a user or an API key access to another owner's service, volume or secret.
+ * Grants, which give a user or an API key access to another owner's service, volume or secret, or to a
+ * directory that nodes share.
  *
  * States: pending (`accepted` is below `offered`), active (they are equal), revoked (both are null).
  * Invariant: `accepted` never exceeds `offered`, and only `accepted` gives access.
  */
 import type { Owned } from '../../lib/principals.ts';
 
-export const grantKinds = ['service', 'volume', 'secret'] as const;
+export const grantKinds = ['service', 'volume', 'secret', 'share'] as const;
 export type GrantKind = (typeof grantKinds)[number];
 
 /** In ascending order. `write` includes `read`. */
@@ -23,6 +24,10 @@ export const accessText: Readonly<
   },
   volume: { read: 'mount the volume read-only', write: 'mount the volume for reading and writing' },
   secret: { read: 'use the secret in workloads, and so read its value' },
+  share: {
+    read: 'mount the directory read-only',
+    write: 'mount the directory for reading and writing',
+  },
 };
 
 /** A resource. Its owner and creation time distinguish it from other resources that have had its name. */

@@ -12,7 +12,7 @@ import {
   checkProjectNetwork,
 } from '../../services/compose/admission.ts';
 import type { TaskCreators } from '../../services/controller/spec-references.ts';
-import { checkRevokedGrants } from '../../services/grants/admission.ts';
+import { checkRevokedGrants, checkShares } from '../../services/grants/admission.ts';
 import type { GrantedAccess } from '../../services/grants/controller.ts';
 import { checkSecrets } from '../../services/secrets/admission.ts';
 import type { Secrets } from '../../services/secrets/controller.ts';
@@ -59,6 +59,7 @@ export function createAdmission({ queue, notifications, ...others }: AdmissionDe
       checkHostNetwork(deps),
       checkSecrets(deps),
       checkVolumes(deps),
+      checkShares(deps),
       checkProjectNetwork(deps),
       checkPrivilegedNetwork(deps),
       checkLinks(deps),

@@ -425,7 +425,10 @@ export function createControllerModules(
       services: services.services,
       controllerStates,
     }),
-    grants: grantsModule({ ...taskCreators, ...scheduling(), grants: accounts.grants }),
+    grants: grantsModule(context, {
+      ...{ ...taskCreators, ...scheduling(), nodeDirectory, identities },
+      grants: accounts.grants,
+    }),
     volumeTransfers,
     terminals,
     // `backups` starts before `alerts`, which reads its state.

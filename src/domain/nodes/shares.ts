@@ -13,6 +13,7 @@ export interface Shares {
 export interface MountRequest {
   readonly source: string;
   readonly writable?: boolean;
+  readonly create?: boolean;
 }
 
 export const shareNamePattern = '^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$';
@@ -31,6 +32,19 @@ export function hostPathOf({ named_directories: named = {} }: Shares, source: st
   const name = shareNameOf(source);
   if (name === undefined) return source;
   return Object.hasOwn(named, name) ? `${named[name]}${source.slice(name.length)}` : undefined;
+}
+
+/** Returns the names of the shares that could contain a source: the source and each of its parents. */
+export function enclosingShareNames(source: string): readonly string[] {
+  const parts = source.split('/');
+  return parts.map((_, at) => parts.slice(0, at + 1).join('/') || '/');
+}
+
+/** Returns the innermost shared directory around the path. */
+export function innermostShareOf({ directories = [] }: Shares, path: string): string | undefined {
+  return directories
+    .filter((directory) => isInside(path, directory))
+    .toSorted((a, b) => b.length - a.length)[0];
 }
 
 /** Returns the outermost directory around the path that is shared for writing. */

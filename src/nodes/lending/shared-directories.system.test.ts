@@ -36,6 +36,12 @@ async function find(
   return (await host.find(mount, { directories: shared }, isForEngine)).path;
 }
 
+test('a symbolic link does not lead from one share into another', async () => {
+  await assert.rejects(find(at('models/out'), [at('models'), at('private')], false), {
+    details: /leaves its shared directory/,
+  });
+});
+
 test('only a directory that is shared for writing can be written to or extended', async () => {
   const shares = {
     directories: [at('models'), at('private')],

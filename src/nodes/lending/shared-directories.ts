@@ -7,6 +7,7 @@ import { lstat, readFile, realpath, stat } from 'node:fs/promises';
 import { dirname, isAbsolute, join } from 'node:path';
 import {
   hostPathOf,
+  innermostShareOf,
   isInside,
   missingShare,
   type Shares,
@@ -88,8 +89,10 @@ export class HostDirectories implements SharedDirectories {
     if (type === 'missing' && !(mount.create && writableShareOf(shares, real) !== undefined))
       throw notShared(requested, 'no such directory or file on this machine');
     if (type === 'other') throw notShared(requested, 'it is not a directory or a regular file');
-    // A symlink in a shared directory must also point into a shared directory.
     assertShared(real);
+    // Each share has its own grants, so a symbolic link must not lead into another one.
+    if (!isInside(real, innermostShareOf(shares, requested) ?? requested))
+      throw notShared(requested, 'it is a symbolic link that leaves its shared directory');
     const share = writableShareOf(shares, real);
     // On a node that runs as root, a path in a writable share needs no further checks. The driver opens
     // it without following links, and mounts that descriptor.

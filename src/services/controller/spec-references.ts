@@ -79,8 +79,8 @@ export function listedUserIds(users: Generator<SpecUser>): string[] {
 }
 
 /** A resource that a spec refers to, with the grant that another account needs for it. */
-export interface Reference {
-  readonly kind: GrantKind;
+export interface Reference<Kind extends GrantKind = GrantKind> {
+  readonly kind: Kind;
   readonly name: string;
   readonly access: Access;
 }

@@ -1,7 +1,14 @@
-/** The admission step that keeps work from starting again after its grant was revoked. */
+/** The admission steps for shared directories, and for work whose grant was revoked. */
+import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
 import type { CheckStep } from '../../tasks/admission/admission.ts';
 import type { GrantedAccess } from './controller.ts';
+
+export function checkShares({ granted }: { readonly granted: GrantedAccess }): CheckStep {
+  return (spec, request) => {
+    for (const mount of hostMountsOf(spec)) granted.requireShare(mount, request);
+  };
+}
 
 /** The rights of the work's owner decide, so not even an operator can start such work. */
 export function checkRevokedGrants({ granted }: { readonly granted: GrantedAccess }): CheckStep {

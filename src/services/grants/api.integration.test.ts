@@ -4,6 +4,8 @@ import { test } from 'node:test';
 import { until } from '../../../tests/support/until.ts';
 import { runCli } from '../../cli/testing/run-cli.ts';
 import { startCluster } from '../../daemon/testing/setup.ts';
+import { TestWorker } from '../../daemon/testing/worker.ts';
+import { unrestrictedLending } from '../../domain/nodes/lending-rules.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import type { GrantChangeView, GrantView } from './api.ts';
 
@@ -309,4 +311,43 @@ test('the CLI grants, accepts, lists and revokes', async () => {
   );
   assert.match(await cli(annKey, 'volumes grant models user:bob --revoke'), /revoked/);
   assert.match(await cli(annKey, 'volumes list-grants models'), /no grants/);
+});
+
+test('a grant on a share covers the paths in it, and revoking it stops their users', async (t) => {
+  const rules = {
+    ...unrestrictedLending,
+    directories: ['/srv/a'],
+    writable_directories: ['/srv/a'],
+  };
+  const state = {
+    is_open: false,
+    reasons: [],
+    next_change_at: null,
+    cpus: 1,
+    memory_bytes: 1 << 30,
+  };
+  const worker = new TestWorker(cluster, await cluster.join('nas'), {
+    lending: { ...state, rules },
+  });
+  t.after(() => {
+    worker.disconnect();
+    return worker.http.close();
+  });
+  await until('the node has registered', () => cluster.nodeDirectory.find('nas').lending);
+  const mounting = (source: string, writable = false) => ({
+    ...base,
+    mounts: [{ source, target: '/data', writable }],
+  });
+  const grant = { kind: 'share', name: '/srv/a', grantee: 'user:bob' };
+  await bob(403, 'POST tasks', mounting('/srv/a'));
+  await bob(403, 'POST grants', grant);
+  await asAdmin(404, 'POST grants', { ...grant, name: '/srv/a/part' });
+  const granted = await runCli(['shares', 'grant', '/srv/a', 'user:bob'], { home: cluster.home });
+  assert.equal(granted.code, 0, granted.stderr);
+  const { id }: { id: string } = await bob(201, 'POST tasks', mounting('/srv/a/part'));
+  for (const spec of [mounting('/srv/a', true), mounting('/srv/ab'), mounting('/srv')])
+    await bob(403, 'POST tasks', spec);
+  await eve(403, 'POST tasks', mounting('/srv/a'));
+  const { stopped }: GrantChangeView = await asAdmin(200, 'POST grants/revoke', grant);
+  assert.deepEqual(stopped, [id]);
 });

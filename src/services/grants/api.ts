@@ -1,4 +1,4 @@
-/** API schema and endpoints for grants on services, volumes and secrets. */
+/** API schema and endpoints for grants on services, volumes, secrets and shared directories. */
 
 import { accessLevels, grantKinds } from '../../accounts/model/grants.ts';
 import { optional, Time, Type, type Wire } from '../../lib/schema.ts';
@@ -11,7 +11,7 @@ const resource = {
   name: Type.String({
     minLength: 1,
     maxLength: 256,
-    description: 'name of the service, volume or secret',
+    description: 'name of the service, volume or secret, or the directory or name of a share',
   }),
 };
 const grantee = Type.String({
@@ -46,14 +46,14 @@ export type GrantChangeView = Wire<typeof GrantChange>;
 export const grants = defineEndpoints('services', {
   list: endpoint({
     route: 'GET /grants',
-    summary: 'List the grants on services, volumes and secrets',
+    summary: 'List the grants on services, volumes, secrets and shares',
     role: 'viewer',
     input: optional(resource),
     output: Type.Array(refTo(Grant)),
   }),
   grant: endpoint({
     route: 'POST /grants',
-    summary: 'Give a user or API key access to a service, volume or secret',
+    summary: 'Give a user or API key access to a service, volume, secret or share',
     description:
       'Replaces an existing grant. The default access is `read`. The grantee must accept it, unless the caller is an operator.',
     role: 'owner',

@@ -1,7 +1,8 @@
-/** Controller module for the grants on services, volumes and secrets. */
+/** Controller module for the grants on services, volumes, secrets and shared directories. */
 
 import type { Authoriser } from '../../access/controller.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
+import type { Identities } from '../../accounts/controller/identities.ts';
 import {
   accessText,
   type GrantKind,
@@ -9,28 +10,59 @@ import {
   isSameResource,
   type Resource,
 } from '../../accounts/model/grants.ts';
+import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
 import { compareNames } from '../../lib/compare-names.ts';
 import { MusterError } from '../../lib/errors.ts';
 import { isoTime } from '../../lib/wall-time.ts';
-import type { Call, ControllerModule } from '../../platform/controller/module.ts';
+import type { NodeDirectory } from '../../nodes/controller/directory.ts';
+import type {
+  Call,
+  ControllerContext,
+  ControllerModule,
+} from '../../platform/controller/module.ts';
+import { type Restriction, recordRestrictions } from '../../platform/controller/restrictions.ts';
 import type { Operations } from '../../platform/http/api/endpoint.ts';
 import { listedUsersMax, specUsers } from '../controller/spec-references.ts';
 import { grants as endpoints, type GrantView } from './api.ts';
-import { specFields, stopRevokedWork, type Workloads } from './controller.ts';
+import { shareNamed, specFields, stopRevokedWork, type Workloads } from './controller.ts';
 
 interface GrantsDeps extends Workloads {
   readonly access: Authoriser;
   readonly grants: Grants;
+  readonly nodeDirectory: Pick<NodeDirectory, 'list'>;
+  readonly identities: Pick<Identities, 'roleOfAnyOwner'>;
 }
 
-export function grantsModule(deps: GrantsDeps): ControllerModule {
+export function grantsModule(context: ControllerContext, deps: GrantsDeps): ControllerModule {
   return {
     // The previous controller may have failed after it stored a revocation, but before it stopped the work.
     async start() {
       await stopRevokedWork(deps, new Set(deps.grants.all.map(({ grantee }) => grantee)));
+      await recordRestrictions(context, 'share-grants', () => shareRestrictions(deps));
     },
     addEndpoints: (handlers) => handlers.add(endpoints, grantOperations(deps)),
   };
+}
+
+/** Before this release, every submitter could mount every shared directory. */
+function shareRestrictions(deps: GrantsDeps): readonly Restriction[] {
+  const { services, schedules, access, identities } = deps;
+  const work = [
+    ...services.all.map((one) => ({ ...one, title: `the service ${one.name}` })),
+    ...schedules.all.map((one) => ({ ...one, title: `the schedule ${one.id}` })),
+  ];
+  return work.flatMap((one) => {
+    const owner = access.ownerOf(one, identities.roleOfAnyOwner(one.owner));
+    return hostMountsOf(one.spec)
+      .filter(
+        ({ source }) =>
+          !access.may(owner, 'share.mount', { ...shareNamed(source), isGranted: false }),
+      )
+      .map(({ source, writable }) => ({
+        summary: `${one.title} keeps its mount of ${source}, but ${one.owner} needs a grant to use that directory again`,
+        suggestion: `muster shares grant SHARE ${one.owner}${writable ? ' --write' : ''}`,
+      }));
+  });
 }
 
 function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
@@ -46,6 +78,8 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
     if (!exists(record)) return true;
     if (record.offered !== null) return false;
     const { kind, name } = record.resource;
+    // A share is never removed from the cluster, so a revoked grant on it is kept.
+    if (kind === 'share') return false;
     const users = specUsers({ ...deps, tasks: queue.dispatcher }, specFields[kind], name);
     return !users.some(({ owner }) => owner === record.grantee);
   }
@@ -56,6 +90,21 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
     throw new MusterError('NOT_FOUND', `there is no such ${kind}`, {
       details: `no ${kind} is named ${JSON.stringify(name)}`,
       suggestion: `see: muster ${kind}s list`,
+    });
+  }
+
+  /** A grant on a part of a share would not hold, because a symbolic link can lead to the rest. */
+  function requireShared(name: string): void {
+    const names = deps.nodeDirectory
+      .list()
+      .flatMap(({ lending }) => [
+        ...(lending?.rules.directories ?? []),
+        ...Object.keys(lending?.rules.named_directories ?? {}),
+      ]);
+    if (names.includes(name)) return;
+    throw new MusterError('NOT_FOUND', `no node shares ${JSON.stringify(name)}`, {
+      details: `shares: ${[...new Set(names)].join(', ') || 'none'}`,
+      suggestion: 'name a whole share, or create it on its node: muster shares create DIR',
     });
   }
 
@@ -97,6 +146,7 @@ function grantOperations(deps: GrantsDeps): Operations<typeof endpoints, Call> {
     async grant({ kind, name, grantee, access = 'read' }, { caller, commit }) {
       const resource = find(kind, name);
       deps.access.require(caller, 'grant.offer', resource);
+      if (kind === 'share') requireShared(name);
       if (accessText[kind][access] === undefined) {
         throw new MusterError(
           'INVALID_ARGUMENT',

@@ -1,18 +1,20 @@
 /** Applies grants to the references in specs, and stops the work whose owner has lost a grant. */
 
-import type { Actor, Authoriser } from '../../access/controller.ts';
+import { type Actor, type Authoriser, promotionOf } from '../../access/controller.ts';
 import type { Use } from '../../access/model/conditions.ts';
 import type { Grants } from '../../accounts/controller/grants.ts';
 import type { Identities } from '../../accounts/controller/identities.ts';
 import { type GrantKind, type Resource } from '../../accounts/model/grants.ts';
+import { enclosingShareNames, type MountRequest } from '../../domain/nodes/shares.ts';
 import type { TaskRecord } from '../../domain/tasks/records.ts';
 import type { TaskSpec } from '../../domain/tasks/spec.ts';
+import { hostMountsOf } from '../../domain/tasks/storage-spec.ts';
 import { MusterError } from '../../lib/errors.ts';
-import { type Owned, ownedBy } from '../../lib/principals.ts';
+import { type Owned, ownedBy, principalId } from '../../lib/principals.ts';
 import type { AuthenticatedCaller } from '../../platform/http/api/caller.ts';
 import { commitWith } from '../../platform/store/controller/collection.ts';
 import { placementRole } from '../../scheduler/placement/demand.ts';
-import { type AdmissionRequest, workOf } from '../../tasks/admission/admission.ts';
+import { type AdmissionRequest, ownerOf, workOf } from '../../tasks/admission/admission.ts';
 import { stopBatchWork, type WorkSources } from '../controller/owned-work.ts';
 import type { Services } from '../controller/services.ts';
 import { type Reference, referencesOf } from '../controller/spec-references.ts';
@@ -32,6 +34,18 @@ interface GrantedAccessDeps {
 /** The field of a spec that refers to each kind of resource. */
 export const specFields = { service: 'links', volume: 'volumes', secret: 'secrets' } as const;
 
+/**
+ * Returns the share with this directory or name, on every node that has it. The controllers' local users own
+ * all shares, so only they and operators can grant one.
+ */
+export function shareNamed(name: string): Resource {
+  return { kind: 'share', name, owner: 'local', ownerId: principalId('local', 0), createdAt: 0 };
+}
+
+function shareReferenceOf({ source, writable, create }: MountRequest): Reference {
+  return { kind: 'share', name: source, access: writable || create ? 'write' : 'read' };
+}
+
 /** Looks up the access that grants give to work. */
 export class GrantedAccess {
   readonly #deps: GrantedAccessDeps;
@@ -40,8 +54,9 @@ export class GrantedAccess {
     this.#deps = deps;
   }
 
-  /** Returns the service, volume or secret that has a name now. */
+  /** Returns the resource that has a name now. */
   resourceOf(kind: GrantKind, name: string): Resource | undefined {
+    if (kind === 'share') return shareNamed(name);
     const found = this.#deps[`${kind}s`].find(name);
     if (found === undefined) return undefined;
     const { owner, ownerId, createdAt } = found;
@@ -55,6 +70,33 @@ export class GrantedAccess {
   isGranted({ kind, name, access }: Reference, request: AdmissionRequest): boolean {
     const resource = this.resourceOf(kind, name);
     return resource !== undefined && this.#deps.grants.allows(resource, workOf(request), access);
+  }
+
+  /** Throws PERMISSION_DENIED unless the caller may use a path in a shared directory. */
+  requireShare(mount: MountRequest, request: AdmissionRequest): void {
+    const { caller } = request;
+    const { name, access } = shareReferenceOf(mount);
+    const isGranted = this.#coversMount(workOf(request), mount);
+    if (this.#deps.access.may(caller, 'share.mount', { ...shareNamed(name), isGranted })) return;
+    const grantee = ownerOf(request);
+    const command = /^(user|key):/.test(grantee)
+      ? `muster shares grant SHARE ${grantee}${access === 'write' ? ' --write' : ''}`
+      : promotionOf(grantee);
+    throw new MusterError(
+      'PERMISSION_DENIED',
+      `using the shared directory ${name} requires a grant or the operator role`,
+      {
+        details: `${grantee} has no grant for ${access} access to a share that contains it`,
+        suggestion: `an admin can run: ${command}`,
+      },
+    );
+  }
+
+  #coversMount(work: Owned, mount: MountRequest): boolean {
+    const { access } = shareReferenceOf(mount);
+    return enclosingShareNames(mount.source).some((name) =>
+      this.#deps.grants.allows(shareNamed(name), work, access),
+    );
   }
 
   /** Whether the caller has a grant on the service. */
@@ -73,7 +115,11 @@ export class GrantedAccess {
   }
 
   /** Returns the facts that the access rules read about a reference to `target`. */
-  useOf(target: Owned, reference: Reference, request: AdmissionRequest): Use {
+  useOf(
+    target: Owned,
+    reference: Reference<keyof typeof specFields>,
+    request: AdmissionRequest,
+  ): Use {
     return {
       ...target,
       work: request.work,
@@ -105,7 +151,12 @@ export class GrantedAccess {
   /** Returns a reference in the spec for which the grant to the work's owner was revoked or reduced. */
   revokedReference(work: Owned, spec: TaskSpec): Reference | undefined {
     const { access, grants, identities } = this.#deps;
-    return referencesOf(spec).find((reference) => {
+    const shares = hostMountsOf(spec)
+      .filter((mount) => !this.#coversMount(work, mount))
+      .flatMap((mount) =>
+        enclosingShareNames(mount.source).map((name) => ({ ...shareReferenceOf(mount), name })),
+      );
+    return [...referencesOf(spec), ...shares].find((reference) => {
       const resource = this.resourceOf(reference.kind, reference.name);
       if (!resource || !grants.hasWithdrawn(resource, work.owner, reference.access)) return false;
       const role = placementRole(spec, identities.roleOfAnyOwner(work.owner) ?? 'submitter');

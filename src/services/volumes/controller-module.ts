@@ -27,6 +27,7 @@ import {
   specUsers,
   type TaskCreators,
 } from '../controller/spec-references.ts';
+import type { GrantedAccess } from '../grants/controller.ts';
 import type { Secrets } from '../secrets/controller.ts';
 import { type VolumeView, volumes as volumeEndpoints } from './api.ts';
 import { VolumeBackups } from './controller/backups.ts';
@@ -53,6 +54,7 @@ export function volumesModule(
 }
 
 interface TransfersModuleDeps extends TaskCreators {
+  readonly granted: GrantedAccess;
   readonly access: Authoriser;
   readonly volumes: Volumes;
   readonly nodeDirectory: NodeDirectory;

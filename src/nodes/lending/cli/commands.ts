@@ -12,6 +12,7 @@ import {
 import { closeActions, lendable, ruleRanges } from '../../../domain/nodes/lending-rules.ts';
 import { taskLimits } from '../../../domain/tasks/limits.ts';
 import { formatSize, parseSize } from '../../../lib/size.ts';
+import { defineGrants } from '../../../services/grants/cli/commands.ts';
 
 const onOff = ['on', 'off'];
 const nodeFlag = [
@@ -96,6 +97,7 @@ function defineShares(program: MusterCommand, run: Run): void {
     ['muster shares list', 'includes the access and the name'],
   ]).action(run(async () => (await actions()).share));
   defineRemove(shares, 'remove <directory>');
+  defineGrants(shares, 'share', run);
   defineCreate(program, 'share [directory]', { isHidden: true });
   defineRemove(program, 'unshare <directory>', { isHidden: true });
 }

@@ -1,9 +1,14 @@
-/** Command definitions for the grants on services, volumes and secrets. */
+/** Command definitions for the grants on services, volumes, secrets and shares. */
 
 import { accessText, type GrantKind } from '../../../accounts/model/grants.ts';
 import { leaf, type MusterCommand, type Run } from '../../../cli/command.ts';
 
-const exampleNames = { service: 'db', volume: 'data', secret: 'HF_TOKEN' } as const;
+const exampleNames = {
+  service: 'db',
+  volume: 'data',
+  secret: 'HF_TOKEN',
+  share: '/srv/photos',
+} as const;
 
 /** Adds `grant`, `accept` and `list-grants` to the command group of one kind of resource. */
 export function defineGrants(parent: MusterCommand, kind: GrantKind, run: Run): void {

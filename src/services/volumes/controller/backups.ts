@@ -16,6 +16,7 @@ import {
 import type { Store } from '../../../platform/store/ports.ts';
 import { nextRun } from '../../../tasks/schedules/model/schedule.ts';
 import { adminReason } from '../../compose/admission.ts';
+import type { GrantedAccess } from '../../grants/controller.ts';
 import { serviceLimits } from '../../limits.ts';
 import { usesVolume } from '../../model/service.ts';
 import type { Secrets } from '../../secrets/controller.ts';
@@ -40,6 +41,7 @@ import type { Operation, TransferDeps, VolumeTransfers } from './transfers.ts';
 interface BackupDeps extends TransferDeps {
   readonly store: Store;
   readonly clusterId: string;
+  readonly granted: Pick<GrantedAccess, 'requireShare'>;
   readonly transfers: VolumeTransfers;
   readonly secrets: Pick<Secrets, 'find' | 'open'>;
 }
@@ -258,10 +260,9 @@ export class VolumeBackups {
       return { kind, location: `${volume.name}-${account}`, nodeId, password };
     }
     const { name, lending } = nodeDirectory.find(nodeId);
-    const command = missingShare(lending?.rules ?? {}, {
-      source: destination.path,
-      writable: true,
-    });
+    const mount = { source: destination.path, writable: true };
+    this.#deps.granted.requireShare(mount, { caller });
+    const command = missingShare(lending?.rules ?? {}, mount);
     if (command === undefined) return { kind, location: destination.path, nodeId, password };
     throw new MusterError(
       'INVALID_ARGUMENT',
