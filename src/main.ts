@@ -42,6 +42,7 @@ const subprocesses: Readonly<Record<Subprocess, () => Promise<unknown>>> = {
     process.exit(await runUpgrade(process.argv.slice(3)));
   },
   __backup: () => import('./controllers/backups/main.ts'),
+  __command: () => import('./web/command-process/main.ts'),
   __gateway: async () => (await import('./gateway/main.ts')).runGateway(process.argv[3] ?? ''),
   __memory: async () => {
     const { runMemory } = await import('./memory/main.ts');

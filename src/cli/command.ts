@@ -149,7 +149,7 @@ export class MusterCommand extends Command {
   }
 
   /**
-   * Sets the action, and lets remote callers run the command inside the daemon, without the flags
+   * Sets the action, and lets remote callers run the command on the controller, without the flags
    * in `hiddenFlags`. This is opt-in because commands that access files, prompt for input or manage
    * the local machine must not be available remotely.
    */

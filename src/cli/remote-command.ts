@@ -1,4 +1,4 @@
-/** Runs a remote caller's command line inside the daemon. */
+/** Runs a remote caller's command line, in the process that the daemon starts for it. */
 import { type Duplex, Writable } from 'node:stream';
 import { StringDecoder } from 'node:string_decoder';
 import { MusterError } from '../lib/errors.ts';

@@ -19,7 +19,6 @@ import { MdnsResponder } from '../gateway/mdns-responder.ts';
 import { RelayServer } from '../gateway/relay-server.ts';
 import { ExecutableBuildCache, runningSigner } from '../install/executables.ts';
 import { parseDuration } from '../lib/duration.ts';
-import type { CommandLine } from '../lib/ports/process.ts';
 import { NodeProcess } from '../lib/system/current-process.ts';
 import { version } from '../lib/version.ts';
 import { alertChannels } from '../observability/alerts/channels.ts';
@@ -32,6 +31,7 @@ import { openSecretBox } from '../services/secrets/secret-box.ts';
 import { Bucket, bucketOptions } from '../storage/s3/bucket.ts';
 import { S3Blobs, type S3BlobsDeps } from '../storage/s3/s3-blobs.ts';
 import { fileRetentionPolicy } from '../tasks/controller/retention.ts';
+import { commandProcesses } from '../web/command-process/command-line.ts';
 import type { ControllerDeps } from './controller/controller.ts';
 import type { Host } from './host.ts';
 
@@ -82,7 +82,7 @@ export async function openControllerDeps(
     blobs: s3Blobs ?? ownBlobs,
     programs,
     ownProcess,
-    commandLine,
+    commandLine: commandProcesses(clock),
     node: () => ({ ...membership().node, version }),
     passwords: new ScryptPasswords(),
     secretBox: await openSecretBox(join(home, secretsDirectory)),
@@ -183,8 +183,3 @@ async function openS3Blobs(
   const bucket = new Bucket({ ...options, url }, clock);
   return new S3Blobs({ ...deps, bucket, directory: join(home, 'blobs'), clock, log });
 }
-
-/** Loads the CLI on first use, because most controllers never run a console command. */
-export const commandLine: CommandLine = {
-  run: async (line) => (await import('../cli/remote-command.ts')).runRemoteCommand(line),
-};

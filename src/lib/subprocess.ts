@@ -23,6 +23,7 @@ export type Subprocess =
   | '__store'
   | '__upgrade'
   | '__backup'
+  | '__command'
   | '__gateway'
   | '__memory';
 

@@ -6,9 +6,11 @@ export const webLimits = {
    * Concurrent `/api/v1/command` commands per controller. Further requests are rejected with HTTP
    * 429.
    */
-  commandsMax: 32,
+  commandsMax: 16,
   /** Concurrent `/api/v1/command` commands per caller. */
   commandsPerCallerMax: 8,
+  /** Resident memory of the process of an `/api/v1/command` command. A larger one is killed. */
+  commandMemoryBytesMax: 256 << 20,
   /** Time after which an `/api/v1/command` command is interrupted. */
   commandMs: 3_600_000,
   /** Arguments in an `/api/v1/command` command. */

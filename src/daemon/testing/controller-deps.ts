@@ -22,13 +22,14 @@ import { logLevels, matchesLogQuery } from '../../lib/log-line.ts';
 import type { Clock } from '../../lib/ports/clock.ts';
 import type { Log, NodeLog } from '../../lib/ports/log.ts';
 import type { ExecutableFiles } from '../../lib/ports/process.ts';
+import { createSystemClock } from '../../lib/system/clock.ts';
 import { NodeProcess } from '../../lib/system/current-process.ts';
 import { createSystemRandom } from '../../lib/system/random.ts';
 import type { Store } from '../../platform/store/ports.ts';
 import { openSecretBox } from '../../services/secrets/secret-box.ts';
 import { FileBlobs } from '../../storage/blob-store.ts';
+import { commandProcesses } from '../../web/command-process/command-line.ts';
 import type { ControllerDeps } from '../controller/controller.ts';
-import { commandLine } from '../controller-deps.ts';
 
 /** A log that records its lines. */
 export interface TestLog extends Log {
@@ -69,7 +70,7 @@ export async function testControllerDeps(
     log,
     blobs,
     ownProcess,
-    commandLine,
+    commandLine: commandProcesses(createSystemClock()),
     random: createSystemRandom(),
     boot: 'abcdef',
     node: () => ({ ...membership.node, version: '1.2.3' }),

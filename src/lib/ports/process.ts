@@ -64,7 +64,7 @@ interface RemoteCommand {
   print(stream: CommandStream, text: string): Promise<void>;
 }
 
-/** Runs Muster's CLI in this process with a remote caller's permissions. */
+/** Runs Muster's CLI with a remote caller's permissions. */
 export interface CommandLine {
   /** Resolves with the exit code. Any error has already been printed. */
   run(line: RemoteCommand): Promise<number>;

@@ -29,17 +29,19 @@ export type ProtocolOf<Handlers extends SubprocessHandlers> = {
 /**
  * Opens the parent's end. If the subprocess cannot start or exits, calls reject with UNAVAILABLE.
  * @param peer Names the subprocess in errors.
+ * @param dispatch Handles the calls of the subprocess. By default, they are rejected.
  */
 export function channelTo<Remote extends Operations>(
   child: ChildProcess,
   peer: string,
   transport: Transport = 'stdio',
+  dispatch?: Dispatch,
 ): RpcChannel<Remote> {
   const candidate = child.stdio[channelFd];
   const socket = candidate instanceof Duplex ? candidate : null;
   const [input, output] = transport === 'stdio' ? [child.stdout, child.stdin] : [socket, socket];
   if (!input || !output) throw new MusterError('UNAVAILABLE', `${peer} could not start`);
-  const channel = new RpcChannel<Remote>({ input, output, peer });
+  const channel = new RpcChannel<Remote>({ input, output, peer, ...(dispatch && { dispatch }) });
   child.once('error', () => channel.close());
   return channel;
 }

@@ -9,7 +9,7 @@ import { MusterError, succeeds, toMusterError } from '../errors.ts';
 import { Directory } from '../linux/directory.ts';
 import type { Clock } from '../ports/clock.ts';
 import type { RpcChannel } from '../rpc/channel.ts';
-import type { InputOf, Operations, OutputOf } from '../rpc/operations.ts';
+import type { Dispatch, InputOf, Operations, OutputOf } from '../rpc/operations.ts';
 import { channelTo } from '../rpc/subprocess.ts';
 import { formatSize } from '../size.ts';
 import type { Slots } from '../slots.ts';
@@ -24,6 +24,8 @@ export interface HelperSettings {
   /** The subprocess is killed when its resident memory exceeds this. */
   readonly memoryBytesMax: number;
   readonly clock: Clock;
+  /** Handles the calls of the subprocess. By default, they are rejected. */
+  readonly dispatch?: Dispatch;
 }
 
 export interface Confinement extends HelperSettings {
@@ -115,6 +117,14 @@ export function startUnprivileged<Remote extends Operations>(
   );
 }
 
+/** Starts a subprocess that keeps this process's user, and has a memory limit. */
+export function startLimited<Remote extends Operations>(
+  subprocess: Subprocess,
+  settings: Omit<HelperSettings, 'uid'>,
+): HelperProcess<Remote> {
+  return new HelperProcess(spawnHelper(subprocess, 0, {}), settings);
+}
+
 function holdSlot<Remote extends Operations>(
   slot: Disposable,
   start: () => HelperProcess<Remote>,
@@ -159,8 +169,9 @@ function spawnHelper(
 function ownedChannelTo<Remote extends Operations>(
   child: ChildProcess,
   peer: string,
+  dispatch?: Dispatch,
 ): RpcChannel<Remote> {
-  const channel = channelTo<Remote>(child, peer);
+  const channel = channelTo<Remote>(child, peer, 'stdio', dispatch);
   void channel.closed.then(() => child.kill('SIGKILL'));
   return channel;
 }
@@ -169,14 +180,14 @@ function ownedChannelTo<Remote extends Operations>(
 export class HelperProcess<Remote extends Operations> implements AsyncDisposable {
   readonly exited: Promise<unknown>;
   readonly #channel: RpcChannel<Remote>;
-  readonly #settings: HelperSettings;
+  readonly #settings: Omit<HelperSettings, 'uid'>;
   #killReason: MusterError | undefined;
   #cancelMemoryCheck = () => {};
 
-  constructor(child: ChildProcess, settings: HelperSettings) {
+  constructor(child: ChildProcess, settings: Omit<HelperSettings, 'uid'>) {
     this.exited = new Promise((resolve) => child.on('error', resolve).on('exit', resolve));
     this.#settings = settings;
-    this.#channel = ownedChannelTo(child, settings.name);
+    this.#channel = ownedChannelTo(child, settings.name, settings.dispatch);
     void this.#channel.closed.then(() => this.#cancelMemoryCheck());
     this.#checkMemory(child.pid);
   }

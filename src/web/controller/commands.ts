@@ -1,5 +1,5 @@
 /**
- * Runs CLI commands inside the daemon for remote callers, with limits on concurrency, time and
+ * Runs CLI commands for remote callers, with limits on concurrency, time and
  * output.
  */
 import type { Duplex } from 'node:stream';

@@ -143,6 +143,12 @@ test('commands and options that use the host, its files or a keyboard are unavai
   );
 });
 
+test('items that pairing drops do not hide the size of the combinations', async () => {
+  const padded = [':::', 'x'.repeat(4000), '\n'.repeat(4000), ':::+', 'a'];
+  const { stderr } = await muster(viewer, 'map', 'echo', ...padded, ':::', 'b\n'.repeat(2000));
+  assert.match(stderr, /the lists have 2001 combinations/);
+});
+
 test('node logs are read through the API, never from a local file', async () => {
   const { stderr, exit_code: exitCode } = await muster(viewer, 'logs', '--node', 'nowhere');
   assert.notEqual(exitCode, 0);

@@ -66,8 +66,9 @@ export async function readRows(
       'add an item, or remove the list',
     );
   }
-  if (lists.length > 1) checkSize(cli, lists, combinationCount(lists, sources, xapply));
-  const rows = xapply ? cycle(lists) : product(link(lists, sources));
+  const axes = xapply ? [] : link(lists, sources);
+  if (lists.length > 1) checkSize(cli, xapply ? cycledSize(lists) : productSize(axes));
+  const rows = xapply ? cycle(lists) : product(axes);
   const split = pattern ? rows.map((row) => row.flatMap((item) => columns(item, pattern))) : rows;
   if (maxArgs === 0) return split.map(() => []);
   return Array.from({ length: Math.ceil(split.length / maxArgs) }, (_, at) =>
@@ -99,24 +100,32 @@ function utf8(bytes: Uint8Array): string {
   }
 }
 
-function combinationCount(
-  lists: readonly Words[],
-  sources: readonly Source[],
-  isCycled: boolean,
-): number {
-  if (isCycled) return Math.max(...lists.map((list) => list.length));
-  const lengths: number[] = [];
-  for (const [at, { length }] of lists.entries()) {
-    lengths.push(sources[at]?.isLinked ? Math.min(length, lengths.pop() ?? length) : length);
-  }
-  return lengths.reduce((total, length) => total * length, 1);
+/** The number of combinations, and an upper bound on their mean size. */
+interface Size {
+  readonly count: number;
+  readonly rowBytes: number;
+}
+
+const bytesOf = (items: readonly unknown[]) => JSON.stringify(items).length;
+
+/** Every row of an axis occurs equally often. Items that pairing has dropped do not count. */
+function productSize(axes: readonly (readonly Words[])[]): Size {
+  return {
+    count: axes.reduce((total, { length }) => total * length, 1),
+    rowBytes: axes.reduce((sum, axis) => sum + bytesOf(axis.flat()) / axis.length, 0),
+  };
+}
+
+function cycledSize(lists: readonly Words[]): Size {
+  const count = Math.max(...lists.map((list) => list.length));
+  const totals = lists.map((list) => bytesOf(list) * Math.ceil(count / list.length));
+  return { count, rowBytes: totals.reduce((sum, bytes) => sum + bytes, 0) / count };
 }
 
 /** Rejects combinations that would exhaust memory, before they are built. */
-function checkSize(cli: Cli, lists: readonly Words[], count: number): void {
+function checkSize(cli: Cli, { count, rowBytes }: Size): void {
   const { arrayElementsMax, arrayListsBytesMax, remoteCombinationsBytesMax } = taskLimits;
   const bytesMax = cli.remoteCaller === null ? arrayListsBytesMax : remoteCombinationsBytesMax;
-  const rowBytes = lists.reduce((sum, list) => sum + JSON.stringify(list).length / list.length, 0);
   const countMax = Math.min(arrayElementsMax, Math.floor(bytesMax / rowBytes));
   if (count <= countMax) return;
   throw invalid(
