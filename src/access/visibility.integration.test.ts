@@ -199,10 +199,10 @@ test("one person's trusted machines read each other's work until the cluster has
 });
 
 test('a guest is admitted to a service that requires only a sign-in', async () => {
-  await newKey('visitor', 'guest');
+  await newKey('friend', 'guest');
   const guarded = { command: ['true'], ports: { http: {} }, queue_if_unsatisfiable: true };
   await create(owner, 'services', { name: 'wiki', spec: guarded, auth: {} });
   const { credentials, guests = [] } = cluster.modules.gateway.access.currentTable();
-  assert.ok(guests.some(({ key }) => key === 'key:visitor'));
+  assert.ok(guests.some(({ key }) => key === 'key:friend'));
   assert.ok(credentials.every(({ role }) => role !== 'guest'));
 });
